@@ -1,4 +1,4 @@
-//! Raises alerts for a device that cannot sync, and on a hub for devices that have gone silent.
+//! Raises alerts for a device that cannot sync, and on a hub for devices that have gone silent and failed rollouts.
 
 use std::time::Duration;
 
@@ -16,10 +16,14 @@ use kailash_host_devices::hub::Hub;
 use tokio::time::sleep;
 
 use crate::faults::{Faults, set_faults};
+#[cfg(feature = "sql")]
+use crate::{faults::rollout_fault, sets::devices::DEVICES_KIND};
 
 const SYNC_FAILED: FaultKind = FaultKind { name: "sync_failed", tag: "peer" };
 #[cfg(feature = "sql")]
 const DEVICE_SILENT: FaultKind = FaultKind { name: "device_silent", tag: "device" };
+#[cfg(feature = "sql")]
+const DEVICE_ROLLOUT_FAILED: FaultKind = FaultKind { name: "device_rollout_failed", tag: "rollout" };
 
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -44,6 +48,8 @@ enum Side {
     Device(Device),
     #[cfg(feature = "sql")]
     Hub(Hub),
+    #[cfg(feature = "sql")]
+    Rollouts(Hub),
 }
 
 impl DeviceFaults {
@@ -54,6 +60,15 @@ impl DeviceFaults {
     #[cfg(feature = "sql")]
     pub(crate) fn of_hub(config: &Config, hub: &Hub, monitoring: &Monitoring) -> Option<Self> {
         Self::new(Side::Hub(hub.clone()), config.devices.as_ref()?.silent_alert_after_s, monitoring)
+    }
+
+    #[cfg(feature = "sql")]
+    pub(crate) fn of_rollouts(hub: &Hub, monitoring: &Monitoring) -> Self {
+        Self {
+            side: Side::Rollouts(hub.clone()),
+            patience: MAX_CHECK_INTERVAL,
+            monitoring: monitoring.clone(),
+        }
     }
 
     fn new(side: Side, seconds: u64, monitoring: &Monitoring) -> Option<Self> {
@@ -106,6 +121,14 @@ impl DeviceFaults {
                 }
                 set_faults(&self.monitoring, DEVICE_SILENT, faults);
             }
+            #[cfg(feature = "sql")]
+            Side::Rollouts(hub) => {
+                let Ok(sets) = hub.sets().snapshots(|_| true).await else { return };
+                let failed = sets.iter().filter_map(|set| {
+                    Some((format!("{DEVICES_KIND}/{}", set.name).into(), set.rollout.fault(&set.devices)?))
+                });
+                set_faults(&self.monitoring, DEVICE_ROLLOUT_FAILED, failed.map(rollout_fault).collect());
+            }
         }
     }
 }
@@ -117,6 +140,8 @@ impl HostService for DeviceFaults {
             Side::Device(_) => "sync faults",
             #[cfg(feature = "sql")]
             Side::Hub(_) => "silent devices",
+            #[cfg(feature = "sql")]
+            Side::Rollouts(_) => "failed rollouts",
         };
         let watcher = self.clone();
         startup.tasks.start(name, FailurePolicy::Restart, move |stop| {

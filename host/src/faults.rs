@@ -133,7 +133,7 @@ impl FaultWatcher {
     }
 }
 
-fn rollout_fault((name, state): (Text, RolloutState)) -> (Text, String) {
+pub(crate) fn rollout_fault((name, state): (Text, RolloutState)) -> (Text, String) {
     let outcome = if state == RolloutState::RolledBack { "was rolled back" } else { "has failed" };
     let message = format!("the rollout `{name}` {outcome}");
     (name, message)

@@ -83,6 +83,7 @@ pub(super) enum Command {
     Backup(backup::Args),
     /// Create the data folder of a host from a backup
     Restore(backup::Args),
+    Upgrade(super::upgrade::Args),
     Validate(validate::Args),
     Eval(eval::Args),
     Test(test::Args),

@@ -73,7 +73,7 @@ fn parse_arguments(mut arguments: Vec<OsString>) -> Result<Cli, clap::Error> {
 /// Runs the command named by the process arguments, with the built-in node types. [`main_with`] adds others.
 #[must_use]
 pub fn main() -> ExitCode {
-    match container::init::supervise() {
+    match container::init::supervise().or_else(super::upgrade::device::supervise_trial) {
         Some(supervised) => supervised.unwrap_or_else(|error| report_error(&error)),
         None => run_command(std::env::args_os().collect()),
     }
@@ -130,6 +130,7 @@ fn run_command(arguments: Vec<OsString>) -> ExitCode {
         Command::Keys(args) => keys::main(args),
         Command::Backup(args) => super::backup::backup(args),
         Command::Restore(args) => super::backup::restore(args),
+        Command::Upgrade(args) => super::upgrade::main(args),
         Command::Audit(args) => audit::main(args),
         Command::Validate(args) => validate::main(args),
         Command::Eval(args) => eval::main(args),

@@ -14,8 +14,8 @@ const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Host commands",
         &[
-            "deploy", "start", "health", "doctor", "keys", "audit", "monitor", "backup", "restore", "fn",
-            "artifact", "data", "mcp",
+            "deploy", "start", "health", "doctor", "keys", "audit", "monitor", "backup", "restore",
+            "upgrade", "fn", "artifact", "data", "mcp",
         ],
     ),
     (

@@ -10,6 +10,7 @@ use kailash_core::{
     workflow::{Dialect, Document, Params, VAR_MISSING},
 };
 use kailash_host_api::rollouts::sets::StartedRollout;
+use kailash_host_fleet::functions::FunctionsSetup;
 use kailash_nodes::{
     ServiceOptions,
     pipeline::{self, FolderSource},
@@ -18,8 +19,8 @@ use kailash_nodes::{
 use reqwest::{Method, StatusCode, header::CONTENT_TYPE};
 
 use super::{
+    attachments::Attachments,
     custom_tool::CustomTool,
-    node_code::NodeCode,
     params::ParamArgs,
     refusal::Refusal,
     remote::{ClientError, HostClient, encode_segment},
@@ -84,7 +85,7 @@ pub(super) struct HostDocument {
     pub(super) workflow: Workflow,
     pub(super) document: serde_json::Value,
     pub(super) parameters: Map,
-    pub(super) code: NodeCode,
+    pub(super) code: Attachments,
     /// The text of the file, if it is YAML and means exactly `document`.
     text: Option<String>,
 }
@@ -104,13 +105,13 @@ impl HostDocument {
         if draft.name.is_empty() {
             draft.name = path.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
         }
-        let mut code = NodeCode::default();
+        let mut code = Attachments::default();
         let has_code = code.attach(&mut draft, path)?;
         let text =
             (source.syntax == Syntax::Yaml && params.is_empty() && !has_code).then(|| source.text.clone());
         params.set_vars(&mut draft)?;
         let loaded = params.load_files()?;
-        let (_, workflow) = workflow(source, draft).map_err(|mut refusal| {
+        let (_, workflow) = host_workflow(source, draft).map_err(|mut refusal| {
             let hint = "the document is checked here first: pass `--var NAME=VALUE`, or give the var a default, \
                         which `[vars]` of the host overrides";
             for issue in refusal.issues.iter_mut().filter(|issue| issue.code == VAR_MISSING) {
@@ -226,7 +227,25 @@ pub(super) fn is_stream(path: &Path) -> bool {
 
 /// Validates the document that was read from `source`, and builds its workflow.
 pub(super) fn workflow(source: SourceText, document: Document) -> Result<(SourceText, Workflow), Refusal> {
-    match WorkflowBuilder::from(document).build(&registry()) {
+    build(source, document, &registry())
+}
+
+/// Like [`workflow`], with the node types that only a host has. The result cannot run here.
+pub(super) fn host_workflow(
+    source: SourceText,
+    document: Document,
+) -> Result<(SourceText, Workflow), Refusal> {
+    let mut registry = registry();
+    FunctionsSetup::register(&mut registry);
+    build(source, document, &registry)
+}
+
+fn build(
+    source: SourceText,
+    document: Document,
+    registry: &Registry,
+) -> Result<(SourceText, Workflow), Refusal> {
+    match WorkflowBuilder::from(document).build(registry) {
         Ok(workflow) => Ok((source, workflow)),
         Err(issues) => Err(Refusal::in_source(source, issues)),
     }

@@ -23,6 +23,7 @@ mod alert;
 mod apply;
 mod args;
 mod artifact;
+mod attachments;
 mod audit;
 mod backup;
 #[cfg(feature = "redis")]
@@ -61,7 +62,6 @@ mod mcp;
 mod migrate;
 mod monitor;
 mod new;
-mod node_code;
 mod nodes;
 mod output_option;
 mod params;
@@ -88,6 +88,7 @@ mod telemetry;
 mod term;
 mod test;
 mod time_argument;
+mod upgrade;
 mod validate;
 mod warning;
 #[cfg(feature = "redis")]

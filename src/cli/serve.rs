@@ -3,7 +3,7 @@
 use std::{path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
-use futures_util::future::OptionFuture;
+use futures_util::{FutureExt, future::OptionFuture};
 use kailash_core::{
     Registry, Value, Workflow, path_text, secrets,
     validate::{Issue, Issues},
@@ -17,6 +17,7 @@ use kailash_host_base::{
     cluster_token::check_cluster_token,
     config::{Config, Layers, LogFormat},
     keys::Keys,
+    service::HostPurpose,
     tls::Tls,
 };
 use kailash_runtime::task;
@@ -31,6 +32,10 @@ use super::{
     refusal::Refusal,
     signals::StopSignals,
     term::{TermPainter, err, sanitize},
+    upgrade::{
+        device::{DeviceInstaller, replace_process},
+        trial,
+    },
 };
 
 const EXAMPLES: &str = "\
@@ -261,7 +266,10 @@ async fn serve(mut config: Config, telemetry: &TelemetryGuard) -> Result<ExitCod
     files::link(config.host.folder.as_deref()).map_err(Refusal::from)?;
     let socket = Socket::bind(&config.http, &keys).await.map_err(Refusal::from)?;
     let registry = super::load::registry();
-    let host = Arc::new(Host::start_with(config, registry).await.map_err(Refusal::from)?);
+    let installer = Arc::new(DeviceInstaller::new(&config.host.data));
+    let host =
+        Host::start_upgradable(HostPurpose::Serve, config, registry, Some(Arc::clone(&installer) as _));
+    let host = Arc::new(host.await.map_err(Refusal::from)?);
     telemetry.forward_warnings(&host);
     let listener =
         Listener::with_trials(socket, Arc::clone(&host), Some(run_trial)).map_err(Refusal::from)?;
@@ -269,10 +277,15 @@ async fn serve(mut config: Config, telemetry: &TelemetryGuard) -> Result<ExitCod
     let commands = serve_commands(&host, &stop);
     log_status(format, &format!("kailash serves {}", listener.url()))?;
     let serving = task::spawn(listener.serve(stop.clone(), RESPONSE_DRAIN_TIMEOUT));
-    super::systemd::report_ready();
-    let failed = tokio::select! {
-        _ = signals.next() => false,
-        () = host.failed() => true,
+    let running = async {
+        trial::until_ready(&host).boxed().await;
+        super::systemd::report_ready();
+        installer.restart_command(&host).boxed().await
+    };
+    let (failed, restart) = tokio::select! {
+        _ = signals.next() => (false, None),
+        restart = running => (false, Some(restart)),
+        () = host.failed() => (true, None),
     };
     // Shut down gracefully even if stderr is closed.
     drop(log_status(format, "stopping: active runs finish or are suspended"));
@@ -294,6 +307,9 @@ async fn serve(mut config: Config, telemetry: &TelemetryGuard) -> Result<ExitCod
     tokio::select! {
         served = shutdown => served.context("the HTTP listener failed")?,
         () = signals.forced() => return Ok(ExitCode::FAILURE),
+    }
+    if let Some(mut restart) = restart.filter(|_| !signals.has_received()) {
+        return Err(replace_process(&mut restart));
     }
     Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }

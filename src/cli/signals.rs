@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use rustix::process::Signal as Number;
 use tokio::{
     runtime::Builder,
@@ -39,6 +40,7 @@ pub(in crate::cli) struct StopSignals {
     /// None under `nohup`.
     hang_up: Option<Signal>,
     stop_requested: bool,
+    has_hung_up: bool,
 }
 
 impl StopSignals {
@@ -51,6 +53,7 @@ impl StopSignals {
             terminate: signal(SignalKind::terminate())?,
             hang_up: (!may_ignore_hang_up()).then(|| signal(SignalKind::hangup())).transpose()?,
             stop_requested: false,
+            has_hung_up: false,
         })
     }
 
@@ -59,7 +62,10 @@ impl StopSignals {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
-            Some(()) = async { self.hang_up.as_mut()?.recv().await } => return StopRequest::HangUp,
+            Some(()) = async { self.hang_up.as_mut()?.recv().await } => {
+                self.has_hung_up = true;
+                return StopRequest::HangUp;
+            }
         }
         if std::mem::replace(&mut self.stop_requested, true) {
             StopRequest::Forced
@@ -73,6 +79,11 @@ impl StopSignals {
         if !self.stop_requested {
             self.next().await;
         }
+    }
+
+    /// Returns whether a signal of any kind has arrived, without waiting for one.
+    pub(in crate::cli) fn has_received(&mut self) -> bool {
+        self.has_hung_up || self.any().now_or_never().is_some()
     }
 
     /// Waits for a signal that demands an immediate exit.

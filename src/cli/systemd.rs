@@ -16,7 +16,7 @@ pub(super) fn report_ready() {
     });
 }
 
-fn notify(state: &str) {
+pub(super) fn notify(state: &str) {
     let Some(path) = env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = UnixDatagram::unbound().and_then(|socket| socket.send_to(state.as_bytes(), path)) {
         tracing::warn!(%error, state, "cannot notify systemd");

@@ -148,7 +148,7 @@ fn first_version_that_fails_gives_back_what_it_took_over() {
     let site = plant();
     site.ok("workflow deploy plant/price.yaml");
     site.ok("schedule add yearly --workflow price --cron 0~0~9~9~*");
-    let failed = site.expect(1, "apply plant --min-calls 5 --deadline 0.5");
+    let failed = site.expect(1, "apply plant --min-calls 5 --deadline 3");
     assert!(
         failed.out.contains("~ workflow price (taken over)") && failed.err.contains("rolled back"),
         "{failed:?}"
@@ -220,4 +220,30 @@ fn time_that_an_item_has_lain_dead_is_no_latency() {
     site.ok("dlq retry all --flow ticks");
     let after = Wait::new("the item").blocking(|| Some(share()).filter(|node| node["given"] == 1));
     assert_eq!(after["age_p99_ms"], age, "{after}");
+}
+
+#[test]
+fn function_changes_and_leaves_with_its_set() {
+    let site = Site::start(Folder::new(), &[]);
+    let caller = "{ format: '2.0', outputs: { euros: call.output }, nodes: { call: { type: Function, config: { function: rate, input: [10] } } } }";
+    site.folder.write("plant/price.yaml", caller);
+    site.folder.write("plant/kailash.yaml", "functions: [rate.py]");
+    for rate in [2, 3] {
+        site.folder.write("plant/rate.py", format!("def handler(pieces): return pieces * {rate}"));
+        site.ok("apply plant");
+    }
+    assert_eq!(euros(&site), "30");
+    for line in ["fn deploy plant/rate.py", "fn remove rate"] {
+        assert!(site.expect(2, line).err.contains("belongs to the set `plant`"));
+    }
+
+    let site = site.restarted(&[]);
+    site.ok("rollout undo set/plant --wait");
+    assert!(site.ok("fn list").contains("rate"));
+    site.folder.write("plant/rate.py", "def handler(");
+    site.expect(1, "apply plant");
+    assert_eq!(euros(&site), "20");
+    site.folder.write("plant/kailash.yaml", "");
+    assert!(site.ok("apply plant --prune").contains("- function rate"));
+    assert!(site.kailash("fn invoke rate [1]").err.contains("function.not_found"));
 }

@@ -18,6 +18,7 @@ mod edge;
 mod editor_schema;
 mod expressions;
 mod files;
+mod fleet;
 mod flow;
 mod flow_documents;
 mod flow_failures;
@@ -67,6 +68,8 @@ pub(crate) mod site;
 mod stream_warnings;
 pub(crate) mod support;
 mod test_command;
+#[cfg(target_os = "linux")]
+mod upgrade;
 mod validate;
 #[cfg(target_os = "linux")]
 mod value_limits;

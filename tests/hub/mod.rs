@@ -25,6 +25,7 @@ mod enrolment;
 mod entries;
 mod pipelines;
 mod results;
+mod sets;
 mod simulated_device;
 mod storage;
 mod support;

@@ -1,6 +1,11 @@
 //! Tests of the view of a hub's devices: their state, results and conflicts.
 
-use kailash::host::{Host, config::Layers};
+use kailash::host::{
+    Host,
+    config::Layers,
+    uplink::{SetPhase, SetReport},
+};
+use kailash_host_base::service::HostPurpose;
 use serde_json::{Value, json};
 
 use crate::page::{appearance::assert_readable, browser::Browser, host::TestHost};
@@ -22,7 +27,7 @@ fn add_device(browser: &mut Browser, name: &str, site: &str) -> String {
     added["key"].as_str().unwrap().to_owned()
 }
 
-/// Starts a device that writes a setting, and syncs once.
+/// Starts a device that writes a setting, reports a failed set, and syncs once.
 fn write_on_device(hub: &TestHost, key: &str) {
     let data = tempfile::tempdir().unwrap();
     let settings = [
@@ -33,9 +38,12 @@ fn write_on_device(hub: &TestHost, key: &str) {
     ];
     let config = Layers::new().settings(settings.iter().map(String::as_str)).unwrap().config().unwrap();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let host = Host::start(config).await.unwrap();
+        let host = Host::start_for(HostPurpose::Run, config, kailash::catalog()).await.unwrap();
         let device = host.device.as_ref().unwrap();
         device.set_shared("settings/GREETING", Some(MARKUP.into())).await.unwrap();
+        let failed =
+            SetReport { phase: SetPhase::Failed, detail: Some(MARKUP.into()), ..SetReport::default() };
+        device.report_sets(|reports| drop(reports.insert("cold".into(), failed)));
         device.sync().await.unwrap();
         host.stop().await;
     });
@@ -64,6 +72,7 @@ fn devices_are_shown_with_their_results_as_text_and_a_conflict_is_settled() {
     assert_eq!(browser.js(&column("State")), "online,online");
     assert_eq!(browser.js(&column("Pending")), "0,unknown");
     assert_eq!(browser.js(&column("Labels")), format!("site=north,site={MARKUP}"));
+    assert!(browser.js(&column("Sets")).to_string().contains("failed"));
     assert_readable(&mut browser, "devices");
 
     browser.click("a[href='#/devices/van']");
@@ -74,6 +83,7 @@ fn devices_are_shown_with_their_results_as_text_and_a_conflict_is_settled() {
     browser.wait_until(&format!("{} === '[0,\"{MARKUP}\"]'", column("Output")));
 
     browser.js("location.hash = '#/devices/shop'");
+    browser.wait_until(&format!("{} === '{MARKUP}'", column("Detail")));
     browser.click("#conflicts button[aria-label$='from the device']");
     browser.wait_for_text("No conflicts.");
     let entries = browser.js("fetch('/devices/shop/entries').then((response) => response.json())");

@@ -17,4 +17,5 @@
 pub mod device;
 #[cfg(feature = "sql")]
 pub mod hub;
+pub mod selector;
 pub mod uplink;

@@ -9,6 +9,9 @@ use kailash_edge::{
 };
 use serde::{Deserialize, Serialize};
 
+/// The kind of the rollouts of functions.
+pub(crate) const FUNCTION_KIND: &str = "function";
+
 /// Identifies what is rolled out.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct SubjectKey {

@@ -64,7 +64,7 @@ use crate::{
     peer_availability::PeerAvailability,
     persistence::StateSaver,
     rollout_subjects, runtime,
-    sets::Sets,
+    sets::{Sets, devices::SetAgent},
     warming::WorkflowWarmer,
     webhook::Webhook,
 };
@@ -164,6 +164,8 @@ impl Host {
         let alert_workflow =
             alert_workflow.map(|name| AlertWorkflow::new(name, &identity.id, &monitoring, &workflows, &runs));
         let mut alert_delivery = AlertDelivery::of(&monitoring, webhook, alert_workflow);
+        // In a cluster, the set of one member would reach all.
+        let takes_sets = purpose == HostPurpose::Serve && cluster.streams().is_none();
         let mut device = None;
         if let Some(recorder) = result_recorder {
             let parts = DeviceParts {
@@ -175,6 +177,10 @@ impl Host {
                 unusable: &unusable,
             };
             let device = device.insert(Device::open(&recorder, &parts).await?);
+            if takes_sets {
+                // Before the first upload, so that no rollout passes over a device that restarts.
+                device.report_sets(|_| ());
+            }
             let service = DeviceService::new(device, &monitoring, alert_delivery.is_some());
             if let Some(delivery) = &mut alert_delivery {
                 delivery.uplink = Some(service.alerts.clone());
@@ -226,6 +232,8 @@ impl Host {
         startup
             .add_optional(hub.as_ref().and_then(|hub| DeviceFaults::of_hub(&config, hub, &monitoring)))
             .await;
+        #[cfg(feature = "sql")]
+        startup.add_optional(hub.as_ref().map(|hub| DeviceFaults::of_rollouts(hub, &monitoring))).await;
         startup.add_optional(alert_delivery).await;
         startup.add_optional(PeerAvailability::of(&cluster, &monitoring)).await;
         #[cfg(feature = "otlp")]
@@ -235,9 +243,12 @@ impl Host {
 
         // Last, because these give work to all others.
         let subjects = rollout_subjects::register(&rollouts, &workflows, &runs, &flows, device.as_ref());
-        let sets = Sets::new(&rollouts, subjects, &runs, &flows, &schedules, &placement);
+        let sets = Sets::new(&rollouts, subjects, &runs, &flows, &functions, &schedules, &placement);
         startup.add(rollouts.clone()).await;
         startup.add(schedules.clone()).await;
+        if let Some(device) = device.as_ref().filter(|_| takes_sets) {
+            startup.add(SetAgent::new(&config, &services, device, &sets, &artifacts)?).await;
+        }
 
         let host = Self {
             services: startup.finish(),

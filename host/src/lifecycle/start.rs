@@ -1,5 +1,7 @@
 //! The constructors of a [`Host`]: they open the data folder, and prepare the cluster and the services of the nodes.
 
+use std::sync::Arc;
+
 use kailash_core::{Registry, Result, Services};
 use kailash_edge::{coordination::Coordination, resources::Allocation, warming::Warming};
 use kailash_host_base::{
@@ -15,7 +17,7 @@ use kailash_host_runs::cluster::Cluster;
 use kailash_nodes::{ServiceOptions, policy::NodePolicy};
 
 use super::Host;
-use crate::{confinement, monitor, persistence, prices};
+use crate::{confinement, monitor, persistence, prices, sets::devices::ProgramInstaller};
 
 impl Host {
     /// Builds a host with every node type of this build.
@@ -37,7 +39,18 @@ impl Host {
     }
 
     #[doc(hidden)]
-    pub async fn start_for(purpose: HostPurpose, mut config: Config, registry: Registry) -> Result<Self> {
+    pub async fn start_for(purpose: HostPurpose, config: Config, registry: Registry) -> Result<Self> {
+        Self::start_upgradable(purpose, config, registry, None).await
+    }
+
+    /// With `installer`, the hub of a device can replace the program.
+    #[doc(hidden)]
+    pub async fn start_upgradable(
+        purpose: HostPurpose,
+        mut config: Config,
+        registry: Registry,
+        installer: Option<Arc<dyn ProgramInstaller>>,
+    ) -> Result<Self> {
         config.validate()?;
         if purpose == HostPurpose::Access {
             // Otherwise the host would listen for peers, vote, and announce itself.
@@ -47,7 +60,10 @@ impl Host {
         let policy = config.node_policy()?;
         let (identity, unusable) = open_data_folder(&config)?;
         let cluster = Cluster::prepare(&config, &identity);
-        let services = open_services(&config, policy, &cluster, &unusable).await?;
+        let mut services = open_services(&config, policy, &cluster, &unusable).await?;
+        if let Some(installer) = installer {
+            services = services.overlaid(installer);
+        }
         // Without the box, the nested futures bring a caller's crate to the compiler's recursion limit.
         Box::pin(Self::assemble(purpose, config, identity, unusable, registry, services, cluster)).await
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kailash_core::{
     Map, Result, Text, Value,
+    artifact::ArtifactHash,
     format::{document_of, write},
     from_value, to_ordered_value, value,
     workflow::Dialect,
@@ -54,8 +55,31 @@ pub(super) struct PlacedDefinition {
 pub(super) struct SetContent {
     pub(super) documents: BTreeMap<Text, SetDocument>,
     pub(super) schedules: BTreeMap<Text, ScheduleDefinition>,
+    /// The hosts also read this field to list functions and to route their calls.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) functions: BTreeMap<Text, SubjectVersion>,
     pub(super) vars: Map,
     pub(super) step: SetStep,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) hub: Option<HubMark>,
+}
+
+/// Marks a version that a device has got from its hub.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct HubMark {
+    /// The hub's name for it.
+    pub(super) version: Text,
+    pub(super) attempt: i64,
+    /// The program that it names.
+    pub(super) program: Option<ArtifactHash>,
+    /// The folders of its files.
+    pub(super) groups: BTreeSet<Text>,
+}
+
+impl HubMark {
+    pub(super) fn of(version: &SubjectVersion) -> Option<Self> {
+        from_value(version.payload.get("hub")?).ok()
+    }
 }
 
 /// How a version differs from the one before it.
@@ -66,6 +90,8 @@ pub(super) struct SetStep {
     pub(super) base: Option<Text>,
     /// The documents that are new or differ. The gates judge only their calls.
     pub(super) changed: BTreeSet<Text>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) changed_functions: BTreeSet<Text>,
     pub(super) pruned: BTreeMap<Text, MemberKind>,
     /// The schedules that this version replaces or prunes, with the progress and the owner that an undo gives back.
     pub(super) former_schedules: BTreeMap<Text, ScheduleRecord>,
@@ -79,7 +105,11 @@ impl SetContent {
     }
 
     pub(super) fn encode(&self) -> Result<SubjectVersion> {
-        SubjectVersion::of(to_ordered_value(self)?)
+        let mut encoded = SubjectVersion::of(to_ordered_value(self)?)?;
+        if let Some(mark) = &self.hub {
+            encoded.version = mark.version.clone();
+        }
+        Ok(encoded)
     }
 
     /// Returns a document with the vars of the set. A value that the document has fixed itself stays.

@@ -1,12 +1,15 @@
-//! Sets: workflows, flows, schedules and vars that one rollout stages, serves and undoes together.
+//! Sets: workflows, flows, functions, schedules and vars that one rollout stages, serves and undoes together.
 //!
 //! ```text
 //! request ──plan──> the next content ──rollout──> each host serves the documents (subject)
 //!                                          └─ at its end ─> the leader stores schedules and placed flows (shared)
 //! ```
 
+mod change;
 mod content;
+pub mod devices;
 mod difference;
+mod merge;
 mod plan;
 mod shared;
 mod subject;
@@ -15,14 +18,19 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value, validate::Issues, workflow::Document};
 use kailash_host_fleet::{
+    functions::{FunctionCode, Functions},
     placement::Placement,
-    rollouts::{HostSelector, RolloutOptions, RolloutRequest, RolloutStatus, Rollouts, SET_KIND},
+    rollouts::{HostSelector, RolloutOptions, RolloutRequest, RolloutStatus, Rollouts, SET_KIND, StableSet},
     schedules::{ScheduleDefinition, Schedules},
 };
 use kailash_host_runs::{flows::Flows, runs::Runs, workflows::Workflows};
 
-pub use self::plan::{ChangeAction, SetChange};
-use self::{content::SetContent, shared::SharedMembers, subject::SetSubject};
+pub use self::change::{ChangeAction, SetChange};
+use self::{
+    content::{HubMark, SetContent},
+    shared::SharedMembers,
+    subject::SetSubject,
+};
 use crate::rollout_subjects::DocumentSubjects;
 
 /// What a set should hold.
@@ -34,6 +42,8 @@ pub struct SetRequest {
     pub flows: Vec<Text>,
     /// The schedules, by name.
     pub schedules: BTreeMap<Text, ScheduleDefinition>,
+    /// The functions, by name.
+    pub functions: BTreeMap<Text, FunctionCode>,
     /// The values for the vars of the documents.
     pub vars: Map,
     /// The hosts that serve the set.
@@ -60,6 +70,7 @@ pub struct Sets {
     rollouts: Rollouts,
     workflows: Workflows,
     flows: Flows,
+    functions: Functions,
     runs: Runs,
     subjects: DocumentSubjects,
     shared: Arc<SharedMembers>,
@@ -72,6 +83,7 @@ impl Sets {
         subjects: DocumentSubjects,
         runs: &Runs,
         flows: &Flows,
+        functions: &Functions,
         schedules: &Schedules,
         placement: &Placement,
     ) -> Self {
@@ -81,11 +93,13 @@ impl Sets {
             schedules: schedules.clone(),
             placement: placement.clone(),
         });
-        rollouts.register(SET_KIND, Arc::new(SetSubject::new(subjects.clone(), flows, &shared)));
+        let subject = SetSubject::new(subjects.clone(), flows, functions.subject(), &shared);
+        rollouts.register(SET_KIND, Arc::new(subject));
         Self {
             rollouts: rollouts.clone(),
             workflows,
             flows: flows.clone(),
+            functions: functions.clone(),
             runs: runs.clone(),
             subjects,
             shared,
@@ -98,13 +112,25 @@ impl Sets {
     /// The issues of every member; code `set.taken` for a name that has another owner; `set.waiting` for a flow that
     /// cannot be pruned; those of [`Rollouts::start`].
     pub async fn apply(&self, name: &str, request: SetRequest) -> Result<AppliedSet, Issues> {
+        self.apply_marked(name, request, None).await
+    }
+
+    async fn apply_marked(
+        &self,
+        name: &str,
+        mut request: SetRequest,
+        hub: Option<HubMark>,
+    ) -> Result<AppliedSet, Issues> {
+        let required = request.functions.values().flat_map(|code| &code.spec.required_capabilities);
+        request.selector.capabilities.extend(required.cloned());
         let stable = self.rollouts.stable_set(name).await?;
+        check_origin(name, stable.as_ref(), hub.is_some())?;
         let plan = self.plan(name, stable.as_ref(), &request).await?;
-        if request.is_dry_run || !plan.needs_rollout {
+        if request.is_dry_run || !plan.needs_rollout && hub.is_none() {
             return Ok(AppliedSet { changes: plan.changes, rollout: None });
         }
         let SetRequest { selector, options, .. } = request;
-        let version = plan.content.encode()?;
+        let version = SetContent { hub, ..plan.content }.encode()?;
         let request = RolloutRequest { kind: SET_KIND.into(), name: name.into(), version, selector, options };
         let rollout = self.rollouts.start_after(request, stable.map(|stable| stable.version.hash)).await?;
         Ok(AppliedSet { changes: plan.changes, rollout: Some(rollout) })
@@ -180,6 +206,19 @@ impl Sets {
     fn contents(&self) -> impl Iterator<Item = (Text, SetContent)> {
         let versions = self.rollouts.set_versions().into_iter();
         versions.filter_map(|(set, version)| Some((set, SetContent::decode(&version).ok()?)))
+    }
+}
+
+/// Keeps a device's hub and its local users from replacing each other's sets.
+fn check_origin(name: &str, stable: Option<&StableSet>, is_from_hub: bool) -> Result<()> {
+    match stable.map(|stable| HubMark::of(&stable.version).is_some()) {
+        Some(true) if !is_from_hub => Err(conflict("set.taken", format!("the hub assigns the set `{name}`"))
+            .with_hint("apply its folder at the hub")),
+        Some(false) if is_from_hub => {
+            Err(conflict("set.taken", format!("the device has a set `{name}` of its own"))
+                .with_hint(format!("rename one, or run `kailash rollout remove set/{name}` on the device")))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -4,88 +4,22 @@ use std::collections::BTreeMap;
 
 use kailash_core::{
     Error, Map, Result, Text, Workflow,
-    format::{document_of, write},
-    nearest,
+    format::write,
     validate::{Issue, Issues},
     workflow::{Dialect, Params},
 };
 use kailash_host_fleet::{
-    rollouts::{DocumentKind, StableSet},
+    rollouts::{DocumentKind, SET_KIND, StableSet},
     schedules::ScheduleDefinition,
 };
 use kailash_host_runs::workflows::{check_name, without_mark};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 
 use super::{
-    SetRequest, Sets, conflict,
+    ChangeAction, SetChange, SetRequest, Sets, conflict,
     content::{MemberKind, SetContent, SetDocument, SetStep},
-    difference::describe,
+    merge::within,
     subject::{check_drained, stateful_node},
 };
-
-/// What a request does with one member of a set.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct SetChange {
-    /// What happens to it.
-    pub action: ChangeAction,
-    /// What it is.
-    #[schemars(extend("enum" = ["workflow", "flow", "placed flow", "schedule", "hosts"]))]
-    pub kind: String,
-    /// Its name.
-    pub name: Text,
-    /// The places at which it changes, with secrets masked.
-    pub details: Vec<String>,
-}
-
-/// What happens to a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum ChangeAction {
-    /// It is new.
-    Add,
-    /// It existed outside of the set, which takes it over.
-    Adopt,
-    /// It changes.
-    Change,
-    /// It stays as it is.
-    Unchanged,
-    /// The request lacks it, and it stays because that does not prune.
-    Keep,
-    /// It is pruned.
-    Remove,
-}
-
-impl SetChange {
-    fn new(action: ChangeAction, kind: &str, name: &str) -> Self {
-        Self { action, kind: kind.to_owned(), name: name.into(), details: Vec::new() }
-    }
-
-    /// Compares a member with its `own` version in the set, or else with one `outside`.
-    fn between<T: Serialize + PartialEq>(
-        kind: &str,
-        name: &str,
-        own: Option<&T>,
-        outside: Option<&T>,
-        new: &T,
-    ) -> Self {
-        let action = match (own, outside) {
-            (Some(own), _) if own == new => ChangeAction::Unchanged,
-            (Some(_), _) => ChangeAction::Change,
-            (None, Some(_)) => ChangeAction::Adopt,
-            (None, None) => ChangeAction::Add,
-        };
-        let details = own.or(outside).map(|old| describe(old, new)).unwrap_or_default();
-        Self { details, ..Self::new(action, kind, name) }
-    }
-
-    fn kept_unless(mut self, is_requested: bool) -> Self {
-        if !is_requested && self.action == ChangeAction::Unchanged {
-            self.action = ChangeAction::Keep;
-        }
-        self
-    }
-}
 
 pub(super) struct SetPlan {
     pub(super) content: SetContent,
@@ -115,7 +49,7 @@ impl Sets {
         request.options.validate()?;
         let current =
             stable.map(|stable| SetContent::decode(&stable.version)).transpose()?.unwrap_or_default();
-        let mut next = if request.prunes { SetContent::default() } else { current.clone() };
+        let mut next = current.merged(request)?;
         next.step = SetStep { base: stable.map(|stable| stable.version.hash.clone()), ..SetStep::default() };
         let mut planner = Planner {
             sets: self,
@@ -126,8 +60,8 @@ impl Sets {
             workflows: BTreeMap::new(),
             changes: Vec::new(),
         };
-        planner.add_request()?;
         planner.plan_members().await?;
+        planner.plan_functions().await?;
         let Planner { current, next, mut changes, .. } = planner;
         if let Some(stable) = stable.filter(|stable| stable.selector != request.selector) {
             changes.push(SetChange::between("hosts", name, Some(&stable.selector), None, &request.selector));
@@ -139,44 +73,12 @@ impl Sets {
             );
             changes.push(change);
         }
-        let is_change =
-            |change: &SetChange| !matches!(change.action, ChangeAction::Unchanged | ChangeAction::Keep);
-        let needs_rollout = changes.iter().any(is_change) || next.vars != current.vars;
+        let needs_rollout = changes.iter().any(SetChange::has_effect) || next.vars != current.vars;
         Ok(SetPlan { content: next, changes, needs_rollout })
     }
 }
 
 impl Planner<'_> {
-    fn add_request(&mut self) -> Result<(), Issues> {
-        let request = self.request;
-        for (name, document) in &request.documents {
-            let mut document = document_of(document).map_err(|issues| within(name, issues))?;
-            if document.name.is_empty() {
-                document.name = name.clone();
-            }
-            let kind = self.current.documents.get(name).map_or(MemberKind::Workflow, |member| member.kind);
-            self.next
-                .documents
-                .insert(name.clone(), SetDocument { kind, document: write(&document, Dialect::Own)? });
-        }
-        self.next.schedules.extend(request.schedules.clone());
-        if let Some(flow) = request.flows.iter().find(|flow| !request.documents.contains_key(*flow)) {
-            let error = Error::invalid("set.invalid", format!("there is no document for the flow `{flow}`"));
-            return Err(suggest(error.at("flows"), flow, request.documents.keys()).into());
-        }
-        let documents = self.next.documents.values().filter_map(|member| document_of(&member.document).ok());
-        let declared: Vec<Text> = documents.flat_map(|document| document.vars).map(|var| var.name).collect();
-        let is_new = |name: &Text| self.current.vars.get(name).is_none();
-        if let Some(var) = request.vars.keys().find(|name| is_new(name) && !declared.contains(name)) {
-            let error = Error::invalid("var.unknown", format!("no document of the set has a var `{var}`"));
-            return Err(suggest(error.at("vars"), var, declared.iter()).into());
-        }
-        // A secret that no document checks would be stored as it is.
-        let used = request.vars.iter().filter(|(name, _)| declared.contains(name));
-        self.next.vars = used.map(|(name, value)| (name.clone(), value.clone())).collect();
-        Ok(())
-    }
-
     /// Reports the issues of all members at once.
     async fn plan_members(&mut self) -> Result<(), Issues> {
         let mut issues: Vec<Issue> = Vec::new();
@@ -211,6 +113,22 @@ impl Planner<'_> {
             self.changes.push(SetChange::new(ChangeAction::Remove, "schedule", name));
         }
         if issues.is_empty() { Ok(()) } else { Err(Issues(issues)) }
+    }
+
+    async fn plan_functions(&mut self) -> Result<()> {
+        for change in SetChange::of_functions(&self.current, &self.next, self.request) {
+            let name = &change.name;
+            match self.sets.functions.rollout_of(name).await? {
+                Some((kind, _)) if kind != SET_KIND => return Err(rolled_out(&kind, name)),
+                Some((_, set)) if set != self.name => return Err(held_by(&set, name)),
+                _ => {}
+            }
+            if matches!(change.action, ChangeAction::Add | ChangeAction::Change) {
+                self.next.step.changed_functions.insert(name.clone());
+            }
+            self.changes.push(change);
+        }
+        Ok(())
     }
 
     async fn prune_document(&mut self, name: Text, kind: MemberKind) -> Result<()> {
@@ -303,10 +221,7 @@ impl Planner<'_> {
         if let Some(rollout) =
             DocumentKind::ALL.into_iter().find(|kind| sets.rollouts.exists(kind.as_str(), name))
         {
-            let rollout = format!("{}/{name}", rollout.as_str());
-            let message = format!("the rollout `{rollout}` owns the name `{name}`");
-            return Err(conflict("set.taken", message)
-                .with_hint(format!("remove it: `kailash rollout remove {rollout}`")));
+            return Err(rolled_out(rollout.as_str(), name));
         }
         if kind != MemberKind::PlacedFlow && sets.shared.placement.has_flow(name) {
             let message = format!("the cluster places the flow `{name}`");
@@ -364,23 +279,12 @@ fn check_no_parameters(name: &str, parameters: &Map) -> Result<()> {
         .with_hint("write them into its document, and deploy that once without `--param`"))
 }
 
+fn rolled_out(kind: &str, name: &str) -> Error {
+    conflict("set.taken", format!("the rollout `{kind}/{name}` owns the name `{name}`"))
+        .with_hint(format!("remove it: `kailash rollout remove {kind}/{name}`"))
+}
+
 fn held_by(set: &str, name: &str) -> Error {
     conflict("set.taken", format!("`{name}` belongs to the set `{set}`"))
         .with_hint("use another name, or prune it there")
-}
-
-fn suggest<'n>(error: Error, name: &str, known: impl Iterator<Item = &'n Text>) -> Error {
-    match nearest(name, known.map(Text::as_str)) {
-        Some(similar) => error.with_hint(format!("did you mean `{similar}`?")),
-        None => error,
-    }
-}
-
-/// Prefixes the places of `issues` with the member that has them.
-fn within(member: &str, mut issues: Issues) -> Issues {
-    for issue in &mut issues.0 {
-        issue.place =
-            Some(issue.place.take().map_or_else(|| member.to_owned(), |place| format!("{member}: {place}")));
-    }
-    issues
 }

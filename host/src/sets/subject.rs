@@ -1,7 +1,7 @@
-//! Rolls out a set on this host, by passing each of its documents to the subject of its kind.
+//! Rolls out a set on this host, by passing each of its members to the subject of its kind.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, Mutex, Weak},
 };
 
@@ -22,6 +22,7 @@ use crate::rollout_subjects::DocumentSubjects;
 pub(super) struct SetSubject {
     subjects: DocumentSubjects,
     flows: Flows,
+    functions: Arc<dyn RolloutSubject>,
     /// Weak, because schedules hold the rollouts that hold this subject.
     shared: Weak<SharedMembers>,
     sets: Mutex<HashMap<Text, LocalSet>>,
@@ -33,11 +34,25 @@ struct LocalSet {
     served_hash: Option<Text>,
     /// The changed documents of the version that was staged or served last.
     judged: Vec<(Text, MemberKind)>,
+    judged_functions: BTreeSet<Text>,
+    /// The functions that are staged or served. None outlives the process.
+    functions: BTreeSet<Text>,
 }
 
 impl SetSubject {
-    pub(super) fn new(subjects: DocumentSubjects, flows: &Flows, shared: &Arc<SharedMembers>) -> Self {
-        Self { subjects, flows: flows.clone(), shared: Arc::downgrade(shared), sets: Mutex::default() }
+    pub(super) fn new(
+        subjects: DocumentSubjects,
+        flows: &Flows,
+        functions: Arc<dyn RolloutSubject>,
+        shared: &Arc<SharedMembers>,
+    ) -> Self {
+        Self {
+            subjects,
+            flows: flows.clone(),
+            functions,
+            shared: Arc::downgrade(shared),
+            sets: Mutex::default(),
+        }
     }
 
     /// The hosts only register a placed flow. The cluster deploys it when the rollout has completed.
@@ -56,8 +71,23 @@ impl SetSubject {
 
     fn judge(&self, set: &str, content: &SetContent) {
         let changed = content.documents.iter().filter(|(name, _)| content.step.changed.contains(*name));
-        self.sets.locked().entry(set.into()).or_default().judged =
-            changed.map(|(name, member)| (name.clone(), member.kind)).collect();
+        self.local(set, |local| {
+            local.judged = changed.map(|(name, member)| (name.clone(), member.kind)).collect();
+            local.judged_functions.clone_from(&content.step.changed_functions);
+        });
+    }
+
+    fn local<T>(&self, set: &str, access: impl FnOnce(&mut LocalSet) -> T) -> T {
+        access(self.sets.locked().entry(set.into()).or_default())
+    }
+
+    async fn release_other_functions(&self, set: &str, content: &SetContent) -> Result<()> {
+        let kept = content.functions.keys().cloned().collect();
+        let known = self.local(set, |local| std::mem::replace(&mut local.functions, kept));
+        for name in known.iter().filter(|name| !content.functions.contains_key(*name)) {
+            self.functions.serve(name, None).await?;
+        }
+        Ok(())
     }
 
     /// Releases the documents of `set` that `content` lacks. A flow with durable links only stops.
@@ -92,6 +122,10 @@ impl RolloutSubject for SetSubject {
                 check_drained(&self.flows, name).await?;
             }
         }
+        for (name, version) in &content.functions {
+            self.local(set, |local| local.functions.insert(name.clone()));
+            self.functions.stage(name, version).await.map_err(|error| within(name, error))?;
+        }
         self.judge(set, &content);
         Ok(())
     }
@@ -103,6 +137,10 @@ impl RolloutSubject for SetSubject {
         members.sort_by_key(|(_, member)| member.kind == MemberKind::Flow);
         // First, because a renamed flow needs the port or the files of its former self.
         self.release_others(set, &content).await?;
+        // Functions come before the documents that call them, and leave after them.
+        for (name, version) in &content.functions {
+            self.functions.serve(name, Some(version)).await.map_err(|error| within(name, error))?;
+        }
         for (name, member) in members {
             let version = content.member_version(set, member)?;
             let served = match self.subject(member.kind) {
@@ -111,6 +149,7 @@ impl RolloutSubject for SetSubject {
             };
             served.map_err(|error| within(name, error))?;
         }
+        self.release_other_functions(set, &content).await?;
         self.judge(set, &content);
         let mut sets = self.sets.locked();
         match version {
@@ -156,7 +195,9 @@ impl RolloutSubject for SetSubject {
     }
 
     fn observed(&self, set: &str) -> CallSample {
-        CallSample::merge(self.judged(set).map(|(name, subject)| subject.observed(&name)))
+        let functions = self.local(set, |local| local.judged_functions.clone());
+        let functions = functions.iter().map(|name| self.functions.observed(name));
+        CallSample::merge(self.judged(set).map(|(name, subject)| subject.observed(&name)).chain(functions))
     }
 
     async fn hold_failed_items(&self, set: &str, holds: bool) -> Result<()> {

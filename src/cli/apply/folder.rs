@@ -13,15 +13,22 @@ use kailash_core::{
     validate::Issue,
     workflow::{Dialect, Document, VAR_MISSING},
 };
+use kailash_host::sets::devices::DeviceTarget;
 use kailash_host_api::rollouts::sets::ApplyRequest;
+use kailash_host_devices::selector::DeviceSelector;
 use kailash_host_fleet::{rollouts::HostSelector, schedules::ScheduleDefinition};
 use kailash_host_runs::workflows::MANIFEST_STEM;
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::{
+    Deserialize, Deserializer,
+    de::{DeserializeOwned, Error as _},
+};
 
+use super::devices::DevicePacker;
 use crate::cli::{
+    attachments::Attachments,
     deploy::DeploySettings,
+    function::read_function,
     load,
-    node_code::NodeCode,
     params::{VarArgs, parse_file},
     refusal::Refusal,
     source::SourceText,
@@ -35,15 +42,26 @@ struct Manifest {
     flows: Vec<Text>,
     schedules: BTreeMap<Text, ScheduleDefinition>,
     vars: Map,
+    functions: Vec<PathBuf>,
     hosts: HostSelector,
+    #[serde(deserialize_with = "never_null")]
+    devices: Option<DeviceSelector>,
+    program: Vec<PathBuf>,
     deploy: DeploySettings,
+}
+
+/// An empty `devices:` must mean neither the hub itself nor all of its devices.
+fn never_null<'de, D: Deserializer<'de>>(value: D) -> Result<Option<DeviceSelector>, D::Error> {
+    let empty =
+        || D::Error::custom("`devices` is empty: give it `labels` or `names`, or write `{}` for all devices");
+    Option::deserialize(value)?.ok_or_else(empty).map(Some)
 }
 
 /// What a folder holds.
 pub(in crate::cli) struct SetFolder {
     pub(in crate::cli) name: Text,
     pub(in crate::cli) request: ApplyRequest,
-    pub(super) code: NodeCode,
+    pub(super) code: Attachments,
     pub(in crate::cli) documents: Vec<Document>,
     pub(in crate::cli) deploy: DeploySettings,
 }
@@ -61,21 +79,42 @@ pub(in crate::cli) fn read(folder: &Path, var_args: &VarArgs) -> Result<SetFolde
             return Err(twice(other, file, "have the same name"));
         }
     }
-    let Manifest { name, flows, schedules, mut vars, hosts, deploy } = manifest;
+    let Manifest { name, flows, schedules, mut vars, functions, hosts, devices, program, deploy } = manifest;
+    let name = name_or_default(name, folder)?;
     vars.extend(var_args.values(documents.values().flat_map(|(.., document)| &document.vars))?);
     let mut request = ApplyRequest { flows, schedules, vars, selector: hosts, ..ApplyRequest::default() };
-    let mut code = NodeCode::default();
+    let mut code = Attachments::default();
+    for path in functions {
+        let function = read_function(&folder.join(path), &mut code)?;
+        if let Some(other) = request.functions.insert(function.spec.id.clone(), function) {
+            let message = format!("two functions have the name `{}`", other.spec.id);
+            return Err(Error::invalid("set.invalid", message).at("functions").into());
+        }
+    }
     let mut checked = Vec::new();
     for (name, (file, source, mut document)) in documents {
         let has_code = code.attach(&mut document, file)?;
-        request.documents.insert(name.clone(), write(&document, Dialect::Own)?);
         if source.syntax == Syntax::Yaml && !has_code {
             request.sources.insert(name, source.text.clone());
         }
         check(source, document.clone(), &request.vars)?;
         checked.push(document);
     }
-    Ok(SetFolder { name: name_or_default(name, folder)?, request, code, documents: checked, deploy })
+    if let Some(selector) = devices {
+        let target = DeviceTarget { selector, ..DeviceTarget::default() };
+        let mut packer = DevicePacker { set: &name, folder, target, attachments: &mut code };
+        packer.add_programs(&program)?;
+        checked.iter_mut().try_for_each(|document| packer.add_files_of(document))?;
+        request.vars = packer.relocate_all(&request.vars)?;
+        request.devices = Some(packer.target);
+    } else if !program.is_empty() {
+        let error = Error::invalid("set.invalid", "only a folder with `devices` can have a `program`");
+        return Err(error.with_hint("upgrade hosts with `kailash upgrade` or `kailash deploy up`").into());
+    }
+    for document in &checked {
+        request.documents.insert(document.name.clone(), write(document, Dialect::Own)?);
+    }
+    Ok(SetFolder { name, request, code, documents: checked, deploy })
 }
 
 /// Returns the name of the set in `folder`, even if its documents or its other settings are invalid.
@@ -145,7 +184,7 @@ fn read_manifest<M: Default + DeserializeOwned>(file: &Path) -> Result<M, Refusa
 /// Validates a document here, where errors have lines. A var may be set by the host alone, which then decides.
 fn check(source: SourceText, mut document: Document, vars: &Map) -> Result<(), Refusal> {
     document.default_vars_to(vars);
-    match load::workflow(source, document) {
+    match load::host_workflow(source, document) {
         Err(refusal) if refusal.issues.iter().all(|issue| issue.code != VAR_MISSING) => Err(refusal),
         _ => Ok(()),
     }

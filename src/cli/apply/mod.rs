@@ -1,5 +1,6 @@
-//! `kailash apply`: makes a host or a cluster run what a folder holds.
+//! `kailash apply`: makes a host, a cluster or the devices of a hub run what a folder holds.
 
+mod devices;
 pub(super) mod folder;
 
 use std::{
@@ -11,7 +12,7 @@ use std::{
 
 use anyhow::Result;
 use kailash_host::sets::{ChangeAction, SetChange};
-use kailash_host_api::rollouts::sets::{ApplyRequest, ApplyResponse, StartedRollout};
+use kailash_host_api::rollouts::sets::{ApplyRequest, ApplyResponse};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
@@ -21,7 +22,7 @@ use super::{
     params::VarArgs,
     refusal::Refusal,
     remote::{HostClient, HostOptions, encode_segment},
-    rollout::{OptionFlags, wait_for_set},
+    rollout::{OptionFlags, wait_for_version},
     term::{TermPainter, err, out, sanitize},
 };
 
@@ -35,10 +36,11 @@ Examples:
   kailash apply plant --prune            also delete what the folder no longer holds
   kailash rollout undo set/plant         return to what was applied before
 
-The folder holds workflow documents, and may have a `kailash.yaml` with `name`, `flows`, `schedules`, `vars`, `hosts` and `deploy`.
+The folder holds workflow documents, and may have a `kailash.yaml` with `name`, `flows`, `functions`, `schedules`, `vars`,
+`hosts` and `deploy`. With `devices`, a hub rolls it out to these as devices/NAME, with a canary first, and `program` upgrades them.
 Exit status: 0 the hosts run the folder, 1 the rollout has failed, 2 refused.";
 
-/// Make a host or a cluster run the workflows, flows and schedules of a folder
+/// Make hosts or devices run the workflows, flows, functions and schedules of a folder
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
@@ -50,6 +52,12 @@ pub(super) struct Args {
     /// Delete what was applied before and is no longer in the folder; a flow with waiting items is refused
     #[arg(long)]
     prune: bool,
+    /// File with the secret key that signs code and files, from `kailash artifact keygen`
+    #[arg(long, value_name = "KEYFILE")]
+    sign: Option<PathBuf>,
+    /// Return when the rollout has started
+    #[arg(long)]
+    no_wait: bool,
     #[command(flatten)]
     vars: VarArgs,
     #[command(flatten)]
@@ -66,11 +74,16 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let mut set = folder::read(&args.folder, &args.vars)?;
     let options = serde_json::from_value(args.options.to_json())?;
     set.request = ApplyRequest { options, prune: args.prune, dry_run: args.dry_run, ..set.request };
-    block_on(deliver(&set, &args.host.client()?, args.json))?
+    set.code.sign_with(args.sign.as_deref())?;
+    let client = args.host.client()?;
+    if args.no_wait {
+        return block_on(send(&set, &client, args.json))?.map(|_| ExitCode::SUCCESS);
+    }
+    block_on(deliver(&set, &client, args.json))?
 }
 
-/// Sends `set` to a host, prints the changes, and waits for their rollout.
-pub(super) async fn deliver(set: &SetFolder, client: &HostClient, as_json: bool) -> Result<ExitCode> {
+/// Sends `set` to a host, and prints the changes.
+async fn send(set: &SetFolder, client: &HostClient, as_json: bool) -> Result<ApplyResponse<Json>> {
     let SetFolder { name, request, code, .. } = set;
     if !request.dry_run {
         code.upload(client).await.map_err(Refusal::from)?;
@@ -79,10 +92,18 @@ pub(super) async fn deliver(set: &SetFolder, client: &HostClient, as_json: bool)
     let response: ApplyResponse<Json> =
         client.send_json(Method::POST, &path, request).await.map_err(Refusal::from)?;
     print_changes(&response.changes, as_json)?;
+    Ok(response)
+}
+
+/// Like [`send`], and waits for the rollout.
+pub(super) async fn deliver(set: &SetFolder, client: &HostClient, as_json: bool) -> Result<ExitCode> {
+    let SetFolder { name, request, .. } = set;
+    let response = send(set, client, as_json).await?;
     match response.rollout {
         Some(rollout) => {
-            let version = rollout["version"].as_str().unwrap_or_default().into();
-            let code = wait_for_set(client, &StartedRollout { set: name.clone(), version }).await?;
+            let [kind, version] =
+                ["kind", "version"].map(|field| rollout[field].as_str().unwrap_or_default());
+            let code = wait_for_version(client, kind, name, version).await?;
             if code == ExitCode::SUCCESS {
                 report_kept_flows(client, &response.changes).await?;
             }

@@ -29,7 +29,7 @@ pub(super) fn create(path: &Path) -> Result<SigningKey> {
     text.parse()
 }
 
-pub(super) fn read(path: &Path) -> Result<SigningKey> {
+pub(in crate::cli) fn read(path: &Path) -> Result<SigningKey> {
     let mut text = Vec::new();
     let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut text));
     read.map_err(|error| Error::io(path, error))?;

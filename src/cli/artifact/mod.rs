@@ -1,9 +1,10 @@
 //! `kailash artifact`: stores files and folders on a host by the hash of their content, and fetches them.
 
 mod download;
-mod keyfile;
+pub(super) mod keyfile;
 mod list;
 pub(super) mod progress;
+pub(super) mod signature_file;
 mod transfer;
 mod upload;
 
@@ -17,7 +18,7 @@ use std::{
 use anyhow::Result;
 use clap::Subcommand;
 use kailash_core::artifact::{ArtifactHash, ArtifactInfo};
-use kailash_host_base::artifacts::SignerKey;
+use kailash_host_base::artifacts::{SignerKey, SigningKey};
 use kailash_nodes::dataset::DatasetManifest;
 use serde_json::json;
 
@@ -94,6 +95,14 @@ enum ArtifactCommand {
     },
     /// Check the content and the signature of a file or a data set, without saving it
     Verify(SourceArgs),
+    /// Sign a local file, such as an archive of the program, and write the signature to FILE.sig
+    Sign {
+        /// File to sign
+        file: PathBuf,
+        /// File with the secret key, from `kailash artifact keygen`
+        #[arg(value_name = "KEYFILE")]
+        key: PathBuf,
+    },
     /// Create a key that signs artifacts, and print its public key
     Keygen {
         /// File to create for the secret key
@@ -165,29 +174,25 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         ArtifactCommand::List { host, json } => {
             list::print(&host.client()?, *json).map(|()| ExitCode::SUCCESS)
         }
+        ArtifactCommand::Sign { file, key } => {
+            let signed = keyfile::read(key).and_then(|key| signature_file::create(file, &key));
+            print_line(signed.map_err(Refusal::from)?.display()).map(|()| ExitCode::SUCCESS)
+        }
         ArtifactCommand::Keygen { file } => {
             print_line(keyfile::create(file).map_err(Refusal::from)?.public_key()).map(|()| ExitCode::SUCCESS)
         }
     }
 }
 
-/// Uploads the file at `path`, signed with the key in the file `sign`, and returns its hash.
-pub(super) fn put_file(host: &HostOptions, path: &Path, sign: Option<&Path>) -> Result<ArtifactHash> {
-    let key = sign.map(keyfile::read).transpose().map_err(Refusal::from)?;
-    let mut client = ArtifactClient::new(host.client()?, Duration::from_secs(DEFAULT_RETRY_SECONDS), true);
-    let report = block_on(upload::put(&mut client, path, key.as_ref(), |_| true))?;
-    client.progress.finish();
-    Ok(report.map_err(Refusal::from)?.info.hash)
-}
-
 /// Uploads a file, or the entries of a folder that `is_wanted` accepts, and returns its hash.
 pub(super) async fn put_some(
     host: &HostClient,
     path: &Path,
+    key: Option<&SigningKey>,
     is_wanted: fn(&Path) -> bool,
 ) -> Result<ArtifactHash, ClientError> {
     let mut client = ArtifactClient::new(host.clone(), Duration::from_secs(DEFAULT_RETRY_SECONDS), true);
-    let report = upload::put(&mut client, path, None, is_wanted).await;
+    let report = upload::put(&mut client, path, key, is_wanted).await;
     client.progress.finish();
     Ok(report?.info.hash)
 }

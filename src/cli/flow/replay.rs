@@ -14,9 +14,9 @@ use kailash_nodes::policy::NodePolicy;
 use super::watch::write_error;
 use crate::{
     cli::{
+        attachments::Attachments,
         entry::exit_with,
         load::{WorkflowArgs, services},
-        node_code::NodeCode,
         params::ParamArgs,
         refusal::Refusal,
         run::report_refusal,
@@ -103,7 +103,7 @@ fn replay(args: &Args) -> Result<kailash_core::Result<ReplayReport>, Refusal> {
     let recording = Recording::open(&folder)?;
     // With the hash of its code in its config, a changed `Python` node has another digest.
     let (source, workflow, params, _) = WorkflowArgs::new(&args.flow, &args.params)
-        .prepare(|document| NodeCode::default().attach(document, &args.flow))?;
+        .prepare(|document| Attachments::default().attach(document, &args.flow))?;
     let replay = Replay {
         workflow,
         params,

@@ -6,11 +6,11 @@ use std::{
     process::ExitCode,
 };
 
-use anyhow::{Context, Result};
-use kailash_core::{Error, Text, artifact::ArtifactHash};
+use anyhow::Result;
+use kailash_core::{Error, Text};
 use kailash_functions::{FolderGrant, FunctionSpec};
 use kailash_host_api::functions::DeploymentResponse;
-use kailash_host_fleet::functions::{FunctionLanguage, check_name};
+use kailash_host_fleet::functions::{FunctionCode, FunctionLanguage, check_name};
 use reqwest::Method;
 use serde_json::json;
 
@@ -19,7 +19,7 @@ use super::{
     manifest::{Manifest, project_folder},
 };
 use crate::cli::{
-    artifact,
+    attachments::Attachments,
     journal::block_on,
     refusal::Refusal,
     remote::HostOptions,
@@ -131,44 +131,50 @@ fn unset_variable(name: &str) -> Error {
 }
 
 impl DeployFunctionArgs {
-    /// Returns the file with the code, and the definition.
-    fn read(&self) -> Result<(PathBuf, FunctionSpec), Error> {
-        let (file, mut spec) = if let Some(folder) = project_folder(&self.path) {
-            let Manifest { module, spec, .. } = Manifest::read(folder)?;
-            (module, spec)
-        } else {
-            let name = self.path.file_stem().unwrap_or_default().to_string_lossy();
-            (self.path.clone(), FunctionSpec::new(&*name))
-        };
-        if !file.is_file() {
-            let error = Error::io(&file, std::io::ErrorKind::NotFound.into());
-            return Err(error.with_hint("check the path; `kailash fn build` builds the module of a project"));
-        }
+    fn read(&self, attachments: &mut Attachments) -> Result<FunctionCode, Error> {
+        let mut code = read_function(&self.path, attachments)?;
+        let spec = &mut code.spec;
         if let Some(name) = self.name.as_deref() {
             spec.id = name.into();
             spec.name = name.into();
         }
-        spec.version = self.version_name.as_deref().map_or(spec.version, Text::from);
-        self.spec.apply(&mut spec)?;
+        if let Some(version) = self.version_name.as_deref() {
+            spec.version = version.into();
+        }
+        self.spec.apply(spec)?;
         check_name(&spec.id)?;
-        spec.validate().map(|()| (file, spec))
+        spec.validate().map(|()| code)
     }
 }
 
-/// Uploads the code in `file`. Hosts read source only as UTF-8 without a byte order mark.
-fn upload(args: &DeployFunctionArgs, file: &Path) -> Result<ArtifactHash> {
-    let Some(source) = read_source(file).map_err(Refusal::from)? else {
-        return artifact::put_file(&args.host, file, args.sign.as_deref());
+/// Reads the project or the file at `path`, and adds its code to `attachments`.
+pub(in crate::cli) fn read_function(
+    path: &Path,
+    attachments: &mut Attachments,
+) -> Result<FunctionCode, Error> {
+    let (file, spec) = if let Some(folder) = project_folder(path) {
+        let Manifest { module, spec, .. } = Manifest::read(folder)?;
+        (module, spec)
+    } else {
+        (path.to_owned(), FunctionSpec::new(&*path.file_stem().unwrap_or_default().to_string_lossy()))
     };
-    let mut copy = tempfile::NamedTempFile::new().context("cannot create a temporary file")?;
-    copy.write_all(source.as_bytes()).context("cannot write a temporary file")?;
-    artifact::put_file(&args.host, copy.path(), args.sign.as_deref())
+    if !file.is_file() {
+        let error = Error::io(&file, std::io::ErrorKind::NotFound.into());
+        return Err(error.with_hint("check the path; `kailash fn build` builds the module of a project"));
+    }
+    // Hosts read source only as UTF-8 without a byte order mark.
+    let hash = match read_source(&file)? {
+        Some(source) => attachments.add_text(&source)?,
+        None => attachments.add(&file)?,
+    };
+    let language = if is_python(&file) { FunctionLanguage::Python } else { FunctionLanguage::Wasm };
+    Ok(FunctionCode { hash, language, spec })
 }
 
 pub(super) fn run(args: &DeployFunctionArgs) -> Result<ExitCode> {
-    let (file, spec) = args.read().map_err(Refusal::from)?;
-    let hash = upload(args, &file)?;
-    let language = if is_python(&file) { FunctionLanguage::Python } else { FunctionLanguage::Wasm };
+    let mut attachments = Attachments::default();
+    let FunctionCode { hash, language, spec } = args.read(&mut attachments).map_err(Refusal::from)?;
+    attachments.sign_with(args.sign.as_deref())?;
     let request = json!({
         "hash": hash, "language": language, "spec": spec,
         "selector": args.rollout.selector(), "rollout": args.rollout.options(),
@@ -176,6 +182,7 @@ pub(super) fn run(args: &DeployFunctionArgs) -> Result<ExitCode> {
     let client = args.host.client()?;
     let name = spec.id.as_str();
     block_on(async {
+        attachments.upload(&client).await.map_err(Refusal::from)?;
         let path = format!("functions/{name}");
         let started: DeploymentResponse =
             client.send_json(Method::PUT, &path, &request).await.map_err(Refusal::from)?;

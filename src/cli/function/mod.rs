@@ -13,6 +13,8 @@ use anyhow::Result;
 use clap::Subcommand;
 use kailash_host_fleet::functions::check_name;
 
+pub(super) use self::deploy::read_function;
+
 const EXAMPLES: &str = "\
 Examples:
   kailash fn new convert --language rust              create a project

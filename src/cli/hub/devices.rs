@@ -7,7 +7,7 @@ use kailash_core::{Text, Value, to_value, value};
 use kailash_host_api::listing::Unreadable;
 use kailash_host_devices::{
     hub::{CodeRequest, DevicePage, DeviceSummary, DeviceUpdate, EnrolmentCode, HubBackup, NewDevice},
-    uplink::DeviceCredentials,
+    uplink::{DeviceCredentials, SetPhase, SetReport},
 };
 use kailash_nodes::AtomicFile;
 use reqwest::Method;
@@ -114,8 +114,18 @@ pub(super) async fn list(client: &DataClient, labels: &[(Text, Text)]) -> Result
         }
     };
     warn_of_unreadable(&whole.unreadable)?;
-    let heading =
-        ["DEVICE", "STATUS", "LAST CONTACT", "RESULTS", "PENDING", "CONFLICTS", "PIPELINES", "LABELS"];
+    let heading = [
+        "DEVICE",
+        "STATUS",
+        "LAST CONTACT",
+        "RESULTS",
+        "PENDING",
+        "CONFLICTS",
+        "PIPELINES",
+        "LABELS",
+        "RELEASE",
+        "SETS",
+    ];
     let rows = whole.devices.iter().map(|device| {
         [
             device.name.to_string(),
@@ -126,6 +136,8 @@ pub(super) async fn list(client: &DataClient, labels: &[(Text, Text)]) -> Result
             device.conflicts.to_string(),
             one_line(&pairs(&device.assigned, '@'), MAX_CELL_WIDTH),
             pairs(&device.labels, '='),
+            or_dash(device.report.as_ref().map(|report| &report.release)),
+            pairs(&sets_of(device).map(|(name, set)| (name.clone(), set_summary(set))).collect(), '@'),
         ]
     });
     let lines = aligned([heading.map(str::to_owned)].into_iter().chain(rows));
@@ -152,6 +164,20 @@ pub(super) async fn backup(client: &DataClient) -> Result<ExitCode> {
     client.print(&response, [escaped(&path.to_string_lossy())])
 }
 
+fn sets_of(device: &DeviceSummary) -> impl Iterator<Item = (&Text, &SetReport)> {
+    device.report.iter().flat_map(|report| &report.sets).flatten()
+}
+
+/// Returns the version that runs, and what has become of another one.
+fn set_summary(set: &SetReport) -> String {
+    let serving = set.serving.as_deref().unwrap_or("none");
+    match set.phase {
+        SetPhase::Running => serving.to_owned(),
+        SetPhase::Failed => format!("{serving} ({} failed)", set.version),
+        _ => format!("{serving} (applying {})", set.version),
+    }
+}
+
 fn details(device: &DeviceSummary) -> Vec<String> {
     let location = device.location.map(|at| format!("{},{}", at.latitude, at.longitude));
     let mut facts = vec![
@@ -176,5 +202,9 @@ fn details(device: &DeviceSummary) -> Vec<String> {
             ("release", report.release.to_string()),
         ]);
     }
+    facts.extend(sets_of(device).map(|(name, set)| {
+        let detail = set.detail.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
+        ("set", format!("{name}@{}{detail}", set_summary(set)))
+    }));
     aligned(facts.into_iter().map(|(name, value)| [name.to_owned(), value]))
 }

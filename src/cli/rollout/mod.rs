@@ -10,5 +10,5 @@ pub(super) use self::{
     command::{Args, main},
     flags::{OptionFlags, RolloutFlags},
     fleet::{Args as FleetArgs, main as fleet},
-    progress::{wait, wait_for_set},
+    progress::{wait, wait_for_set, wait_for_version},
 };

@@ -20,6 +20,10 @@ use crate::cli::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How often, and for how many devices, the progress says what they wait for.
+const NOTE_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_NOTES: usize = 10;
+
 /// For how long the host may be unavailable, as during an election, before the command gives up.
 const MAX_OUTAGE: Duration = Duration::from_secs(30);
 
@@ -30,10 +34,20 @@ pub(in crate::cli) async fn wait(client: &HostClient, kind: &str, name: &str) ->
     Ok(if report.state == "completed" { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Like [`wait`], for the rollout of a set. It fails if another version has replaced the one that was `started`.
+/// Waits for the rollout that a deployment has `started`.
 pub(in crate::cli) async fn wait_for_set(client: &HostClient, started: &StartedRollout) -> Result<ExitCode> {
-    let (report, status) = follow(client, SET_KIND, &started.set).await?;
-    if status["version"] != started.version.as_str() {
+    wait_for_version(client, SET_KIND, &started.set, &started.version).await
+}
+
+/// Like [`wait`], for the rollout of a set. It fails if another version has replaced `version`.
+pub(in crate::cli) async fn wait_for_version(
+    client: &HostClient,
+    kind: &str,
+    set: &str,
+    version: &str,
+) -> Result<ExitCode> {
+    let (report, status) = follow(client, kind, set).await?;
+    if report.version != version {
         bail!("another rollout of the set has started; `kailash rollout status` shows it");
     }
     if report.state == "completed" {
@@ -43,6 +57,7 @@ pub(in crate::cli) async fn wait_for_set(client: &HostClient, started: &StartedR
                 "too few calls to judge it yet; if the next ones fail, it is undone with an alert"
             )?;
         }
+        report.notes().iter().try_for_each(|line| writeln!(err(), "{line}"))?;
         return Ok(ExitCode::SUCCESS);
     }
     report.details().iter().try_for_each(|line| writeln!(err(), "{line}"))?;
@@ -55,6 +70,8 @@ pub(super) async fn follow(client: &HostClient, kind: &str, name: &str) -> Resul
     let started = Instant::now();
     let mut status: Json = client.get_json(&path, &[]).await.map_err(Refusal::from)?;
     let mut shown = String::new();
+    let mut notes = Vec::new();
+    let mut noted_at = started;
     let mut answered_at = Instant::now();
     loop {
         let report: RolloutReport = client.decode(&status)?;
@@ -66,7 +83,15 @@ pub(super) async fn follow(client: &HostClient, kind: &str, name: &str) -> Resul
         if report.is_settled() {
             return Ok((report, status));
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        if noted_at.elapsed() > NOTE_INTERVAL {
+            let known = std::mem::replace(&mut notes, report.notes());
+            for note in notes.iter().filter(|note| !known.contains(note)).take(MAX_NOTES) {
+                writeln!(err(), "         {note}")?;
+            }
+            noted_at = Instant::now();
+        }
+        // The status of a fleet lists each device.
+        tokio::time::sleep(POLL_INTERVAL.max(Duration::from_millis(report.hosts.len() as u64))).await;
         match client.get_json(&path, &[]).await {
             Ok(current) => (status, answered_at) = (current, Instant::now()),
             Err(error) if error.transient && answered_at.elapsed() < MAX_OUTAGE => {}

@@ -1,5 +1,6 @@
 //! The status of a rollout as a host reports it, and its text.
 
+use kailash_host::sets::devices::DEVICES_KIND;
 use serde::Deserialize;
 
 use crate::cli::term::{aligned, one_line};
@@ -19,11 +20,11 @@ pub(super) struct RolloutReport {
     pub(super) version: String,
     previous: Option<String>,
     reason: Option<String>,
-    hosts: Vec<MemberReport>,
+    pub(super) hosts: Vec<MemberReport>,
 }
 
 #[derive(Debug, Deserialize)]
-struct MemberReport {
+pub(super) struct MemberReport {
     id: String,
     serving: Option<String>,
     #[serde(default)]
@@ -34,6 +35,7 @@ struct MemberReport {
     errors: u64,
     running: u64,
     p95_ms: Option<f64>,
+    error: Option<String>,
 }
 
 impl RolloutReport {
@@ -47,14 +49,23 @@ impl RolloutReport {
         let updated = self.updated_hosts();
         let names = match updated.len() {
             1..=5 => format!(": {}", updated.join(", ")),
+            0 if self.kind == DEVICES_KIND
+                && self.hosts.iter().all(|host| host.error.is_some())
+                && self.state == "pending" =>
+            {
+                "; it waits for a device, also if you end this command".into()
+            }
             _ => String::new(),
         };
         let state = self.shown_state().replace('_', " ");
         let count = updated.len();
         let total = self.hosts.len();
         let line = format!(
-            "{}/{}: {state}, version {} on {count} of {total} hosts",
-            self.kind, self.name, self.version
+            "{}/{}: {state}, version {} on {count} of {total} {}s",
+            self.kind,
+            self.name,
+            self.version,
+            self.member_noun()
         );
         one_line(&(line + &names), MAX_REASON_COLUMNS)
     }
@@ -62,8 +73,9 @@ impl RolloutReport {
     /// Returns the lines that explain the state: the reason, and a table of the hosts.
     pub(super) fn details(&self) -> Vec<String> {
         let or_dash = |version: &Option<String>| version.clone().unwrap_or_else(|| "-".to_owned());
+        let member = self.member_noun().to_uppercase();
         let header =
-            ["HOST", "SERVING", "STAGED", "READY", "CALLS", "ERRORS", "RUNNING", "P95"].map(str::to_owned);
+            [&member, "SERVING", "STAGED", "READY", "CALLS", "ERRORS", "RUNNING", "P95"].map(str::to_owned);
         let rows = self.hosts.iter().map(|host| {
             let p95 = host.p95_ms.filter(|ms| *ms > 0.0);
             [
@@ -81,7 +93,21 @@ impl RolloutReport {
             self.reason.iter().map(|reason| format!("reason: {}", one_line(reason, MAX_REASON_COLUMNS)));
         let table =
             if self.hosts.is_empty() { Vec::new() } else { aligned([header].into_iter().chain(rows)) };
-        reason.chain(table).collect()
+        reason.chain(table).chain(self.notes()).collect()
+    }
+
+    /// Returns a line for each device that is away, busy or has failed, unless the reason names it.
+    pub(super) fn notes(&self) -> Vec<String> {
+        let note = |host: &MemberReport| Some(format!("device `{}`: {}", host.id, host.error.as_ref()?));
+        let notes = self.hosts.iter().filter(|_| self.kind == DEVICES_KIND).filter_map(note);
+        notes
+            .filter(|note| Some(note) != self.reason.as_ref())
+            .map(|note| one_line(&note, MAX_REASON_COLUMNS))
+            .collect()
+    }
+
+    fn member_noun(&self) -> &'static str {
+        if self.kind == DEVICES_KIND { "device" } else { "host" }
     }
 
     /// Returns a table with a row for each rollout.

@@ -16,9 +16,11 @@ use tokio::{
 use super::{TestHub, completed};
 use crate::serve::support::TestServer;
 
-const KEYED_ROUTES: [&str; 5] = [
+const KEYED_ROUTES: [&str; 7] = [
     "POST /api/v1/edge/upload",
     "POST /api/v1/edge/sync",
+    "POST /api/v1/edge/release",
+    "POST /api/v1/edge/chunk",
     "POST /api/v1/edge/results",
     "GET /api/v1/edge/pipelines",
     "GET /api/v1/edge/pipelines/cold-room",

@@ -22,6 +22,7 @@ use super::{HostHub, on_device, on_hub, with_location};
 use crate::{
     access::Visibility::WholeHost,
     body::RequestBody,
+    caller::Caller,
     device_gate::off_executor,
     path::{PathParams, parse_query},
     problem::Problem,
@@ -140,6 +141,7 @@ async fn backup(HostHub(hub): HostHub) -> Result<Response, Problem> {
 }
 
 async fn list(
+    caller: Caller,
     HostHub(hub): HostHub,
     params: Result<Query<Vec<(String, String)>>, QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -148,7 +150,8 @@ async fn list(
     query.labels = labels;
     query.after = after;
     query.limit = limit;
-    let page = hub.devices(&query).await?;
+    let mut page = hub.devices(&query).await?;
+    page.devices.iter_mut().for_each(|device| redact(device, &caller));
     off_executor(move || json_response(StatusCode::OK, &page)).await?
 }
 
@@ -163,8 +166,22 @@ async fn create_code(HostHub(hub): HostHub, body: RequestBody) -> Result<Respons
     Ok(with_location(json_response(StatusCode::CREATED, &code)?, format!("/devices/{}", code.device)))
 }
 
-async fn get(HostHub(hub): HostHub, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
-    json_response(StatusCode::OK, &hub.device(&name).await?)
+async fn get(
+    caller: Caller,
+    HostHub(hub): HostHub,
+    PathParams(name): PathParams<String>,
+) -> Result<Response, Problem> {
+    let mut device = hub.device(&name).await?;
+    redact(&mut device, &caller);
+    json_response(StatusCode::OK, &device)
+}
+
+/// Removes messages, which may quote values, if the caller may not read outputs.
+fn redact(device: &mut DeviceSummary, caller: &Caller) {
+    let sets = device.report.as_mut().and_then(|report| report.sets.as_mut());
+    if let Some(sets) = sets.filter(|_| !caller.can_see_outputs()) {
+        sets.values_mut().for_each(|set| set.detail = None);
+    }
 }
 
 async fn update(

@@ -19,6 +19,7 @@ use axum::{
     response::Response,
 };
 use kailash_core::{Error, Result};
+use kailash_host::lifecycle::Host;
 use kailash_host_devices::hub::Hub;
 
 pub(crate) use self::gate::admit;
@@ -58,12 +59,15 @@ impl FromRequestParts<App> for HostHub {
     type Rejection = Problem;
 
     async fn from_request_parts(_: &mut Parts, app: &App) -> Result<Self, Problem> {
-        app.0.host.hub.clone().map(Self).ok_or_else(|| {
-            let hint =
-                "add the section `[devices]` to its config, or start it with `--set devices.keep_days=90`";
-            Error::missing("hub.disabled", "this host is not a hub").with_hint(hint).into()
-        })
+        Ok(Self(hub_of(&app.0.host)?.clone()))
     }
+}
+
+pub(crate) fn hub_of(host: &Host) -> Result<&Hub> {
+    host.hub.as_ref().ok_or_else(|| {
+        let hint = "add the section `[devices]` to its config, or start it with `--set devices.keep_days=90`";
+        Error::missing("hub.disabled", "this host is not a hub").with_hint(hint)
+    })
 }
 
 /// Names what a request has created, for the client and for the audit log.

@@ -11,8 +11,9 @@ use kailash_host_base::audit::Series;
 use kailash_host_devices::{
     hub::DeviceIdentity,
     uplink::{
-        DeviceCredentials, ENROL_PATH, Enrolment, HEALTH_PATH, MAX_MESSAGE_BYTES, MEDIA_TYPE, SYNC_PATH,
-        SyncRequest, UPLOAD_PATH, Upload, decode, encode,
+        CHUNK_PATH, ChunkRequest, DeviceCredentials, ENROL_PATH, Enrolment, HEALTH_PATH, MAX_MESSAGE_BYTES,
+        MEDIA_TYPE, RELEASE_PATH, ReleaseRequest, SYNC_PATH, SyncRequest, UPLOAD_PATH, Upload, decode,
+        encode,
     },
 };
 use kailash_runtime::task;
@@ -59,7 +60,19 @@ pub(super) fn routes() -> Vec<Route> {
                 message_schema(),
             )
         }),
+        Route::post(RELEASE_PATH, release).for_devices(DeviceCredential::Key).describe(|api| {
+            api.named("fetchRelease", "Fetch an assigned version of a set").with(assigned_content)
+        }),
+        Route::post(CHUNK_PATH, chunk).for_devices(DeviceCredential::Key).describe(|api| {
+            api.named("fetchChunk", "Fetch a part of an artifact of such a version").with(assigned_content)
+        }),
     ]
+}
+
+fn assigned_content(api: Operation) -> Operation {
+    api.with(message_request)
+        .returns_as(200, "The content.", MEDIA_TYPE, message_schema())
+        .error(409, "The hub does not assign it to this device.")
 }
 
 fn message_request(api: Operation) -> Operation {
@@ -134,6 +147,29 @@ async fn sync(
     let body = RequestBody::read(request, &app, Some(MAX_MESSAGE_BYTES)).await?;
     let (step, _permit) = app.0.guard.devices.decode(body.bytes, decode::<SyncRequest>).await?;
     let reply = hub.sync(&device, step).await.map_err(device_problem)?;
+    Ok(message_response(off_executor(move || encode(&reply)).await??))
+}
+
+async fn release(
+    HostHub(hub): HostHub,
+    State(app): State<App>,
+    Extension(device): Extension<DeviceIdentity>,
+    body: RequestBody,
+) -> Result<Response, Problem> {
+    let (request, _permit) = app.0.guard.devices.decode(body.bytes, decode::<ReleaseRequest>).await?;
+    let reply = hub.assigned_release(&device, request).await.map_err(device_problem)?;
+    Ok(message_response(off_executor(move || encode(&reply)).await??))
+}
+
+async fn chunk(
+    HostHub(hub): HostHub,
+    State(app): State<App>,
+    Extension(device): Extension<DeviceIdentity>,
+    body: RequestBody,
+) -> Result<Response, Problem> {
+    let (request, _permit) = app.0.guard.devices.decode(body.bytes, decode::<ChunkRequest>).await?;
+    let reply =
+        hub.assigned_chunk(&device, request, app.0.host.artifacts.store()?).await.map_err(device_problem)?;
     Ok(message_response(off_executor(move || encode(&reply)).await??))
 }
 

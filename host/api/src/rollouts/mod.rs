@@ -1,5 +1,7 @@
 //! Handlers that start, show and steer rollouts, and those of the fleet. No response contains a payload.
 
+#[cfg(feature = "sql")]
+mod devices;
 pub mod fleet;
 pub mod sets;
 mod start;
@@ -10,6 +12,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use kailash_core::{Error, ErrorKind};
+use kailash_host::sets::devices::DEVICES_KIND;
 use kailash_host_base::keys::Scope::{Manage, Read};
 use kailash_host_fleet::{
     placement::PlacedFlow,
@@ -68,7 +71,7 @@ fn routes() -> Vec<Route> {
 }
 
 fn rollout_in_path(api: Operation) -> Operation {
-    let kinds = json!({ "enum": ["workflow", "flow", "pipeline", "function", "set"] });
+    let kinds = json!({ "enum": ["workflow", "flow", "pipeline", "function", "set", DEVICES_KIND] });
     api.parameter("path", "kind", "What is rolled out.", kinds)
         .path::<String>("name", "Its name.")
         .error(404, "There is no such rollout.")
@@ -114,58 +117,80 @@ pub struct PlacedFlowVersion {
 /// The kind and the name in a path.
 type RolloutPath = PathParams<(String, String)>;
 
+#[derive(Clone, Copy)]
+enum RolloutAction {
+    Show,
+    Pause,
+    Resume,
+    Undo,
+}
+
 async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Problem> {
     let host = &app.0.host;
     let (rollouts, placed) = tokio::join!(host.rollouts.list(), host.placement.flows());
-    let visible = rollouts?.into_iter().filter(|status| can_see(&caller, &status.kind, &status.name));
+    #[cfg(feature = "sql")]
+    let to_devices = devices::list(host).await;
+    #[cfg(not(feature = "sql"))]
+    let to_devices = Ok::<_, Error>(Vec::new());
+    let mut unreadable = host.rollouts.unreadable(|kind, name| can_see(&caller, kind, name));
+    // The database of a hub may be down while its host works.
+    let to_devices =
+        to_devices.map_err(|error| unreadable.push((DEVICES_KIND.into(), error))).unwrap_or_default();
+    let visible =
+        to_devices.into_iter().chain(rollouts?).filter(|status| can_see(&caller, &status.kind, &status.name));
     let rollouts: Vec<_> = visible.map(|status| redact(status, &caller)).collect();
     let placed = placed.iter().filter(|placed| caller.can_see_workflow(&placed.flow.name));
     let placed_flows = placed.map(placed_version).collect();
-    let unreadable = host.rollouts.unreadable(|kind, name| can_see(&caller, kind, name));
     let unreadable = unreadable.into_iter().map(|(name, error)| (name, (&error).into())).collect();
     json_response(StatusCode::OK, &RolloutList { rollouts, placed_flows, unreadable })
 }
 
-async fn get(
-    caller: Caller,
-    State(app): State<App>,
+async fn get(caller: Caller, State(app): State<App>, path: RolloutPath) -> Result<Response, Problem> {
+    act(&app, &caller, path, RolloutAction::Show).await
+}
+
+async fn remove(State(app): State<App>, PathParams((kind, name)): RolloutPath) -> Result<Response, Problem> {
+    match kind.as_str() {
+        #[cfg(feature = "sql")]
+        DEVICES_KIND => devices::remove(&app.0.host, &name).await?,
+        kind => app.0.host.rollouts.remove(kind, &name).await?,
+    }
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+async fn pause(caller: Caller, State(app): State<App>, path: RolloutPath) -> Result<Response, Problem> {
+    act(&app, &caller, path, RolloutAction::Pause).await
+}
+
+async fn resume(caller: Caller, State(app): State<App>, path: RolloutPath) -> Result<Response, Problem> {
+    act(&app, &caller, path, RolloutAction::Resume).await
+}
+
+async fn undo(caller: Caller, State(app): State<App>, path: RolloutPath) -> Result<Response, Problem> {
+    act(&app, &caller, path, RolloutAction::Undo).await
+}
+
+async fn act(
+    app: &App,
+    caller: &Caller,
     PathParams((kind, name)): RolloutPath,
+    action: RolloutAction,
 ) -> Result<Response, Problem> {
-    if !can_see(&caller, &kind, &name) {
+    if !can_see(caller, &kind, &name) {
         let message =
             "the API key is restricted to certain workflows, and this rollout belongs to none of them";
         return Err(Error::new(ErrorKind::Denied, "key.workflow", message).into());
     }
-    respond(app.0.host.rollouts.status(&kind, &name).await?, &caller)
-}
-
-async fn remove(State(app): State<App>, PathParams((kind, name)): RolloutPath) -> Result<Response, Problem> {
-    app.0.host.rollouts.remove(&kind, &name).await?;
-    Ok(StatusCode::NO_CONTENT.into_response())
-}
-
-async fn pause(
-    caller: Caller,
-    State(app): State<App>,
-    PathParams((kind, name)): RolloutPath,
-) -> Result<Response, Problem> {
-    respond(app.0.host.rollouts.pause(&kind, &name).await?, &caller)
-}
-
-async fn resume(
-    caller: Caller,
-    State(app): State<App>,
-    PathParams((kind, name)): RolloutPath,
-) -> Result<Response, Problem> {
-    respond(app.0.host.rollouts.resume(&kind, &name).await?, &caller)
-}
-
-async fn undo(
-    caller: Caller,
-    State(app): State<App>,
-    PathParams((kind, name)): RolloutPath,
-) -> Result<Response, Problem> {
-    respond(app.0.host.rollouts.undo(&kind, &name).await?, &caller)
+    let host = &app.0.host;
+    let status = match action {
+        #[cfg(feature = "sql")]
+        _ if kind == DEVICES_KIND => devices::act(host, &name, action).await,
+        RolloutAction::Show => host.rollouts.status(&kind, &name).await,
+        RolloutAction::Pause => host.rollouts.pause(&kind, &name).await,
+        RolloutAction::Resume => host.rollouts.resume(&kind, &name).await,
+        RolloutAction::Undo => host.rollouts.undo(&kind, &name).await,
+    };
+    respond(status?, caller)
 }
 
 /// A function or a set is no workflow, so a key that lists its workflows does not see it.

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use axum::{extract::State, http::StatusCode, response::Response};
 use futures_util::FutureExt;
 use kailash_core::{Map, Text, Value};
-use kailash_host::sets::{AppliedSet, SetChange, SetRequest};
+use kailash_host::sets::{AppliedSet, SetChange, SetRequest, devices::DeviceTarget};
 use kailash_host_base::{keys::Scope::Manage, object_only::object_only};
 use kailash_host_fleet::{
+    functions::FunctionCode,
     rollouts::{HostSelector, RolloutOptions, RolloutStatus},
     schedules::ScheduleDefinition,
 };
@@ -22,12 +23,12 @@ use crate::{
 
 const DESCRIPTION: &str = "\
 The set is rolled out as `set/NAME`, unless the hosts have this content already. It has at most 400 KiB. Its vars are \
-replaced by those of the request.";
+replaced by those of the request. With `devices`, a hub rolls it out to these as `devices/NAME`.";
 
 pub(super) fn routes() -> Vec<Route> {
     vec![Route::post("/sets/{set}/apply", apply).access(Manage, WholeHost).describe(|api| {
         let sum = json!({ "type": "Expression", "config": { "expression": "40 + 2" } });
-        api.named("applySet", "Roll out workflows, flows, schedules and vars together")
+        api.named("applySet", "Roll out workflows, flows, functions, schedules and vars together")
             .description(DESCRIPTION)
             .path::<String>("set", "The name of the set.")
             .body::<ApplyRequest>()
@@ -36,7 +37,7 @@ pub(super) fn routes() -> Vec<Route> {
                 200,
                 "The changes, and their rollout if one has started.",
             )
-            .error(404, "The selector names an unknown host, or a schedule an unknown workflow.")
+            .error(404, "The selector names an unknown host or device, a schedule an unknown workflow, or the host is no hub.")
             .error(
                 409,
                 "A name has another owner, a pruned flow has items, or another rollout has not ended.",
@@ -62,11 +63,17 @@ pub struct ApplyRequest {
     pub flows: Vec<Text>,
     /// The schedules, by name.
     pub schedules: BTreeMap<Text, ScheduleDefinition>,
+    /// The functions, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub functions: BTreeMap<Text, FunctionCode>,
     /// The values for the vars of all documents.
     pub vars: Map,
     /// The hosts that get the set; all by default.
     #[serde(deserialize_with = "object_only")]
     pub selector: HostSelector,
+    /// The devices that get the set instead of hosts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub devices: Option<DeviceTarget>,
     /// The strategy and the gates.
     #[serde(deserialize_with = "object_only")]
     pub options: RolloutOptions,
@@ -104,13 +111,25 @@ async fn apply(
     PathParams(set): PathParams<String>,
     content: RequestBody,
 ) -> Result<Response, Problem> {
-    let ApplyRequest { documents, mut sources, flows, schedules, vars, selector, options, prune, dry_run } =
-        content.json()?;
-    sources.retain(|name, _| !dry_run && documents.contains_key(name));
+    let ApplyRequest {
+        documents,
+        mut sources,
+        flows,
+        schedules,
+        functions,
+        vars,
+        selector,
+        devices,
+        options,
+        prune,
+        dry_run,
+    } = content.json()?;
+    sources.retain(|name, _| !dry_run && devices.is_none() && documents.contains_key(name));
     let request = SetRequest {
         documents,
         flows,
         schedules,
+        functions,
         vars,
         selector,
         options,
@@ -118,7 +137,13 @@ async fn apply(
         is_dry_run: dry_run,
     };
     let host = &app.0.host;
-    let AppliedSet { changes, rollout } = host.sets.apply(&set, request).boxed().await?;
+    let AppliedSet { changes, rollout } = match devices {
+        None => host.sets.apply(&set, request).boxed().await?,
+        #[cfg(feature = "sql")]
+        Some(target) => super::devices::apply(host, &set, request, target).await?,
+        #[cfg(not(feature = "sql"))]
+        Some(_) => return Err(kailash_core::Error::missing("hub.disabled", "this build has no hub").into()),
+    };
     for (name, text) in sources {
         host.workflows.keep_source(&name, text).await;
     }

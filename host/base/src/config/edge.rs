@@ -7,6 +7,7 @@ use kailash_nodes::SecretRef;
 use serde::{Deserialize, Serialize};
 
 use super::{Config, Endpoint, JournalStorage, validate::MAX_SECONDS};
+use crate::signatures::SignerKey;
 
 /// A terabyte, which keeps the number of bytes far from an overflow.
 const MAX_MB: u64 = 1 << 20;
@@ -57,6 +58,9 @@ pub struct EdgeSection {
     /// Whether an idle device writes nothing: the monitor, warming and resource data stay in memory, and runs are not
     /// listed in the audit log.
     pub spare_flash: bool,
+    /// Public keys, one of which must have signed a program that the hub assigns. Without any, the device keeps its
+    /// program.
+    pub upgrade_keys: Vec<String>,
 }
 
 /// What a device does when undelivered results fill its result log.
@@ -120,7 +124,17 @@ impl Default for EdgeSection {
             outbox_mb: 1024,
             when_full: OutboxPolicy::default(),
             spare_flash: true,
+            upgrade_keys: Vec::new(),
         }
+    }
+}
+
+impl EdgeSection {
+    /// Parses [`upgrade_keys`](Self::upgrade_keys).
+    #[doc(hidden)]
+    pub fn upgrade_signers(&self) -> Result<Vec<SignerKey>> {
+        let signers: Result<_> = self.upgrade_keys.iter().map(|key| key.parse()).collect();
+        signers.map_err(|error| error.at("edge.upgrade_keys"))
     }
 }
 
@@ -150,7 +164,7 @@ impl Config {
                 return Err(Error::invalid("config.bounds", message).at(format!("edge.{key}")));
             }
         }
-        Ok(())
+        edge.upgrade_signers().map(drop)
     }
 }
 

@@ -28,6 +28,7 @@ mod results;
 mod retention;
 mod salvage;
 mod service;
+mod sets;
 mod status;
 mod sync;
 mod transit;
@@ -59,6 +60,7 @@ use self::{
     result_log::ResultLog,
     results::ResultReader,
     retention::{ResultRetention, days},
+    sets::SetMailbox,
     sync::HubSync,
     upload::OutboxUploader,
 };
@@ -71,6 +73,7 @@ pub use self::{
     recorder::ResultRecorder,
     results::{DeliveryState, ResultFilter, ResultPage, StoredResult},
     service::DeviceService,
+    sets::SetDownloader,
     status::{DeviceStatus, HubConnection, SyncPhase, SyncState},
     sync::SyncReport,
 };
@@ -171,6 +174,7 @@ impl Device {
             events: Arc::clone(&events),
             pipelines: Arc::clone(&pipelines),
             clock: parts.clock.clone(),
+            sets: SetMailbox::default(),
             started,
             sync_interval: section.sync_interval,
             when_full: section.when_full,

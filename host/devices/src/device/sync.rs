@@ -186,6 +186,7 @@ impl HubSync {
                     let next = sleep(interval.mul_f64(1.0 - random / 10.0));
                     tokio::select! {
                         () = next => {}
+                        () = self.uploader.sets.progress.notified() => {}
                         () = self.log.backlog.notified(), if self.credentials.has_hub() => {}
                     }
                 }

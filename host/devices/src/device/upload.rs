@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use kailash_core::{Error, ErrorKind, Result, Text};
+use kailash_core::{Error, ErrorKind, Result, Text, locks::MutexExt};
 use kailash_host_base::{clock::HostClock, config::OutboxPolicy};
 
 use super::{
@@ -19,6 +19,7 @@ use super::{
     events::EventBuffer,
     pipelines::PipelineTable,
     result_log::ResultLog,
+    sets::SetMailbox,
 };
 use crate::uplink::{
     self, DeviceRecord, DeviceReport, LogPosition, MAX_BATCH_RECORDS, RecordBatch, RecordKind,
@@ -61,6 +62,7 @@ pub(super) struct OutboxUploader {
     pub(super) events: Arc<EventBuffer>,
     pub(super) pipelines: Arc<PipelineTable>,
     pub(super) clock: HostClock,
+    pub(super) sets: SetMailbox,
     pub(super) started: Instant,
     pub(super) sync_interval: u64,
     pub(super) when_full: OutboxPolicy,
@@ -111,6 +113,7 @@ impl OutboxUploader {
                     continue;
                 }
             };
+            self.sets.assign(reply.sets);
             self.events.forget_samples(&upload.samples);
             self.log.end_transit(reply.position).await;
             if !reply.is_accepted {
@@ -244,6 +247,7 @@ impl OutboxUploader {
             dropped_results: self.log.cursor().dropped_results,
             dead_letters: self.dead_letters.len() as u64,
             pipelines: self.pipelines.versions(),
+            sets: self.sets.reports.locked().clone(),
         }
     }
 }

@@ -20,9 +20,10 @@ use super::{
     DeviceIdentity,
     database::{HubDatabase, SqlParam, params, to_json},
     events::{self, EventRow},
+    sets::MAX_SETS,
     task_failed,
 };
-use crate::uplink::DeviceReport;
+use crate::uplink::{DeviceReport, SetReport};
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 /// The size at which a contact waits until the earlier ones are written.
@@ -32,6 +33,8 @@ const OVERHEAD_BYTES: usize = 128;
 
 const MAX_REPORTED_PIPELINES: usize = 1000;
 const MAX_REPORTED_CHARS: usize = 100;
+const MAX_SET_NAME_CHARS: usize = 200;
+const MAX_DETAIL_CHARS: usize = 1000;
 
 /// A device is online for this many of its sync intervals, and within the two bounds.
 const ONLINE_INTERVALS: u64 = 3;
@@ -166,7 +169,14 @@ fn online_until(contact: Timestamp, interval_s: u64) -> Timestamp {
 
 /// Cuts a report down to a size that the hub can keep for every device.
 fn bounded(mut report: DeviceReport) -> DeviceReport {
-    let short = |text: &Text| Text::from(text.chars().take(MAX_REPORTED_CHARS).collect::<String>());
+    let cut = |text: &Text, chars| Text::from(text.chars().take(chars).collect::<String>());
+    let short = |text: &Text| cut(text, MAX_REPORTED_CHARS);
+    let short_set = |(name, set): (Text, SetReport)| {
+        let detail = set.detail.as_ref().map(|detail| cut(detail, MAX_DETAIL_CHARS));
+        let serving = set.serving.as_ref().map(short);
+        (cut(&name, MAX_SET_NAME_CHARS), SetReport { serving, version: short(&set.version), detail, ..set })
+    };
+    report.sets = report.sets.map(|sets| sets.into_iter().take(MAX_SETS).map(short_set).collect());
     report.release = short(&report.release);
     let pipelines = report.pipelines.iter().take(MAX_REPORTED_PIPELINES);
     report.pipelines = pipelines.map(|(name, version)| (short(name), short(version))).collect();

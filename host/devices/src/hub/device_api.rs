@@ -1,9 +1,14 @@
 //! The methods of [`Hub`] that answer devices.
 
-use kailash_core::{Result, Text, Value};
+use std::sync::Arc;
+
+use kailash_core::{Result, Text, Value, artifact::ArtifactStore};
 
 use super::{DeviceIdentity, FlowmasonResult, Hub};
-use crate::uplink::{DeviceCredentials, SyncReply, SyncRequest, Upload, UploadReply};
+use crate::uplink::{
+    ArtifactChunk, ChunkRequest, DeviceCredentials, ReleaseReply, ReleaseRequest, SyncReply, SyncRequest,
+    Upload, UploadReply,
+};
 
 impl Hub {
     /// Exchanges a one-time code for a key, which replaces the device's earlier key.
@@ -43,6 +48,27 @@ impl Hub {
     /// As [`Hub::authenticate`]; kind `Invalid`, code `sync.damaged`; kind `Limit`, code `hub.entries`.
     pub async fn sync(&self, device: &DeviceIdentity, request: SyncRequest) -> Result<SyncReply> {
         self.0.sync.sync(device, request).await
+    }
+
+    /// Returns a version of a set that is assigned to `device`.
+    #[doc(hidden)]
+    pub async fn assigned_release(
+        &self,
+        device: &DeviceIdentity,
+        request: ReleaseRequest,
+    ) -> Result<ReleaseReply> {
+        self.0.set_gateway.release(device, request).await
+    }
+
+    /// Returns a part of an artifact in `store` that such a version needs.
+    #[doc(hidden)]
+    pub async fn assigned_chunk(
+        &self,
+        device: &DeviceIdentity,
+        request: ChunkRequest,
+        store: Arc<dyn ArtifactStore>,
+    ) -> Result<ArtifactChunk> {
+        self.0.set_gateway.chunk(device, request, store).await
     }
 
     /// Stores a result durably. Returns `false` if the device has sent one with its id before.

@@ -1,10 +1,10 @@
-//! The hub of devices: it enrols them, stores their results exactly once, and gives them their pipelines.
+//! The hub of devices: it enrols them, stores their results exactly once, and gives them pipelines and sets.
 //!
 //! ```text
 //! upload ──records──> ingest (one transaction for many uploads) ──┐
 //!    └──report, samples──> contacts (written every few seconds) ──┼──> SQLite or PostgreSQL
 //! sync ──> replicas (one for each device, loaded on demand) ──────┤
-//! operator ──> devices, enrolment, pipelines ─────────────────────┘
+//! operator ──> devices, enrolment, pipelines, sets ───────────────┘
 //! ```
 //!
 //! Each of these parts is a type that holds only what it uses. [`Hub`] connects them, and passes each call to one.
@@ -34,6 +34,7 @@ mod pipelines;
 mod replicas;
 mod retention;
 mod service;
+pub mod sets;
 mod types;
 mod upload;
 
@@ -43,6 +44,7 @@ use kailash_core::{Error, Result, Services, SyncBox};
 use kailash_host_base::{clock::HostClock, config::Config};
 use kailash_host_runs::{runs::Runs, workflows::Workflows};
 use kailash_nodes::policy::NodePolicy;
+use tokio::sync::Notify;
 
 use self::{
     access::DeviceAuthenticator,
@@ -57,6 +59,7 @@ use self::{
     pipelines::{CatalogCache, PipelinePublisher, PipelineTester, VersionStore},
     replicas::{ReplicaCache, ReplicaStore, ReplicaSync},
     retention::HistoryRetention,
+    sets::{SetGateway, SetPublisher},
     upload::DeviceGateway,
 };
 pub use self::{
@@ -82,7 +85,9 @@ pub struct Hub(Arc<SyncBox<Inner>>);
 struct Inner {
     access: Arc<DeviceAuthenticator>,
     enrolment: KeyIssuer,
-    devices: DeviceRegistry,
+    devices: Arc<DeviceRegistry>,
+    sets: Arc<SetPublisher>,
+    set_gateway: SetGateway,
     gateway: DeviceGateway,
     contacts: Arc<ContactBuffer>,
     ingest: Arc<IngestQueue>,
@@ -133,6 +138,12 @@ impl Hub {
             clock: clock.clone(),
             max_entries_bytes: u64::from(settings.max_entries_mb) << 20,
         });
+        let devices = Arc::new(DeviceRegistry {
+            database: Arc::clone(&database),
+            contacts: Arc::clone(&contacts),
+            catalog: Arc::clone(&catalog),
+            clock: clock.clone(),
+        });
         let parts = Inner {
             enrolment: KeyIssuer {
                 database: Arc::clone(&database),
@@ -140,12 +151,19 @@ impl Hub {
                 metrics: Arc::clone(&metrics),
                 key_days: settings.key_days,
             },
-            devices: DeviceRegistry {
+            sets: Arc::new(SetPublisher {
                 database: Arc::clone(&database),
-                contacts: Arc::clone(&contacts),
                 catalog: Arc::clone(&catalog),
+                devices: Arc::clone(&devices),
                 clock: clock.clone(),
+                changed: Notify::new(),
+            }),
+            set_gateway: SetGateway {
+                access: Arc::clone(&access),
+                catalog: Arc::clone(&catalog),
+                database: Arc::clone(&database),
             },
+            devices,
             gateway: DeviceGateway {
                 access: Arc::clone(&access),
                 catalog: Arc::clone(&catalog),
@@ -197,6 +215,12 @@ impl Hub {
             database,
         };
         Ok(Some(Self(Arc::new(SyncBox::new(parts)))))
+    }
+
+    /// Returns the sets for devices.
+    #[doc(hidden)]
+    pub fn sets(&self) -> &SetPublisher {
+        &self.0.sets
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures_util::FutureExt;
 use kailash_host_base::{
     metrics::Metrics,
     service::{HostService, Startup},
@@ -27,6 +28,10 @@ impl HostService for Hub {
         startup
             .tasks
             .start("hub-ingest", FailurePolicy::Restart, move |stop| Arc::clone(&ingest).ingest_until(stop));
+        let sets = Arc::clone(&self.0.sets);
+        startup.tasks.start("hub-rollouts", FailurePolicy::Restart, move |stop| {
+            stop.run_until_cancelled_owned(Arc::clone(&sets).control().boxed()).map(|_| Ok(()))
+        });
         let maintenance = Arc::clone(&self.0.maintenance);
         startup.tasks.start("hub-maintenance", FailurePolicy::Restart, move |stop| {
             Arc::clone(&maintenance).maintain_until(stop)

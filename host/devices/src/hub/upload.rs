@@ -52,12 +52,13 @@ impl DeviceGateway {
         let state = self.access.state_of(device).await?;
         let now = self.clock.wall();
         self.metrics.uploads.inc();
-        let revision = self.catalog.at(state.catalog_token).await?.revision(&state, state.replica_token);
+        let catalog = self.catalog.at(state.catalog_token).await?;
         let mut reply = UploadReply {
             is_accepted: upload.continues(state.position),
             position: state.position,
             rejected: Vec::new(),
-            revision,
+            revision: catalog.revision(&state, state.replica_token),
+            sets: Some(catalog.assigned_sets(&state)),
         };
         if !reply.is_accepted {
             upload.records = RecordBatch::default();

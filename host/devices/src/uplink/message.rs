@@ -7,7 +7,7 @@ use kailash_core::{RunId, Text, Value, exec::Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{RecordBatch, record::id_of};
+use super::{RecordBatch, SetAssignments, SetReport, record::id_of};
 
 /// A request for a key.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
@@ -101,6 +101,8 @@ pub struct DeviceReport {
     pub dead_letters: u64,
     /// The version of each pipeline that the device can run, by name.
     pub pipelines: BTreeMap<Text, Text>,
+    /// The sets from the hub, by name. Null for a device that takes none, such as one that only a command has synced.
+    pub sets: Option<BTreeMap<Text, SetReport>>,
 }
 
 /// The hub's answer to an [`Upload`].
@@ -115,6 +117,9 @@ pub struct UploadReply {
     pub rejected: Vec<RejectedRecord>,
     /// An opaque token that differs from the last [`SyncReply::revision`] if a sync would bring the device something.
     pub revision: Text,
+    /// `None` from a hub that knows no sets, so that the device keeps those that it has.
+    #[serde(default)]
+    pub sets: Option<SetAssignments>,
 }
 
 /// A record that the hub has rejected.

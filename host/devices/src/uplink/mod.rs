@@ -8,6 +8,7 @@
 //!   <────── UploadReply (the hub's position) ──
 //!   ── SyncRequest (pull, own changes) ────>     only if either side has changed pipelines, settings or state
 //!   <──────── SyncReply (its changes, pull) ──
+//!   ── ReleaseRequest, ChunkRequest ───────>     only if an UploadReply has assigned a new version of a set
 //! ```
 //!
 //! # Exactly once
@@ -23,6 +24,7 @@ mod entries;
 mod footprint;
 mod message;
 mod record;
+mod sets;
 
 pub use batch::{MAX_BATCH_RECORDS, RecordBatch};
 pub use codec::{FORMAT, MAX_MESSAGE_BYTES, MEDIA_TYPE, decode, encode};
@@ -36,6 +38,11 @@ pub use message::{
 };
 pub(crate) use record::PREFIX_BYTES;
 pub use record::{DeviceRecord, MAX_RECORD_BYTES, RecordContent, RecordKind, ResultError, RunResult};
+pub(crate) use sets::MAX_CHUNK_BYTES;
+pub use sets::{
+    ArtifactChunk, ChunkRequest, ReleaseReply, ReleaseRequest, SetAssignment, SetAssignments, SetPhase,
+    SetReport,
+};
 
 /// Answers 200 if the hub is up.
 pub const HEALTH_PATH: &str = "/api/v1/health";
@@ -45,6 +52,10 @@ pub const ENROL_PATH: &str = "/api/v1/edge/enrol";
 pub const UPLOAD_PATH: &str = "/api/v1/edge/upload";
 /// Takes a [`SyncRequest`] and answers with a [`SyncReply`].
 pub const SYNC_PATH: &str = "/api/v1/edge/sync";
+/// Takes a [`ReleaseRequest`] and answers with a [`ReleaseReply`].
+pub const RELEASE_PATH: &str = "/api/v1/edge/release";
+/// Takes a [`ChunkRequest`] and answers with an [`ArtifactChunk`].
+pub const CHUNK_PATH: &str = "/api/v1/edge/chunk";
 
 /// The name of the hub's replica.
 pub const HUB: &str = "hub";

@@ -1,5 +1,7 @@
 //! Deploys and removes functions, which starts and deletes their rollouts.
 
+use std::sync::Arc;
+
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, artifact::ArtifactHash, from_value, to_value};
 use kailash_functions::{FunctionSpec, errors};
 use kailash_host_base::object_only::object_only;
@@ -8,7 +10,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Functions, KIND, loader::wasm_not_built};
-use crate::rollouts::{HostSelector, RolloutOptions, RolloutRequest, SubjectOverview, SubjectVersion};
+use crate::rollouts::{
+    HostSelector, RolloutOptions, RolloutRequest, RolloutSubject, SubjectOverview, SubjectVersion,
+};
 
 /// The number of digits of the hash that name a version by default.
 const VERSION_DIGITS: usize = 12;
@@ -64,6 +68,54 @@ impl FunctionDeployment {
     }
 }
 
+/// The code of a function, with its limits and grants.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FunctionCode {
+    /// The artifact with the code.
+    #[schemars(with = "String")]
+    pub hash: ArtifactHash,
+    /// The language of the code.
+    #[serde(default)]
+    pub language: FunctionLanguage,
+    /// The version, the limits, the environment and the grants, as in the deployment of a function.
+    #[serde(default, deserialize_with = "object_only")]
+    #[schemars(with = "kailash_core::Map", extend("default" = {}))]
+    pub spec: FunctionSpec,
+}
+
+impl FunctionCode {
+    /// Returns the version that a rollout stores for the function `name`.
+    ///
+    /// # Errors
+    /// `function.invalid`.
+    pub fn into_version(self, name: &str) -> Result<SubjectVersion> {
+        let Self { hash, language, mut spec } = self;
+        check_name(name)?;
+        let digits = hash.to_string();
+        spec.id = name.into();
+        if spec.version.is_empty() {
+            spec.version = digits[..VERSION_DIGITS].into();
+        }
+        spec.validate()?;
+        let version = spec.version.clone();
+        Ok(SubjectVersion {
+            version,
+            hash: digits.into(),
+            payload: to_value(&FunctionPayload { language, spec })?,
+        })
+    }
+
+    /// The reverse of [`into_version`](Self::into_version).
+    ///
+    /// # Errors
+    /// `function.invalid` for the version of a later release.
+    pub fn of(name: &str, version: &SubjectVersion) -> Result<Self> {
+        let FunctionPayload { language, spec } = FunctionPayload::of(name, version)?;
+        Ok(Self { hash: version.hash.parse()?, language, spec })
+    }
+}
+
 /// What the record of a rollout stores about a version. Field names are stored.
 #[derive(Serialize, Deserialize)]
 pub(super) struct FunctionPayload {
@@ -100,20 +152,15 @@ impl Functions {
     pub async fn deploy(&self, name: &str, deployment: FunctionDeployment) -> Result<Text> {
         let FunctionDeployment { hash, version, language, mut spec, mut selector, rollout: options } =
             deployment;
-        check_name(name)?;
-        let digits = hash.to_string();
-        let version = version.or_else(|| Some(spec.version.clone())).filter(|version| !version.is_empty());
-        let version = version.unwrap_or_else(|| digits[..VERSION_DIGITS].into());
-        spec.id = name.into();
-        spec.version = version.clone();
-        spec.validate()?;
+        spec.version = version.unwrap_or(spec.version);
+        selector.capabilities.extend(spec.required_capabilities.iter().cloned());
+        let subject = FunctionCode { hash, language, spec }.into_version(name)?;
+        self.check_outside_sets(name).await?;
         if language == FunctionLanguage::Wasm && !cfg!(feature = "wasm") {
             return Err(wasm_not_built(name));
         }
         self.0.local.loader.fetch(hash).await?;
-        selector.capabilities.extend(spec.required_capabilities.iter().cloned());
-        let payload = to_value(&FunctionPayload { language, spec })?;
-        let subject = SubjectVersion { version: version.clone(), hash: digits.into(), payload };
+        let version = subject.version.clone();
         let request =
             RolloutRequest { kind: KIND.into(), name: name.into(), version: subject, selector, options };
         self.0.rollouts.start(request).await.map(|_| version)
@@ -124,15 +171,39 @@ impl Functions {
     /// # Errors
     /// `function.not_found`; no quorum.
     pub async fn remove(&self, name: &str) -> Result<()> {
+        self.check_outside_sets(name).await?;
         let removed = self.0.rollouts.remove(KIND, name).await;
         removed
             .map_err(|error| if error.kind() == ErrorKind::Missing { errors::not_found(name) } else { error })
     }
 
+    /// Returns the kind and the name of the rollout that has the function `name`: its own, or that of a set.
+    #[doc(hidden)]
+    pub async fn rollout_of(&self, name: &str) -> Result<Option<(Text, Text)>> {
+        let record = self.0.rollouts.function_overview(name).await?;
+        Ok(record.map(|record| (record.rollout.kind, record.rollout.name)))
+    }
+
+    /// Returns what stages and serves the functions of this host.
+    #[doc(hidden)]
+    pub fn subject(&self) -> Arc<dyn RolloutSubject> {
+        Arc::clone(&self.0.local) as _
+    }
+
+    async fn check_outside_sets(&self, name: &str) -> Result<()> {
+        let Some((_, set)) = self.rollout_of(name).await?.filter(|(kind, _)| kind != KIND) else {
+            return Ok(());
+        };
+        let message = format!("the function `{name}` belongs to the set `{set}`");
+        Err(Error::new(ErrorKind::Conflict, "set.taken", message)
+            .with_retry(Retry::Never)
+            .with_hint("change the folder of the set, and run `kailash apply`"))
+    }
+
     /// Rejects the deletion of an artifact that a host may still have to load.
     #[doc(hidden)]
     pub async fn check_unused(&self, hash: &ArtifactHash) -> Result<()> {
-        let records = self.0.rollouts.overviews(KIND).await?;
+        let records = self.0.rollouts.function_overviews().await?;
         let digits = hash.to_string();
         let is_user =
             |record: &&SubjectOverview| record.versions().any(|version| version.hash == digits.as_str());
@@ -145,7 +216,7 @@ impl Functions {
 
     pub(super) async fn record(&self, name: &str) -> Result<SubjectOverview> {
         let rollouts = &self.0.rollouts;
-        rollouts.overview(KIND, name).await?.ok_or_else(|| match rollouts.nearest_name(KIND, name) {
+        rollouts.function_overview(name).await?.ok_or_else(|| match rollouts.nearest_function(name) {
             Some(similar) => errors::not_found(name).with_hint(format!("did you mean `{similar}`?")),
             None => errors::not_found(name),
         })

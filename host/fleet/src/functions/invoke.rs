@@ -57,7 +57,7 @@ impl Functions {
             let record = self.record(name).await?;
             if record.hosts.is_empty() && record.state.has_ended() && record.stable().is_none() {
                 // The reason may quote an environment value, and not every caller may read it.
-                let hint = format!("it was taken back: see `kailash rollout status function/{name}`");
+                let hint = format!("it was taken back: see `kailash rollout status {}`", record.rollout);
                 return Err(errors::not_found(name).with_hint(hint));
             }
             let mut hosts = self.other_hosts(&record.hosts);
@@ -77,7 +77,7 @@ impl Functions {
                 return Err(refusal);
             }
             if Instant::now() >= deadline {
-                return Err(unavailable(name));
+                return Err(unavailable(&record));
             }
             tokio::time::sleep(SERVE_POLL_INTERVAL).await;
             if let Some(deployed) = self.0.local.runtime.get(name) {
@@ -99,7 +99,7 @@ impl Functions {
         replies.push((self.host().clone(), own?));
         let mut hosts: Vec<_> = replies.into_iter().filter_map(|(host, warm)| warm.then_some(host)).collect();
         hosts.sort();
-        if hosts.is_empty() { Err(unavailable(name)) } else { Ok(hosts) }
+        if hosts.is_empty() { Err(unavailable(&record)) } else { Ok(hosts) }
     }
 
     /// Sends `request` to the other hosts among `hosts` at once, and returns the replies of those that succeed.
@@ -129,12 +129,12 @@ fn reply_timeout(record: &SubjectOverview) -> Duration {
     payloads.map(|payload| payload.spec.limits().timeout).max().unwrap_or_default() + MESSAGE_TIMEOUT
 }
 
-fn unavailable(name: &str) -> Error {
+fn unavailable(SubjectOverview { name, rollout, .. }: &SubjectOverview) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "function.unavailable",
         format!("no host serves the function `{name}` now"),
     )
     .with_retry(Retry::After(Duration::from_secs(1)))
-    .with_hint(format!("see `kailash rollout status function/{name}`"))
+    .with_hint(format!("see `kailash rollout status {rollout}`"))
 }

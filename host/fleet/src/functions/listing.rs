@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    FunctionLanguage, Functions, KIND, deploy::FunctionPayload, local::ServedFunction, peers::FunctionRequest,
+    FunctionLanguage, Functions, deploy::FunctionPayload, local::ServedFunction, peers::FunctionRequest,
 };
 use crate::rollouts::SubjectOverview;
 
@@ -88,7 +88,7 @@ impl Functions {
     /// # Errors
     /// The desired state cannot be read.
     pub async fn list(&self) -> Result<Vec<FunctionInfo>> {
-        let records = self.0.rollouts.overviews(KIND).await?;
+        let records = self.0.rollouts.function_overviews().await?;
         let hosts: BTreeSet<&Text> = records.iter().flat_map(|record| &record.hosts).collect();
         let hosts: Vec<Text> = hosts.into_iter().cloned().collect();
         let reports = self.reports(&hosts, None).await;

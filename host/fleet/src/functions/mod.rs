@@ -28,18 +28,16 @@ use tokio::sync::SetOnce;
 pub(crate) use self::artifact_peers::ArtifactPeers;
 pub use self::deploy::check_name;
 pub use self::{
-    deploy::{FunctionDeployment, FunctionLanguage},
+    deploy::{FunctionCode, FunctionDeployment, FunctionLanguage},
     invoke::FunctionCall,
     listing::{FunctionInfo, FunctionLogLine, FunctionVersionInfo},
 };
 use self::{loader::FunctionLoader, local::LocalFunctions, metrics::FunctionMetrics};
 use crate::{
     placement::{HostParts, Placement},
+    rollout_reports::FUNCTION_KIND as KIND,
     rollouts::Rollouts,
 };
-
-/// The kind of the rollouts of functions.
-const KIND: &str = "function";
 
 /// A handle to the functions of a host's cluster.
 #[derive(Clone)]

@@ -27,7 +27,7 @@ use super::{
     records::{DRAIN, RolloutRecord, RolloutView, SelectedVersion},
 };
 
-use crate::placement::RolloutLinks;
+use crate::{placement::RolloutLinks, rollout_reports::FUNCTION_KIND};
 
 /// The time without contact after which the cluster declares a host offline.
 const OFFLINE_AFTER: Duration = Duration::from_secs(5);
@@ -79,7 +79,7 @@ impl FleetMember {
 
 impl SubjectKey {
     pub(super) fn is_function(&self) -> bool {
-        self.kind == "function"
+        self.kind == FUNCTION_KIND
     }
 
     /// Removes the limits of `hosts` unless they apply to this kind.

@@ -416,7 +416,8 @@ impl RolloutService {
     }
 }
 
-pub(super) fn describe(error: &Error) -> Text {
+/// Returns an error with its hint, in a length that a record can hold.
+pub fn describe(error: &Error) -> Text {
     let hint = error.hint().map(|hint| format!(" ({hint})")).unwrap_or_default();
     format!("{error}{hint}").chars().take(MAX_ERROR_CHARS).collect::<String>().into()
 }

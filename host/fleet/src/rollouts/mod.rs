@@ -40,7 +40,8 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::overview::SubjectOverview;
 pub use self::{
     fleet::FleetMember,
-    requests::RolloutRequest,
+    member::describe as describe_failure,
+    requests::{MAX_VERSION_BYTES, RolloutRequest},
     sets::{SET_KIND, StableSet},
     status::{RolloutHostStatus, RolloutStatus},
     subject::{DocumentKind, RolloutSubject, SubjectVersion},

@@ -1,13 +1,20 @@
-//! Reads the records of one kind, for a subject that lists them or routes calls by them. It asks no member for reports.
+//! Finds functions in their own rollouts and in those of sets. It asks no member for reports.
 
-use kailash_core::{Result, Text};
+use std::collections::BTreeSet;
+
+use kailash_core::{Map, Result, Text, from_value};
 use kailash_edge::desired::{RolloutState, VersionRole};
 
-use super::{Rollouts, SubjectKey, SubjectVersion, records::RolloutRecord};
+use super::{
+    Rollouts, SET_KIND, SubjectKey, SubjectVersion,
+    records::{RolloutRecord, RolloutView},
+};
+use crate::rollout_reports::FUNCTION_KIND;
 
 /// The versions of a subject, with their payloads.
 pub(crate) struct SubjectOverview {
     pub(crate) name: Text,
+    pub(crate) rollout: SubjectKey,
     pub(crate) state: RolloutState,
     pub(crate) candidate: SubjectVersion,
     pub(crate) previous: Option<SubjectVersion>,
@@ -28,37 +35,73 @@ impl SubjectOverview {
 }
 
 impl Rollouts {
-    /// Returns a subject from the local view. Only one that is not there costs a round trip to the leader.
-    pub(crate) async fn overview(&self, kind: &str, name: &str) -> Result<Option<SubjectOverview>> {
-        let mut view = self.0.store.view();
-        let key = SubjectKey::new(kind, name);
-        if !view.rollouts.contains_key(&key) {
-            view = self.0.store.readable_view().await?;
+    /// Returns a function from the local view. Only one that is not there costs a round trip to the leader.
+    pub(crate) async fn function_overview(&self, name: &str) -> Result<Option<SubjectOverview>> {
+        let own = SubjectKey::new(FUNCTION_KIND, name);
+        let find = |view: &RolloutView| {
+            let sets = view.rollouts.iter().filter(|(key, _)| key.kind == SET_KIND);
+            let mut records = view.rollouts.get_key_value(&own).into_iter().chain(sets);
+            records.find_map(|(key, record)| self.describe(name, key, &record.value))
+        };
+        match find(&self.0.store.view()) {
+            None => Ok(find(&*self.0.store.readable_view().await?)),
+            found => Ok(found),
         }
-        Ok(view.rollouts.get(&key).map(|record| self.describe(&key, &record.value)))
     }
 
-    /// Returns all subjects of `kind`, ordered by name.
-    pub(crate) async fn overviews(&self, kind: &str) -> Result<Vec<SubjectOverview>> {
+    /// Returns all functions, ordered by name.
+    pub(crate) async fn function_overviews(&self) -> Result<Vec<SubjectOverview>> {
         let view = self.0.store.readable_view().await?;
-        let records = view.rollouts.iter().filter(|(key, _)| key.kind == kind);
-        Ok(records.map(|(key, record)| self.describe(key, &record.value)).collect())
+        let mut overviews = Vec::new();
+        for (key, record) in &view.rollouts {
+            let names = function_names(key, &record.value).into_iter();
+            overviews.extend(names.filter_map(|name| self.describe(name, key, &record.value)));
+        }
+        overviews.sort_by(|left, right| left.name.cmp(&right.name));
+        Ok(overviews)
     }
 
-    /// Returns the name of `kind` in the local view that resembles `name`, if there is one.
-    pub(crate) fn nearest_name(&self, kind: &str, name: &str) -> Option<Text> {
+    /// Returns the function in the local view whose name resembles `name`, if there is one.
+    pub(crate) fn nearest_function(&self, name: &str) -> Option<Text> {
         let view = self.0.store.view();
-        let names = view.rollouts.keys().filter(|key| key.kind == kind).map(|key| key.name.as_str());
+        let names = view.rollouts.iter().flat_map(|(key, record)| function_names(key, &record.value));
         kailash_core::nearest(name, names).map(Text::from)
     }
 
-    fn describe(&self, key: &SubjectKey, RolloutRecord { rollout, .. }: &RolloutRecord) -> SubjectOverview {
-        SubjectOverview {
-            name: key.name.clone(),
-            state: rollout.state(),
-            candidate: rollout.candidate().subject.clone(),
-            previous: rollout.version(VersionRole::Previous).map(|previous| previous.subject.clone()),
-            hosts: self.serving_hosts(&key.kind, &key.name).into_iter().map(|(host, _)| host).collect(),
+    fn describe(&self, name: &str, key: &SubjectKey, record: &RolloutRecord) -> Option<SubjectOverview> {
+        if !function_names(key, record).contains(name) {
+            return None;
         }
+        let version = |role| {
+            let subject = &record.rollout.version(role)?.subject;
+            if key.is_function() {
+                Some(subject.clone())
+            } else {
+                from_value(set_functions(subject)?.get(name)?).ok()
+            }
+        };
+        let previous = version(VersionRole::Previous);
+        Some(SubjectOverview {
+            name: name.into(),
+            rollout: key.clone(),
+            state: record.rollout.state(),
+            candidate: version(VersionRole::Candidate).or_else(|| previous.clone())?,
+            previous,
+            hosts: self.serving_hosts(&key.kind, &key.name).into_iter().map(|(host, _)| host).collect(),
+        })
     }
+}
+
+fn function_names<'r>(key: &'r SubjectKey, record: &'r RolloutRecord) -> BTreeSet<&'r str> {
+    match key.kind.as_str() {
+        FUNCTION_KIND => BTreeSet::from([key.name.as_str()]),
+        SET_KIND => {
+            record.held_versions().filter_map(set_functions).flat_map(Map::keys).map(Text::as_str).collect()
+        }
+        _ => BTreeSet::new(),
+    }
+}
+
+fn set_functions(set: &SubjectVersion) -> Option<&Map> {
+    set.payload.get("functions")?.as_map()
 }

@@ -14,7 +14,7 @@ use super::{
 };
 
 /// A record has at most 1 MiB, and holds two versions.
-const MAX_VERSION_BYTES: usize = 400 << 10;
+pub const MAX_VERSION_BYTES: usize = 400 << 10;
 const MAX_NAME_BYTES: usize = 200;
 const MAX_ROLLOUTS: usize = 10_000;
 

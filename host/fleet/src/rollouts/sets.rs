@@ -33,6 +33,14 @@ pub struct StableSet {
 }
 
 impl RolloutRecord {
+    /// Returns the stable version, and one that is being rolled out.
+    pub(super) fn held_versions(&self) -> impl Iterator<Item = &SubjectVersion> {
+        let rollout = &self.rollout;
+        let has_ended = matches!(rollout.state(), RolloutState::Completed | RolloutState::RolledBack);
+        let candidate = Some(rollout.candidate()).filter(|_| !has_ended);
+        rollout.stable().into_iter().chain(candidate).map(|version| &version.subject)
+    }
+
     /// Returns the version to which the shared members of a set still have to follow.
     pub(super) fn unsettled(&self, key: &SubjectKey) -> Option<VersionRole> {
         let role = match self.rollout.state() {
@@ -80,13 +88,22 @@ impl Rollouts {
         let view = self.0.store.view();
         let mut versions = Vec::new();
         for (key, record) in view.rollouts.iter().filter(|(key, _)| key.kind == SET_KIND) {
-            let rollout = &record.value.rollout;
-            let has_ended = matches!(rollout.state(), RolloutState::Completed | RolloutState::RolledBack);
-            let candidate = Some(rollout.candidate()).filter(|_| !has_ended);
-            let held = rollout.stable().into_iter().chain(candidate);
-            versions.extend(held.map(|version| (key.name.clone(), version.subject.clone())));
+            versions.extend(record.value.held_versions().map(|version| (key.name.clone(), version.clone())));
         }
         versions
+    }
+
+    /// Returns each set with the newest version that was rolled out, in any state, and with the one before it.
+    #[doc(hidden)]
+    pub async fn latest_sets(&self) -> Result<Vec<(Text, SubjectVersion, Option<SubjectVersion>)>> {
+        let view = self.0.store.readable_view().await?;
+        let mut sets = Vec::new();
+        for (key, record) in view.rollouts.iter().filter(|(key, _)| key.kind == SET_KIND) {
+            let rollout = &record.value.rollout;
+            let previous = rollout.version(VersionRole::Previous).map(|version| version.subject.clone());
+            sets.push((key.name.clone(), rollout.candidate().subject.clone(), previous));
+        }
+        Ok(sets)
     }
 
     /// Returns whether there is a rollout of this kind and name, as far as this host knows.

@@ -55,7 +55,7 @@ pub struct RolloutStatus {
 }
 
 /// What one host does for a rollout.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct RolloutHostStatus {
     /// The id of the host.
@@ -160,6 +160,25 @@ impl RolloutService {
 }
 
 impl RolloutStatus {
+    /// Returns the status of a rollout that has no hosts yet.
+    #[doc(hidden)]
+    pub fn pending(kind: &str, name: Text, version: Text, options: RolloutOptions) -> Self {
+        Self {
+            kind: kind.into(),
+            name,
+            state: RolloutState::Pending,
+            unproven: false,
+            strategy: options.strategy(),
+            hash: version.clone(),
+            version,
+            previous: None,
+            reason: None,
+            selector: HostSelector::default(),
+            options,
+            hosts: Vec::new(),
+        }
+    }
+
     fn new(key: &SubjectKey, record: &RolloutRecord, reports: &MemberReports) -> Self {
         let rollout = &record.rollout;
         let host_status = |id: &Text| {

@@ -139,7 +139,8 @@ impl RolloutOptions {
     }
 
     /// Returns how many of `hosts` switch in the first step, or in a later one.
-    pub(super) fn batch_size(&self, hosts: usize, is_first: bool) -> NonZeroUsize {
+    #[doc(hidden)]
+    pub fn batch_size(&self, hosts: usize, is_first: bool) -> NonZeroUsize {
         let size = match self.strategy() {
             DeploymentStrategy::Rolling => self.batch.unwrap_or(1),
             DeploymentStrategy::BlueGreen => hosts,

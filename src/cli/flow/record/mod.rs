@@ -33,9 +33,9 @@ use super::{
 };
 use crate::{
     cli::{
+        attachments::Attachments,
         journal::block_on,
         load::{WorkflowArgs, services},
-        node_code::NodeCode,
         params::ParamArgs,
         refusal::Refusal,
         remote::HostOptions,
@@ -123,7 +123,7 @@ fn record_document(
 ) -> Result<(Result<RecordingEnd>, Option<Error>)> {
     let (source, workflow, params, state_dir) =
         WorkflowArgs::new(file, &args.params).prepare(|document| {
-            NodeCode::default().attach(document, file)?;
+            Attachments::default().attach(document, file)?;
             let state_dir = default_state_dir(document);
             std::path::absolute(&state_dir).map_err(|error| Refusal::from(Error::io(&state_dir, error)))
         })?;

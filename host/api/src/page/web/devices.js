@@ -1,4 +1,4 @@
-// The devices of a hub, with their results, events and conflicts.
+// The devices of a hub, with their sets, results, events and conflicts.
 
 import { api, send } from "./api.js";
 import { add, announce, fact, fill, h, link, RAW, rich } from "./dom.js";
@@ -22,6 +22,8 @@ const pairs = (map, separator) =>
   ) || "none";
 const contactOf = ({ last_contact }) => (last_contact ? ago(last_contact) : "never");
 const pendingOf = ({ report }) => report?.pending_results ?? "unknown";
+const setsOf = ({ report }) => Object.entries(report?.sets ?? {});
+const phaseOf = ({ phase }) => mark({ running: "good", failed: "bad" }[phase] ?? "busy", phase);
 const search = (query) => new URLSearchParams(Object.entries(query).filter(([, value]) => value));
 
 /** Links to the first and the next page of a list, whose cursor is the query parameter `name`. */
@@ -63,6 +65,10 @@ function listView(main, signal, query) {
     device.results,
     pairs(device.assigned, " v"),
     device.conflicts > 0 ? mark("wait", device.conflicts) : 0,
+    cut(device.report?.release ?? "unknown"),
+    setsOf(device).map(([name, set]) =>
+      h("div", `${cut(name)} ${set.serving ?? "none"} `, set.phase !== "running" && phaseOf(set)),
+    ),
   ];
   const showList = redraw(list, ({ devices, next }) =>
     devices.length === 0 && !wanted.label && !wanted.after
@@ -70,7 +76,18 @@ function listView(main, signal, query) {
       : [
           table(
             "devices",
-            ["Device", "State", "Last contact", "Labels", "Pending", "Results", "Pipelines", "Conflicts"],
+            [
+              "Device",
+              "State",
+              "Last contact",
+              "Labels",
+              "Pending",
+              "Results",
+              "Pipelines",
+              "Conflicts",
+              "Release",
+              "Sets",
+            ],
             devices.map(row),
           ),
           pager(["devices"], wanted, "after", next, ["First", "More"]),
@@ -97,10 +114,10 @@ function deviceView(main, name, signal, query) {
   const [path, parts] = [`/devices/${encodeURIComponent(name)}`, ["devices", name]];
   const wanted = Object.fromEntries(["before", "kind", "events"].map((name) => [name, query.get(name)]));
   const sheet = (id) => h(`section.sheet#${id}`, { hidden: true, tabindex: "-1" });
-  const [facts, refusal, pipelines, conflicts, results, events] = [
+  const [facts, refusal, sets, pipelines, conflicts, results, events] = [
     h("dl.facts"),
     h("div.notices"),
-    ...["pipelines", "conflicts", "results", "events"].map(sheet),
+    ...["sets", "pipelines", "conflicts", "results", "events"].map(sheet),
   ];
   const section = (into, heading, draw) =>
     redraw(into, (data) => {
@@ -112,6 +129,19 @@ function deviceView(main, name, signal, query) {
     factsOf(device)
       .filter(Boolean)
       .map(([label, value]) => fact(label, value)),
+  );
+  const showSets = section(sets, "Sets", (found) =>
+    table(
+      "sets",
+      ["Set", "Runs", "Assigned", "State", "Detail"],
+      found.map(([name, set]) => [
+        cut(name),
+        set.serving ?? "none",
+        set.version || "none",
+        phaseOf(set),
+        rich(set.detail ?? ""),
+      ]),
+    ),
   );
   const showPipelines = section(pipelines, "Pipelines", ([assigned, installed]) =>
     table(
@@ -172,12 +202,13 @@ function deviceView(main, name, signal, query) {
     ),
     pager(parts, wanted, "events", found.next, ["Newest", "Older"]),
   ]);
-  add(main, facts, pipelines, refusal, conflicts, results, events);
+  add(main, facts, sets, pipelines, refusal, conflicts, results, events);
 
   let loaded;
   async function refresh() {
     const device = await api(path, { signal });
     showFacts(device);
+    showSets(setsOf(device));
     showPipelines([Object.entries(device.assigned), device.report && Object.entries(device.report.pipelines)]);
     // Results can be large, so they are fetched only if their number has changed.
     if (loaded !== device.results)

@@ -13,6 +13,7 @@ const STYLES = {
   failed: "bad",
 };
 const ROLES = ["new", "old", "idle"];
+const SHOWN_MEMBERS = 60;
 
 export const words = (name) => name.replaceAll("_", " ");
 export const stateOf = ({ state, unproven }) =>
@@ -26,6 +27,11 @@ export function rolloutSheet(rollout, heading) {
     serving === version && !serves_previous ? "new" : serving ? "old" : "idle";
   const counts = ROLES.map((role) => hosts.filter((host) => roleOf(host) === role).length);
   const legend = [`${version} (new)`, `${previous ?? "another version"} (previous)`, "no version"];
+  // Of a large fleet, those come first that need attention.
+  const isFine = ({ ready, error }) => Number(ready && !error);
+  const hidden = Math.max(hosts.length - SHOWN_MEMBERS, 0);
+  const shown = hidden ? hosts.toSorted((a, b) => isFine(a) - isFine(b)).slice(0, SHOWN_MEMBERS) : hosts;
+  const segments = (count) => Math.ceil((count * shown.length) / hosts.length);
   const title = heading ?? [
     h("span.quiet", `${kind} `),
     kind === "function" ? h("a", { href: link(["functions", name]), "data-focus": name }, name) : name,
@@ -43,7 +49,7 @@ export function rolloutSheet(rollout, heading) {
     h(
       "div.share",
       { "aria-hidden": "true" },
-      ROLES.map((role, at) => Array.from({ length: counts[at] }, () => h(`i.${role}`))),
+      ROLES.map((role, at) => Array.from({ length: segments(counts[at]) }, () => h(`i.${role}`))),
     ),
     h(
       "p.actions.quiet",
@@ -55,8 +61,9 @@ export function rolloutSheet(rollout, heading) {
     h(
       "ul.members",
       { "aria-label": "Hosts" },
-      hosts.map((host) => member(host, roleOf(host))),
+      shown.map((host) => member(host, roleOf(host))),
     ),
+    hidden > 0 && h("p.quiet", `and ${hidden} more: run `, h("code", `kailash rollout status ${kind}/${name}`)),
   );
 }
 

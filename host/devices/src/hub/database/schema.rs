@@ -9,7 +9,7 @@ use super::{HubConnection, params};
 use crate::hub::random_token;
 
 /// The version of the tables and of the values in them.
-const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+const FORMAT: FormatVersion = FormatVersion::new(1, 1);
 
 /// Every release can read this table, whatever the others look like.
 const STATE_TABLE: &str =
@@ -89,25 +89,45 @@ CREATE TABLE hub_versions (
     PRIMARY KEY (pipeline, version)
 );";
 
-/// Creates the tables in an empty database, or checks that this release can read them.
+/// What 1.1 adds. An earlier release ignores these tables.
+const SET_TABLES: &str = "
+CREATE TABLE IF NOT EXISTS hub_sets (name TEXT PRIMARY KEY, rollout TEXT NOT NULL);
+CREATE TABLE IF NOT EXISTS hub_releases (
+    name TEXT NOT NULL,
+    version TEXT NOT NULL,
+    content {bytes} NOT NULL,
+    PRIMARY KEY (name, version)
+);";
+
+/// Checks that this release can read the database, and creates the tables that it lacks.
 ///
 /// # Errors
 /// Code `format.newer`.
 pub(super) async fn create_or_check(mut transaction: HubConnection, is_sqlite: bool) -> Result<()> {
     transaction.execute(STATE_TABLE, Vec::new()).await?;
     if let Some(state) = transaction.fetch_optional("SELECT format FROM hub_state", Vec::new()).await? {
-        FORMAT.check(state.text("format")?.parse()?).map_err(|error| error.at("the hub's database"))?;
+        let stored = state.text("format")?.parse()?;
+        FORMAT.check(stored).map_err(|error| error.at("the hub's database"))?;
+        if stored < FORMAT {
+            create(&mut transaction, SET_TABLES, is_sqlite).await?;
+            transaction.execute("UPDATE hub_state SET format = ?", params![FORMAT.to_string()]).await?;
+        }
         return transaction.commit().await;
     }
+    create(&mut transaction, &[TABLES, SET_TABLES].concat(), is_sqlite).await?;
+    let state = params![FORMAT.to_string(), random_token()?];
+    transaction.execute("INSERT INTO hub_state (format, catalog_token) VALUES (?, ?)", state).await?;
+    transaction.commit().await
+}
+
+async fn create(transaction: &mut HubConnection, tables: &str, is_sqlite: bool) -> Result<()> {
     let (serial, bytes, empty) = match is_sqlite {
         true => ("INTEGER PRIMARY KEY AUTOINCREMENT", "BLOB", "x''"),
         false => ("BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY", "BYTEA", "''"),
     };
-    let tables = TABLES.replace("{serial}", serial).replace("{bytes}", bytes).replace("{empty}", empty);
+    let tables = tables.replace("{serial}", serial).replace("{bytes}", bytes).replace("{empty}", empty);
     for statement in tables.split_terminator(';') {
         transaction.execute(statement, Vec::new()).await?;
     }
-    let state = params![FORMAT.to_string(), random_token()?];
-    transaction.execute("INSERT INTO hub_state (format, catalog_token) VALUES (?, ?)", state).await?;
-    transaction.commit().await
+    Ok(())
 }

@@ -1,5 +1,5 @@
-//! The desired state of all devices: which version of which pipeline each should have. It is cached without the
-//! documents, so that an upload finds out in memory whether its device has something to fetch.
+//! The desired state of all devices: which version of which pipeline and set each should have. It is cached without
+//! the documents, so that an upload finds out in memory whether its device has something to fetch.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,8 +15,9 @@ use crate::{
         access::DeviceState,
         database::{HubConnection, HubDatabase, params},
         random_token,
+        sets::DeviceRollout,
     },
-    uplink::SharedPipeline,
+    uplink::{SetAssignment, SetAssignments, SharedPipeline},
 };
 
 const KIND: &str = "pipeline";
@@ -60,9 +61,24 @@ pub(in crate::hub) struct PipelineCatalog {
     releases: Vec<PipelineRelease>,
     /// The published pipelines whose assignment cannot be read.
     unreadable: BTreeSet<Text>,
+    /// The rollout of each set, if it can be read.
+    sets: BTreeMap<Text, Option<DeviceRollout>>,
 }
 
 impl PipelineCatalog {
+    pub(in crate::hub) fn rollouts(&self) -> impl Iterator<Item = (&Text, &DeviceRollout)> {
+        self.sets.iter().filter_map(|(name, rollout)| Some((name, rollout.as_ref()?)))
+    }
+
+    /// Returns the sets of `device`. It keeps what it has of one whose rollout cannot be read.
+    pub(in crate::hub) fn assigned_sets(&self, device: &DeviceState) -> SetAssignments {
+        let assignment = |rollout: &Option<DeviceRollout>| match rollout {
+            Some(rollout) => rollout.assignment(&device.name, &device.labels),
+            None => Some(SetAssignment::default()),
+        };
+        self.sets.iter().filter_map(|(name, rollout)| Some((name.clone(), assignment(rollout)?))).collect()
+    }
+
     /// Returns whether it is unknown which devices should have `pipeline`.
     pub(in crate::hub) fn is_unreadable(&self, pipeline: &str) -> bool {
         self.unreadable.contains(pipeline)
@@ -90,7 +106,7 @@ impl PipelineCatalog {
 }
 
 /// Marks every cached catalog as out of date.
-pub(super) async fn invalidate(transaction: &mut HubConnection) -> Result<()> {
+pub(in crate::hub) async fn invalidate(transaction: &mut HubConnection) -> Result<()> {
     transaction.execute("UPDATE hub_state SET catalog_token = ?", params![random_token()?]).await.map(drop)
 }
 
@@ -135,7 +151,15 @@ impl CatalogCache {
                 has_stages: row.flag("has_stages")?,
             });
         }
-        Ok(Arc::clone(cached.insert(Arc::new(PipelineCatalog { token, releases, unreadable }))))
+        let rows =
+            self.database.read().await?.fetch("SELECT name, rollout FROM hub_sets", Vec::new()).await?;
+        let mut sets = BTreeMap::new();
+        for row in rows {
+            let name = row.text("name")?;
+            let rollout = row.json("rollout").inspect_err(|_| warn_of_unreadable(&name));
+            sets.insert(name, rollout.ok());
+        }
+        Ok(Arc::clone(cached.insert(Arc::new(PipelineCatalog { token, releases, unreadable, sets }))))
     }
 
     pub(in crate::hub) async fn current(&self) -> Result<Arc<PipelineCatalog>> {
@@ -180,6 +204,6 @@ fn warn_of_unreadable(pipeline: &str) {
     tracing::warn!(
         target: "kailash::host::hub::pipelines::catalog",
         pipeline,
-        "cannot read a pipeline; devices keep the version that they have"
+        "cannot read a pipeline or a set; devices keep the version that they have"
     );
 }

@@ -15,7 +15,7 @@ use kailash_core::{Error, Result, Text, exec::Timestamp};
 use kailash_edge::desired::DesiredTarget;
 
 pub(super) use self::{
-    catalog::{CatalogCache, PipelineCatalog, PipelineRelease, ReleasedContent},
+    catalog::{CatalogCache, PipelineCatalog, PipelineRelease, ReleasedContent, invalidate},
     release::PipelinePublisher,
     test_run::PipelineTester,
     versions::VersionStore,

@@ -1,0 +1,48 @@
+//! Passes the requests for rollouts of the kind `devices` to the hub.
+
+use futures_util::FutureExt;
+use kailash_core::{Result, validate::Issues};
+use kailash_host::{
+    lifecycle::Host,
+    sets::{
+        AppliedSet, SetRequest,
+        devices::{DeviceSets, DeviceTarget},
+    },
+};
+use kailash_host_fleet::rollouts::RolloutStatus;
+
+use super::RolloutAction;
+use crate::hub::hub_of;
+
+fn sets_of(host: &Host) -> Result<DeviceSets<'_>> {
+    Ok(DeviceSets { hub: hub_of(host)?, artifacts: &host.artifacts })
+}
+
+pub(super) async fn apply(
+    host: &Host,
+    name: &str,
+    request: SetRequest,
+    target: DeviceTarget,
+) -> Result<AppliedSet, Issues> {
+    sets_of(host)?.apply(name, request, target).boxed().await
+}
+
+pub(super) async fn list(host: &Host) -> Result<Vec<RolloutStatus>> {
+    let Ok(sets) = sets_of(host) else { return Ok(Vec::new()) };
+    sets.list().await
+}
+
+pub(super) async fn act(host: &Host, name: &str, action: RolloutAction) -> Result<RolloutStatus> {
+    let publisher = hub_of(host)?.sets();
+    match action {
+        RolloutAction::Show => {}
+        RolloutAction::Pause => publisher.steer(name, |rollout, _| rollout.pause()).boxed().await?,
+        RolloutAction::Resume => publisher.steer(name, |rollout, now| rollout.resume(now)).boxed().await?,
+        RolloutAction::Undo => publisher.steer(name, |rollout, _| rollout.undo()).boxed().await?,
+    }
+    sets_of(host)?.status(name).await
+}
+
+pub(super) async fn remove(host: &Host, name: &str) -> Result<()> {
+    hub_of(host)?.sets().remove(name).boxed().await
+}
