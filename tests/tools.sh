@@ -2,14 +2,16 @@
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 all_features=full,wasm
+# Released programs run on Debian 10, Ubuntu 20.04 and RHEL 8.
+oldest_glibc=2.28
 
-declare -A tool_versions=([biome]=2.4.10 [cargo-deny]=0.19.0 [cargo-fuzz]=0.13.2 [cargo-nextest]=0.9.143)
+declare -A tool_versions=([actionlint]=1.7.12 [biome]=2.4.10 [cargo-deny]=0.19.0 [cargo-fuzz]=0.13.2 [cargo-nextest]=0.9.143)
 
 is_pinned_version() { # TOOL
-  [ "$("$1" --version 2>/dev/null | awk 'NR == 1 { print $2 }')" = "${tool_versions[$1]}" ]
+  [ "$("$1" --version 2>/dev/null | awk 'NR == 1 { print ($2 == "" ? $1 : $2) }' | tr -d v)" = "${tool_versions[$1]}" ]
 }
 
-# Puts the pinned version of a tool on PATH. Prefers an existing install, then conda-forge, then npm or crates.io.
+# Puts the pinned version of a tool on PATH. Prefers an existing install, then conda-forge, then its own registry.
 # It installs below the target folder and replaces nothing that the user has installed.
 use_tool() { # TOOL
   is_pinned_version "$1" && return
@@ -22,6 +24,7 @@ use_tool() { # TOOL
   if ! command -v micromamba >/dev/null 2>&1 ||
      ! micromamba create --quiet --yes --prefix "$place" --override-channels --channel conda-forge "$1==$version"; then
     case "$1" in
+      actionlint) GOBIN="$place/bin" go install "github.com/rhysd/actionlint/cmd/actionlint@v$version" ;;
       biome) npm install --global --prefix "$place" "@biomejs/biome@$version" ;;
       *) cargo install --locked --version "$version" --root "$place" "$1" ;;
     esac
@@ -30,13 +33,13 @@ use_tool() { # TOOL
   is_pinned_version "$1" || { echo "$1 $version was installed in $place, but does not run" >&2; exit 2; }
 }
 
-# Installs the Debian packages of tests/slow that are missing, or fails with their names.
+# Installs the Debian packages of tests/slow whose programs are missing.
 install_packages() {
   local -A package_of=(
     [cc]=gcc [c++]=g++ [make]=make [python3]=python3 [git]=git [curl]=curl [openssl]=openssl [man]=man-db
     [mosquitto]=mosquitto [mosquitto_pub]=mosquitto-clients [redis-server]=redis-server [pgbouncer]=pgbouncer
     [chromium]=chromium [ffmpeg]=ffmpeg [fiu-run]=fiu-utils [strace]=strace [unshare]=util-linux [ip]=iproute2
-    [docker-registry]=docker-registry [conntrack]=conntrack [busybox]=busybox-static
+    [docker-registry]=docker-registry [conntrack]=conntrack [busybox]=busybox-static [b3sum]=b3sum
   )
   local missing=() name
   for name in "${!package_of[@]}"; do
@@ -46,6 +49,15 @@ install_packages() {
   compgen -G '/usr/lib/*/faketime/libfaketime.so.1' > /dev/null || missing+=(libfaketime)
   [ -e /usr/lib/cni/bridge ] || missing+=(containernetworking-plugins)
   python3 -c 'import ensurepip' 2> /dev/null || missing+=(python3-venv)
+  need_packages "${missing[@]}"
+}
+
+# Installs those of the Debian packages that are missing, or fails with their names.
+need_packages() { # PACKAGE...
+  local missing=() name
+  for name; do
+    [ "$(dpkg-query --show --showformat '${db:Status-Status}' "$name" 2> /dev/null)" = installed ] || missing+=("$name")
+  done
   [ ${#missing[@]} -gt 0 ] || return 0
   if [ "$(id -u)" != 0 ] || ! command -v apt-get > /dev/null; then
     echo "install these packages: ${missing[*]}" >&2
@@ -93,4 +105,14 @@ install_kubernetes() {
   install_server etcd 3.4.16 etcd
   install_server coredns 1.8.4 coredns
   export PATH="$PATH$(printf ":$target/%s/bin" kubernetes-server kubernetes-client etcd coredns):/usr/sbin"
+}
+
+# Prints where .ci/archive builds the program.
+released_program() { # [ARCH]
+  echo "$target/${1:-$(uname -m)}-unknown-linux-gnu/release/kailash"
+}
+
+# Prints the newest version of glibc among the symbols of a program.
+needed_glibc() { # PROGRAM
+  readelf --version-info "$1" | grep -oP 'Name: GLIBC_\K[0-9.]+(?= +Flags: none)' | sort --version-sort | tail -n 1
 }
