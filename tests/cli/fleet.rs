@@ -115,6 +115,8 @@ fn device_gets_functions_and_files_and_keeps_them_without_its_hub() {
         assert!(van.greeting().contains(&format!("hello {name}")));
     }
     assert_eq!(hub.ok("workflow list"), "");
+    hub.wait_for("hub results --json", "hello Bo");
+    assert!(van.folder.kailash(&["edge", "-d", "data", "status"]).out.contains("cold@"));
     hub.ok("rollout undo devices/cold --wait");
     let version = hub.json("rollout status devices/cold")["previous"].take();
     assert!(hub.ok("hub devices").contains(&format!("cold@{}", version.as_str().unwrap())));
@@ -168,6 +170,15 @@ fn policy_and_signers_of_a_device_have_the_last_word() {
     hub.folder.write("cold/kailash.yaml", format!("{NORTH}functions: [greet.py]"));
     hub.folder.write("cold/greet.py", "def handler(): pass");
     assert_fails(&hub, 1, "apply cold", "has no signature");
+    let hub = hub.restarted(&[
+        "--set",
+        "devices.keep_days=1",
+        "--set",
+        &format!("artifacts.trusted_keys=['{}']", key.trim()),
+    ]);
+    assert_eq!(van.folder.kailash(&["edge", "-d", "data", "config", "set", "cloud_url", &hub.url]).code, 0);
+    van.restart();
+    hub.ok("apply cold --sign key --observe 0");
     van.ticks_on();
 }
 

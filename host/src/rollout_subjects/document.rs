@@ -9,7 +9,7 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry, Text, Value, Workflow, format::document_of, locks::MutexExt,
     validate::Issues,
 };
-use kailash_host_devices::device::Device;
+use kailash_host_devices::device::{Device, mark_for_results};
 use kailash_host_fleet::rollouts::{DocumentKind, SubjectVersion};
 use kailash_host_runs::workflows::{Version, Workflows, check_name, mark_rollout};
 use kailash_nodes::pipeline::{self, Includes};
@@ -119,6 +119,9 @@ fn build(
             .into());
     }
     document.name = name;
+    if let Some(hub_version) = version.payload.get("hub_version").and_then(Value::as_str) {
+        mark_for_results(&mut document, &hub_version.into());
+    }
     mark_rollout(&mut document, kind.as_str(), &version.version, &version.hash, set_of(version));
     let workflow = workflows.build(document)?;
     if kind == DocumentKind::Pipeline && !pipeline::is_translated(&workflow) {

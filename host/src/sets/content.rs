@@ -121,7 +121,12 @@ impl SetContent {
 
     /// Returns the version of one document. It stays the same while others change, so that its flow keeps running.
     pub(super) fn member_version(&self, set: &str, member: &SetDocument) -> Result<SubjectVersion> {
-        SubjectVersion::of(value!({ "document": (self.with_vars(member)?), "set": set }))
+        let document = self.with_vars(member)?;
+        // The results of a workflow go to the hub that has assigned it, and name its version of the set.
+        SubjectVersion::of(match self.hub.as_ref().filter(|_| member.kind == MemberKind::Workflow) {
+            Some(hub) => value!({ "document": document, "set": set, "hub_version": (hub.version.clone()) }),
+            None => value!({ "document": document, "set": set }),
+        })
     }
 
     pub(super) fn placed_flows(&self) -> Result<BTreeMap<Text, PlacedDefinition>> {

@@ -77,7 +77,10 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     set.code.sign_with(args.sign.as_deref())?;
     let client = args.host.client()?;
     if args.no_wait {
-        return block_on(send(&set, &client, args.json))?.map(|_| ExitCode::SUCCESS);
+        if block_on(send(&set, &client, args.json))??.rollout.is_some() {
+            writeln!(err(), "the rollout has started; `kailash rollout status` shows it")?;
+        }
+        return Ok(ExitCode::SUCCESS);
     }
     block_on(deliver(&set, &client, args.json))?
 }

@@ -4,8 +4,9 @@ use std::{process::ExitCode, time::Duration};
 
 use anyhow::Result;
 use kailash_core::{Value, path_text};
-use kailash_host_api::device::StatusResponse;
+use kailash_host_api::{device::StatusResponse, rollouts::RolloutList};
 use kailash_host_devices::device::{DeviceStatus, HubConnection, SyncPhase, SyncState};
+use kailash_host_fleet::rollouts::{RolloutStatus, SET_KIND};
 
 use super::{
     client::{DeviceClient, decode},
@@ -35,9 +36,21 @@ pub(super) async fn main(device: &DeviceClient, output: EdgeOutput) -> Result<Ex
         ("pipelines", status.cached_pipelines.to_string()),
         ("models", format!("{}; the model server {server}", counted(cached_models, "file"))),
     ];
+    if device.is_running() {
+        rows.extend(set_rows(device).await.unwrap_or_default());
+    }
     rows.extend(result_rows(&status));
     rows.extend(hub_rows(status.sync.as_ref(), device.is_running()));
     output.print(&Value::from(json), aligned(rows.into_iter().map(|(name, text)| [name.to_owned(), text])))
+}
+
+async fn set_rows(device: &DeviceClient) -> Result<Vec<(&'static str, String)>> {
+    let list: RolloutList<RolloutStatus> = decode(&device.get("/rollouts").await?)?;
+    let row = |set: &RolloutStatus| {
+        let serving = set.hosts.iter().find_map(|own| own.serving.as_deref()).unwrap_or("none");
+        ("set", format!("{}@{serving}; its last rollout is {}", set.name, set.state))
+    };
+    Ok(list.rollouts.iter().filter(|rollout| rollout.kind == SET_KIND).map(row).collect())
 }
 
 fn result_rows(status: &DeviceStatus) -> Vec<(&'static str, String)> {

@@ -54,7 +54,7 @@ pub(in crate::cli) async fn wait_for_version(
         if status["unproven"] == true {
             writeln!(
                 err(),
-                "too few calls to judge it yet; if the next ones fail, it is undone with an alert"
+                "too few calls to judge it yet; if it fails the gates after 20 calls, it is undone with an alert"
             )?;
         }
         report.notes().iter().try_for_each(|line| writeln!(err(), "{line}"))?;

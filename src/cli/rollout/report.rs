@@ -3,7 +3,7 @@
 use kailash_host::sets::devices::DEVICES_KIND;
 use serde::Deserialize;
 
-use crate::cli::term::{aligned, one_line};
+use crate::cli::term::{aligned, one_line, sanitize};
 
 /// The maximum length of a reason, which may quote a document.
 const MAX_REASON_COLUMNS: usize = 400;
@@ -93,7 +93,11 @@ impl RolloutReport {
             self.reason.iter().map(|reason| format!("reason: {}", one_line(reason, MAX_REASON_COLUMNS)));
         let table =
             if self.hosts.is_empty() { Vec::new() } else { aligned([header].into_iter().chain(rows)) };
-        reason.chain(table).chain(self.notes()).collect()
+        let device =
+            self.reason.as_ref().and_then(|reason| reason.strip_prefix("device `")?.split('`').next());
+        let hint = device
+            .map(|name| format!("hint: `kailash hub events {} --json` has its warnings", sanitize(name)));
+        reason.chain(hint).chain(table).chain(self.notes()).collect()
     }
 
     /// Returns a line for each device that is away, busy or has failed, unless the reason names it.
@@ -101,7 +105,7 @@ impl RolloutReport {
         let note = |host: &MemberReport| Some(format!("device `{}`: {}", host.id, host.error.as_ref()?));
         let notes = self.hosts.iter().filter(|_| self.kind == DEVICES_KIND).filter_map(note);
         notes
-            .filter(|note| Some(note) != self.reason.as_ref())
+            .filter(|note| self.reason.as_ref().is_none_or(|reason| !reason.contains(note)))
             .map(|note| one_line(&note, MAX_REASON_COLUMNS))
             .collect()
     }

@@ -70,7 +70,7 @@ pub use self::{
     events::AlertForwarder,
     execute::{ExecuteOptions, PipelineRun, StageResult},
     pipelines::{CachedPipeline, PipelineOrigin},
-    recorder::ResultRecorder,
+    recorder::{ResultRecorder, mark as mark_for_results},
     results::{DeliveryState, ResultFilter, ResultPage, StoredResult},
     service::DeviceService,
     sets::SetDownloader,

@@ -246,6 +246,10 @@ impl PipelineTable {
 
     /// Removes the versions of the workflow `name` that came from a pipeline.
     async fn unregister(&self, name: &str) -> Result<()> {
+        // The workflows of a set from the hub have the same mark.
+        if self.workflows.set_of(name).is_some() {
+            return Ok(());
+        }
         for version in self.workflows.versions(name).unwrap_or_default() {
             if recorder::marked_version(version.workflow.document()).is_some() {
                 self.workflows.remove(name, Some(version.number)).await?;

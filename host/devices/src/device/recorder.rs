@@ -29,7 +29,7 @@ const MARK: &str = "device_pipeline";
 const MAX_MESSAGE_CHARS: usize = 4096;
 
 /// Marks `document` as a pipeline in `version`, whose runs end in the result log.
-pub(super) fn mark(document: &mut Document, version: &Text) {
+pub fn mark(document: &mut Document, version: &Text) {
     let mut metadata = document.extra.get("metadata").and_then(Value::as_map).cloned().unwrap_or_default();
     metadata.insert(MARK, value!({"name": (document.name.clone()), "version": (version.clone())}));
     document.extra.insert("metadata", metadata);

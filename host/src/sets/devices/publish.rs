@@ -199,7 +199,7 @@ fn status_of(RolloutSnapshot { name, rollout, devices }: RolloutSnapshot) -> Rol
         status.ready = rollout.is_ready(device);
         status.calls = device.report.calls;
         status.errors = device.report.errors;
-        status.error = device.absence().map(Text::from).or_else(|| device.report.detail.clone());
+        status.error = rollout.remark(device);
         status
     };
     let mut status = RolloutStatus::pending(DEVICES_KIND, name, version.clone(), rollout.options.clone());

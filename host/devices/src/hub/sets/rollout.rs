@@ -228,6 +228,17 @@ impl DeviceRollout {
         }
     }
 
+    /// Returns why `device` is away, has failed or waits. What it has said of an earlier attempt no longer holds.
+    #[must_use]
+    pub fn remark(&self, device: &RolloutDevice) -> Option<Text> {
+        let is_informed = device.report.attempt == self.attempt;
+        let uninformed = || (!self.is_ready(device)).then(|| "it has yet to sync".into());
+        device
+            .absence()
+            .map(Text::from)
+            .or_else(|| if is_informed { device.report.detail.clone() } else { uninformed() })
+    }
+
     /// Returns the state and the reason that users see, which also cover what devices do after the last decision.
     #[must_use]
     pub fn outcome(&self, devices: &[RolloutDevice]) -> (RolloutState, Option<Text>) {
@@ -235,7 +246,8 @@ impl DeviceRollout {
         let is_behind = devices.iter().any(|device| device.is_present() && !self.is_ready(device));
         let state = match self.state {
             RolloutState::Completed | RolloutState::RolledBack if failure.is_some() => {
-                let causes = Vec::from_iter(self.reason.iter().chain(&failure).map(Text::as_str));
+                let mut causes = Vec::from_iter(self.reason.iter().chain(&failure).map(Text::as_str));
+                causes.dedup();
                 return (RolloutState::Failed, Some(causes.join("; ").into()));
             }
             RolloutState::Completed if is_behind => RolloutState::InProgress,

@@ -55,8 +55,7 @@ pub struct RolloutDevice {
 
 impl RolloutDevice {
     /// Returns why no rollout waits for the device, if none does.
-    #[must_use]
-    pub fn absence(&self) -> Option<String> {
+    pub(super) fn absence(&self) -> Option<String> {
         match self.last_contact {
             None => Some("never heard from".into()),
             Some(contact) if !self.is_online => Some(format!("not heard from since {contact}")),
