@@ -81,3 +81,19 @@ fn contributor_pages_name_existing_source_files() {
         }
     }
 }
+
+/// The pages run side by side, and one would wait for the host of another.
+#[test]
+fn no_two_pages_share_a_port() {
+    let mut owners = std::collections::BTreeMap::new();
+    for page in pages() {
+        let text = fs::read_to_string(&page).expect("a readable page");
+        for port in text.split("127.0.0.1:").filter_map(|rest| rest.get(..5)?.parse::<u16>().ok()) {
+            let is_of_a_test = (18_000..20_000).contains(&port);
+            assert!(
+                !is_of_a_test || *owners.entry(port).or_insert(page.clone()) == page,
+                "{port} in {page:?}"
+            );
+        }
+    }
+}

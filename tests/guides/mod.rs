@@ -195,6 +195,7 @@ guides! {
         expressions_works_as_written: "expressions.md";
         failover_works_as_written: "failover.md";
         files_works_as_written: "files.md";
+        fleets_works_as_written: "fleets.md";
         flows_works_as_written: "flows.md";
         formats_works_as_written: "formats.md";
         functions_library_works_as_written: "functions-library.md";
@@ -246,6 +247,7 @@ guides! {
     }
     mod needs_curl {
         messaging_works_as_written: "messaging.md";
+        raspberry_pi_works_as_written: "raspberry-pi.md";
         recovery_works_as_written: "recovery.md";
         serving_works_as_written: "serving.md";
     }
