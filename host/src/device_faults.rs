@@ -13,7 +13,7 @@ use kailash_host_base::{
 use kailash_host_devices::device::Device;
 #[cfg(feature = "sql")]
 use kailash_host_devices::hub::Hub;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::faults::{Faults, set_faults};
 #[cfg(feature = "sql")]
@@ -26,6 +26,8 @@ const DEVICE_SILENT: FaultKind = FaultKind { name: "device_silent", tag: "device
 const DEVICE_ROLLOUT_FAILED: FaultKind = FaultKind { name: "device_rollout_failed", tag: "rollout" };
 
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// A check may read all devices. In a large fleet, the watcher rests this many times as long.
+const REST_FACTOR: u32 = 20;
 
 /// How long devices have to report after a start, because they were not silent while their hub was down.
 const MAX_START_DELAY: Duration = Duration::from_secs(600);
@@ -82,8 +84,10 @@ impl DeviceFaults {
     async fn watch(self) -> Result<()> {
         sleep(self.patience.min(MAX_START_DELAY)).await;
         loop {
+            let started = Instant::now();
             self.check().await;
-            sleep((self.patience / 4).min(MAX_CHECK_INTERVAL)).await;
+            let interval = (self.patience / 4).max(started.elapsed() * REST_FACTOR);
+            sleep(interval.min(MAX_CHECK_INTERVAL)).await;
         }
     }
 
