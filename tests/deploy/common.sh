@@ -93,3 +93,5 @@ counts_on() {
 has_voters() { [ "$(kailash cluster status --json 2> /dev/null | grep -c '"voter": true')" = "$1" ]; }
 
 free_ports() { python3 "$root/tests/deploy/ports.py" "$1"; }
+
+debian_mirror() { apt-get indextargets --format '$(REPO_URI)' 'Release: bookworm' | sed -n 1p; }

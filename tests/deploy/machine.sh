@@ -2,8 +2,7 @@
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 need_packages debootstrap systemd-container
 if [ ! -d "$target/debian" ]; then
-  mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Release: bookworm' | sed -n 1p)
-  quietly debootstrap --variant=minbase --include=systemd,dbus,python3,python3-venv,ca-certificates,tzdata bookworm debian "$mirror"
+  quietly debootstrap --variant=minbase --include=systemd,dbus,python3,python3-venv,ca-certificates,tzdata bookworm debian "$(debian_mirror)"
   mv debian "$target/debian"
 fi
 cp -a "$target/debian" machine
