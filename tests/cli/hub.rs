@@ -115,7 +115,10 @@ async fn devices_and_their_results_are_listed_with_their_text_escaped() {
     hub.stdout("code shop");
     let devices = hub.stdout("devices --label fleet=north");
     let cells: Vec<&str> = devices.lines().skip(1).flat_map(str::split_whitespace).collect();
-    assert!(matches!(cells[..], ["van", "online", _, "3", "-", "0", "-", "fleet=north"]), "{devices}");
+    assert!(
+        matches!(cells[..], ["van", "online", _, "3", "-", "0", "-", "fleet=north", "-", "-"]),
+        "{devices}"
+    );
     assert!(hub.stdout("update van --label fleet=south").contains("-33.9,151.2"));
     assert_eq!(hub.run("devices van --json").json()["labels"], json!({ "fleet": "south" }));
     assert_eq!(hub.run("events van --kind alert --json").json()["events"], json!([]));
