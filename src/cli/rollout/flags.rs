@@ -58,7 +58,7 @@ struct SelectorFlags {
 #[derive(Debug, Default, clap::Args, Serialize)]
 #[command(next_help_heading = "Rollout")]
 pub(in crate::cli) struct OptionFlags {
-    /// Order in which the hosts switch [default: rolling; canary for devices]
+    /// Order in which the hosts switch [default: rolling]
     #[arg(long, value_enum)]
     strategy: Option<StrategyFlag>,
     /// Share of the hosts that serve a canary, at least one host
