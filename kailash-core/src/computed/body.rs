@@ -7,8 +7,8 @@ use crate::{
     Error, Result, Value,
     exec::Timestamp,
     node::{
-        Body, BoxFuture, Context, Inputs, Outcome, Restore, Run, RunAsync, Source, SourceFactory, Stage,
-        StageFactory, Streaming, Whole,
+        Body, BoxFuture, CallInputs, CallLimits, Context, Inputs, Outcome, Restore, Run, RunAsync, Source,
+        SourceFactory, Stage, StageFactory, Streaming, Whole,
     },
 };
 
@@ -121,5 +121,17 @@ impl RunAsync for ComputedBody<dyn RunAsync> {
             let (item, call) = call?;
             Ok(computed.answer(item, call.await?))
         })
+    }
+
+    fn as_stage(&self, inputs_of: CallInputs) -> Option<Box<dyn Stage>> {
+        let computed = Arc::clone(&self.inputs);
+        self.body.as_stage(Arc::new(move |item, cx| {
+            let mut inputs = inputs_of(item, cx)?;
+            computed.apply(&mut inputs, cx).map(|_| inputs)
+        }))
+    }
+
+    fn call_limits(&self) -> Option<CallLimits> {
+        self.body.call_limits()
     }
 }

@@ -9,10 +9,10 @@
 //! A body may also have a streaming form (see [`Source`](super::Source) and [`Stage`](super::Stage)), and a [`Warmup`]
 //! that prepares resources before its first input.
 
-use std::{future::Future, pin::Pin, sync::Arc};
+use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
-use super::{Context, Inputs, Outcome, Scope, SourceFactory, StageFactory, Warmup};
-use crate::{Result, Text, columns::Columns, exec::Timestamp};
+use super::{Context, Inputs, Outcome, Scope, SourceFactory, Stage, StageFactory, Warmup};
+use crate::{Result, Text, Value, columns::Columns, exec::Timestamp};
 
 /// A boxed future that is `Send`.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -86,6 +86,34 @@ impl<F: Fn(Inputs, &Context) -> Result<Outcome> + Send + Sync> Run for F {
 pub trait RunAsync: Send + Sync {
     /// Starts one execution of the node.
     fn run(&self, inputs: Inputs, cx: Context) -> BoxFuture<'static, Result<Outcome>>;
+
+    /// Returns a stage that does the work of a call for each item, with a state for checkpoints. A flow prefers it
+    /// behind durable links, if no link takes the outputs of the calls.
+    #[doc(hidden)]
+    fn as_stage(&self, _inputs_of: CallInputs) -> Option<Box<dyn Stage>> {
+        None
+    }
+
+    /// Returns the limits within which a flow calls a body that controls a machine.
+    #[doc(hidden)]
+    fn call_limits(&self) -> Option<CallLimits> {
+        None
+    }
+}
+
+/// Returns the inputs of the call for an item.
+#[doc(hidden)]
+pub type CallInputs = Arc<dyn Fn(&Value, &Context) -> Result<Inputs> + Send + Sync>;
+
+/// See [`RunAsync::call_limits`].
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct CallLimits {
+    /// Whether a call that may have taken effect is repeated. Otherwise only an error of kind `Unavailable` that allows a
+    /// retry leads to another attempt, and a crash during the call fails the item.
+    pub is_repeatable: bool,
+    /// The age beyond which an item fails instead of being attempted.
+    pub max_age: Duration,
 }
 
 impl<F, Fut> RunAsync for F
@@ -179,6 +207,13 @@ impl Body {
         F: Fn(Inputs, Context) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Outcome>> + Send + 'static,
     {
+        Self::from_whole(Whole::Future(Arc::new(run)))
+    }
+
+    /// Creates an asynchronous body from a type that implements [`RunAsync`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn future_with(run: impl RunAsync + 'static) -> Self {
         Self::from_whole(Whole::Future(Arc::new(run)))
     }
 

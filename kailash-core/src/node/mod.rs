@@ -15,6 +15,8 @@ mod types;
 mod warmup;
 
 pub use body::{Body, BoxFuture, Restore, Run, RunAsync, StreamAdapter, Streaming, Whole};
+#[doc(hidden)]
+pub use body::{CallInputs, CallLimits};
 pub use context::{Context, RunScope, StreamProgress, UnitKey};
 pub use inputs::Inputs;
 pub use item::{Item, Origin};

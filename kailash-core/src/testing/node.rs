@@ -13,7 +13,7 @@ use crate::{
     locks::MutexExt,
     node::{
         Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Outcome, Outputs, Ports, Progress,
-        RunScope, Streaming, UnitKey, Whole, Woken,
+        RunScope, Source, Streaming, UnitKey, Whole, Woken,
     },
 };
 
@@ -146,7 +146,31 @@ impl NodeTest {
         Ok(StreamOutput { items: sink.0, outputs: self.outputs_by_name(outputs) })
     }
 
-    fn inputs(&self, values: Value) -> Result<Inputs> {
+    /// Returns the body, for a test that drives it as a flow does.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn body(&self) -> &Body {
+        &self.body
+    }
+
+    /// Opens the node as a source, in the context `cx`.
+    ///
+    /// # Errors
+    /// The errors of opening it, or kind `Internal` if it is no source.
+    #[doc(hidden)]
+    pub fn source(&self, cx: &Context) -> Result<Box<dyn Source>> {
+        match &self.body.streaming {
+            Some(Streaming::Source(factory)) => factory.open(self.inputs(Map::new().into())?, cx),
+            _ => Err(Error::internal("this node is no source")),
+        }
+    }
+
+    /// Returns the inputs of a call with `values`.
+    ///
+    /// # Errors
+    /// A value of the wrong kind.
+    #[doc(hidden)]
+    pub fn inputs(&self, values: Value) -> Result<Inputs> {
         let mut values =
             values.into_map().map_err(|_| Error::invalid("input.invalid", "inputs must be a map"))?;
         let mut inputs = Inputs::new();

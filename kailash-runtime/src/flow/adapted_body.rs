@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Instant};
 
 use kailash_core::{
     Error, Result, Value,
-    node::{Context, Item, Outcome, StreamAdapter, Wake, Whole, Woken},
+    node::{CallLimits, Context, Item, Outcome, StreamAdapter, Wake, Whole, Woken},
 };
 
 use super::thread_placement::CallCost;
@@ -26,6 +26,10 @@ pub(super) struct AdaptedBody<'p> {
 }
 
 impl AdaptedBody<'_> {
+    pub(super) fn call_limits(&self) -> Option<CallLimits> {
+        if let Whole::Future(body) = self.body { body.call_limits() } else { None }
+    }
+
     /// Calls the body with `item` and appends its outputs to `emitted`, by output port. Returns the wake condition if
     /// the node suspends.
     ///

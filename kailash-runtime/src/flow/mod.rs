@@ -12,6 +12,7 @@
 
 mod adapted_body;
 mod batch_sizer;
+mod call_guard;
 mod codec;
 mod completion;
 mod cycle_termination;

@@ -238,16 +238,26 @@ impl NodeTask {
         outputs: &mut [Vec<Item>],
     ) -> Result<Option<Wake>> {
         let mut attempt = 0;
+        let mut guard = adapted.call_limits().map(|limits| self.call_guard(limits, item, joined));
         let wake = loop {
             // A body that computes or blocks never yields, so the task would not notice by itself that the flow was cancelled.
             self.cx.check()?;
+            if let Some(guard) = &guard
+                && let Err(refusal) = self.begin_attempt(guard).await?
+            {
+                self.outbox.fail(item.clone(), joined, refusal).await?;
+                break None;
+            }
             let error = match catch_panic(adapted.call(item, joined, is_due, &self.cx, outputs)).await {
                 Ok(wake) => {
                     self.errors.counters.record_success();
                     break wake;
                 }
                 Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
-                Err(error) => error,
+                Err(error) => match &mut guard {
+                    Some(guard) => guard.judge(error),
+                    None => error,
+                },
             };
             attempt += 1;
             let retry = adapted.plan.options.retry.as_ref();
@@ -255,9 +265,13 @@ impl NodeTask {
                 self.outbox.fail(item.clone(), joined, error).await?;
                 break None;
             };
+            if let Some(guard) = &guard {
+                self.withdraw_attempt(guard).await?;
+            }
             self.errors.record_retry(attempt, &error);
             self.wait_to_retry(delay).await?;
         };
+        guard.into_iter().for_each(|guard| self.end_attempts(guard));
         // Emit now, because the next item may be slow.
         self.outbox.emit_call(outputs).await?;
         Ok(wake)

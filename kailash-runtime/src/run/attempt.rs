@@ -11,7 +11,7 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId,
     event::EventKind,
     exec::{Admitted, Breaker, Monotonic, NodeOptions},
-    node::{Context, Inputs, Outcome, UnitKey},
+    node::{CallLimits, Context, Inputs, Outcome, UnitKey},
 };
 use tracing::Span;
 
@@ -68,7 +68,10 @@ pub(crate) async fn run_with_retries(run: Arc<Run>, ready: ReadyUnit) -> Result<
                 }
                 return Ok(outcome);
             }
-            Err(error) => error,
+            Err(error) => match &planned.work {
+                UnitWork::Future(body) => body.call_limits().into_iter().fold(error, limit_retry),
+                _ => error,
+            },
         };
         if error.kind() == ErrorKind::Cancelled {
             breaker.forget();
@@ -167,6 +170,22 @@ pub(crate) fn emit_finished(run: &Run, unit: UnitKey, attempt: u32, started: Mon
         let duration_ms = elapsed.as_secs_f64() * 1e3;
         run.emit_running(unit, attempt, &EventKind::NodeFinished { duration_ms });
     }
+}
+
+/// Returns the failure of a call that controls a machine, with the retry that is safe after it.
+pub(crate) fn limit_retry(error: Error, limits: CallLimits) -> Error {
+    match error.kind() {
+        _ if limits.is_repeatable => error,
+        ErrorKind::Unavailable => error,
+        ErrorKind::Timeout if error.retry() != Retry::Never => in_doubt_error(error.message()),
+        _ => error.with_retry(Retry::Never),
+    }
+}
+
+pub(crate) fn in_doubt_error(cause: &str) -> Error {
+    Error::new(ErrorKind::Unavailable, "write.in_doubt", format!("the write may have taken effect: {cause}"))
+        .with_retry(Retry::Never)
+        .with_hint("check the machine; if writing twice is harmless, set `idempotent: true`")
 }
 
 pub(crate) fn timeout_error(limit: Duration) -> Error {

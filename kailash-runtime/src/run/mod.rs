@@ -34,7 +34,7 @@ mod timer_clock;
 mod warmup;
 mod warning_log;
 
-pub(crate) use attempt::{jitter, timeout_error};
+pub(crate) use attempt::{in_doubt_error, jitter, limit_retry, timeout_error};
 #[cfg(feature = "redis")]
 pub(crate) use body_guard::BodyFuture;
 pub(crate) use body_guard::{call_body, cannot_suspend_error, catch_panic};

@@ -82,7 +82,8 @@ impl DeadLetterWriter {
             node_index,
             replica,
             counters: Arc::clone(counters),
-            input: None,
+            // Items that a stage has kept in its state can fail before the first batch.
+            input: flow.plan.members[node_index].ports.first().copied(),
             state: saved.collect(),
             bytes: 0,
             counted_at: None,
@@ -147,6 +148,11 @@ impl DeadLetterWriter {
         };
         self.counters.is_blocked.store(false, Relaxed);
         stored
+    }
+
+    /// Returns whether the node's present item comes from a dead letter.
+    pub(in crate::flow) fn is_resending(&self) -> bool {
+        self.taking.is_some()
     }
 
     async fn try_store(&mut self, letter: &Arc<StoredLetter>) -> Result<()> {

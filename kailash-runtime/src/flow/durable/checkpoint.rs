@@ -12,7 +12,9 @@ use kailash_core::{
 
 use super::{
     ledger::Ledger,
-    record::{DurableLinkId, LedgerOffset, RecordEncoder, StateEntry, decode_outputs, encode_outputs},
+    record::{
+        DurableLinkId, EncodedRecord, LedgerOffset, RecordEncoder, StateEntry, decode_outputs, encode_outputs,
+    },
     recovery::RecoveredCheckpoint,
     store::{changed_error, hash_of},
     subscription::LedgerSubscription,
@@ -52,7 +54,7 @@ pub(in crate::flow) struct CheckpointWriter {
     /// The index of the next record, and the number of items that each output emitted before it.
     next_record: u64,
     emitted: Vec<u64>,
-    /// The input offsets at which the node last stopped.
+    /// The input offsets of the last checkpoint.
     offsets: Vec<(DurableLinkId, LedgerOffset)>,
     final_outputs: Option<Outputs>,
     /// The hash of a source's inputs. A recorded end is valid only for the same inputs.
@@ -257,15 +259,37 @@ impl CheckpointWriter {
                 }
             }
         }
+        self.offsets.clone_from(&offsets);
         let records = encoder.finish(
             self.snapshot_record,
             offsets,
             admitted,
             final_outputs.as_ref().map(|outputs| (outputs, &self.inputs_hash)),
         )?;
+        self.count(&records);
+        self.ledger.append(records, self.snapshot_record, final_outputs.is_some(), acks)
+    }
+
+    /// Writes a checkpoint that differs from the last only in one entry of the state. Does not wait for the disk.
+    ///
+    /// # Errors
+    /// The error that failed the ledger.
+    pub(in crate::flow) fn commit_entry(&mut self, key: &Text, value: Option<Value>) -> Result<()> {
+        let mut encoder =
+            RecordEncoder::new(self.emitted.clone()).written_in(self.ledger.epoch(), self.session);
+        encoder.add_entry(&(key.clone(), value.clone()))?;
+        match value {
+            Some(value) => self.state.insert(key.clone(), value),
+            None => self.state.remove(key),
+        };
+        let records = encoder.finish(self.snapshot_record, self.offsets.clone(), Vec::new(), None)?;
+        self.count(&records);
+        self.ledger.append(records, self.snapshot_record, false, Vec::new())
+    }
+
+    fn count(&mut self, records: &[EncodedRecord]) {
         self.bytes_since_snapshot += records.iter().map(|record| record.bytes.len()).sum::<usize>();
         self.next_record += records.len() as u64;
-        self.ledger.append(records, self.snapshot_record, final_outputs.is_some(), acks)
     }
 
     /// Returns how many items the node should emit at most in its next batch. The result is at least 1.

@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use kailash_core::{
-    Kind, Map, Path, Result, Text, Value,
+    Error, Kind, Map, Path, Result, Text, Value,
     exec::{FlowOptions, NodeOptions},
-    node::{Body, Effect, Inputs, StreamAdapter, Streaming, Warmup, Whole},
+    node::{Body, Context, Effect, Inputs, StreamAdapter, Streaming, Warmup, Whole},
     workflow::Qos,
 };
 
@@ -247,12 +247,62 @@ impl FlowGraph<'_> {
                 if is_joined {
                     self.validate_join(index, &incoming)?;
                 }
+                self.validate_single_attempt(index, &whole)?;
                 let takes_items = ports.inputs.get(first.input).is_some_and(|input| input.takes_items());
                 let lift = body.lift.or(takes_items.then_some(StreamAdapter::PerBatch));
                 let adapter =
                     lift.filter(|_| streamed_count > 0 && !is_joined).unwrap_or(StreamAdapter::PerItem);
-                Ok(StreamForm::Adapted { body: whole, adapter, port: first.input })
+                let port = first.input;
+                let is_durable_sink = !is_joined
+                    && incoming.iter().all(|link| link.link.qos == Qos::Durable)
+                    && self
+                        .links
+                        .iter()
+                        .all(|link| link.from != index || ports.outputs[link.output].name == "error");
+                match is_durable_sink.then(|| stage_of_calls(&whole, adapter, port)).flatten() {
+                    Some(stage) => Ok(StreamForm::Native(stage)),
+                    None => Ok(StreamForm::Adapted { body: whole, adapter, port }),
+                }
             }
         }
     }
+
+    /// Refuses a node that must act at most once on an item, if a crash could repeat items without its knowledge.
+    fn validate_single_attempt(&self, index: usize, body: &Whole) -> Result<()> {
+        let Whole::Future(body) = body else { return Ok(()) };
+        if body.call_limits().is_none_or(|limits| limits.is_repeatable) {
+            return Ok(());
+        }
+        let is_durable = |link: &FlowLink| link.link.qos == Qos::Durable;
+        let mut producers: Vec<usize> =
+            self.incoming(index).filter(|link| !is_durable(link)).map(|link| link.from).collect();
+        let mut visited = BTreeSet::new();
+        while let Some(producer) = producers.pop() {
+            if self.incoming(producer).any(is_durable) {
+                let message = "after a crash, a durable link further up could make it write an item twice";
+                return Err(node_error(&self.workflow.nodes()[index], "flow.write", message)
+                    .with_hint("make the links to it `durable` too, or set `idempotent: true`"));
+            }
+            producers
+                .extend(self.incoming(producer).map(|link| link.from).filter(|from| visited.insert(*from)));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the stage that `body` offers in place of a call for each item at `port`.
+fn stage_of_calls(body: &Whole, adapter: StreamAdapter, port: usize) -> Option<Streaming> {
+    let Whole::Future(body) = body.clone() else { return None };
+    let open = move |inputs: Inputs| {
+        body.as_stage(Arc::new(move |item, _| {
+            let mut inputs = inputs.clone();
+            let is_list = adapter == StreamAdapter::PerBatch;
+            inputs.set(port, if is_list { Value::list(vec![item.clone()]) } else { item.clone() });
+            Ok(inputs)
+        }))
+    };
+    open(Inputs::new())?;
+    let open =
+        move |inputs, _: &Context| open(inputs).ok_or_else(|| Error::internal("a body withdrew its stage"));
+    Some(Streaming::Stage(Arc::new(open)))
 }
