@@ -94,12 +94,24 @@ impl AtomicFile {
     /// # Errors
     /// Fails if the disk is full or the target cannot be replaced. The target is then unchanged.
     pub fn commit(self) -> Result<()> {
+        self.commit_if(true).map(drop)
+    }
+
+    /// Like [`AtomicFile::commit`], but returns `false` if the target exists and `may_replace` is not set.
+    ///
+    /// # Errors
+    /// See [`AtomicFile::commit`].
+    #[doc(hidden)]
+    pub fn commit_if(self, may_replace: bool) -> Result<bool> {
         let target = self.target;
         let fail = |error| Error::io(&target, error);
         let temp = self.out.into_inner().map_err(|error| fail(error.into_error()))?;
         temp.as_file().sync_all().map_err(fail)?;
-        temp.persist(&target).map_err(|error| fail(error.error))?;
-        sync_parent(&target).map_err(fail)
+        match if may_replace { temp.persist(&target) } else { temp.persist_noclobber(&target) } {
+            Err(refusal) if !may_replace && refusal.error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+            Err(refusal) => Err(fail(refusal.error)),
+            Ok(_) => sync_parent(&target).map(|()| true).map_err(fail),
+        }
     }
 }
 

@@ -16,8 +16,9 @@ use std::{
 
 use kailash_core::{FormatVersion, Result, Value, node::StageState};
 
-/// Format version of stored file positions. 1.1 adds the fingerprint; a state without a version is 1.0.
-const FORMAT: FormatVersion = FormatVersion::new(1, 1);
+/// Format version of stored file positions. 1.1 adds the fingerprint, and 1.2 the entries of nodes that follow, watch or
+/// append to several files. A state without a version is 1.0.
+const FORMAT: FormatVersion = FormatVersion::new(1, 2);
 
 const FORMAT_KEY: &str = "format";
 const FINGERPRINT_KEY: &str = "fingerprint";
@@ -71,15 +72,21 @@ impl Fingerprint {
     /// # Errors
     /// Code `format.newer` if a later release wrote the state.
     pub fn load(state: &StageState) -> Result<Option<Self>> {
-        let text = |key| state.get(key).and_then(Value::as_str);
-        if let Some(version) = text(FORMAT_KEY) {
-            FORMAT.check(version.parse()?).map_err(|error| error.at("the stored position in a file"))?;
-        }
-        Ok(text(FINGERPRINT_KEY).and_then(|text| {
-            let mut numbers = text.split(' ').map(|number| u64::from_str_radix(number, 16).ok());
-            let mut next = || numbers.next().flatten();
-            Some(Self { inode: next()?, length: next()?, hashes: [next()?, next()?] })
-        }))
+        check_format(state)?;
+        Ok(state.get(FINGERPRINT_KEY).and_then(Value::as_str).and_then(Self::parse))
+    }
+
+    /// Reads what [`Fingerprint::to_text`] has returned.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut numbers = text.split(' ').map(|number| u64::from_str_radix(number, 16).ok());
+        let mut next = || numbers.next().flatten();
+        Some(Self { inode: next()?, length: next()?, hashes: [next()?, next()?] })
+    }
+
+    /// Returns the stored form.
+    pub fn to_text(self) -> String {
+        let Self { inode, length, hashes: [head, tail] } = self;
+        format!("{inode:x} {length:x} {head:x} {tail:x}")
     }
 
     /// Stores the fingerprint in `state`, under keys that release 0.1.0 ignores.
@@ -87,14 +94,28 @@ impl Fingerprint {
         if state.get(FORMAT_KEY).is_none() {
             state.set(FORMAT_KEY, FORMAT.to_string());
         }
-        let Self { inode, length, hashes: [head, tail] } = self;
-        state.set(FINGERPRINT_KEY, format!("{inode:x} {length:x} {head:x} {tail:x}"));
+        state.set(FINGERPRINT_KEY, self.to_text());
     }
 
     /// Removes the fingerprint from `state`.
     pub fn clear(state: &mut StageState) {
         state.remove(FINGERPRINT_KEY);
     }
+}
+
+/// Checks that this release can read the positions in `state`, and marks them with its format.
+///
+/// # Errors
+/// Code `format.newer` if a later release wrote the state.
+pub fn adopt_state(state: &mut StageState) -> Result<()> {
+    check_format(state)?;
+    state.set(FORMAT_KEY, FORMAT.to_string());
+    Ok(())
+}
+
+fn check_format(state: &StageState) -> Result<()> {
+    let Some(version) = state.get(FORMAT_KEY).and_then(Value::as_str) else { return Ok(()) };
+    FORMAT.check(version.parse()?).map_err(|error| error.at("the stored position in a file"))
 }
 
 fn parts(length: u64) -> [Range<u64>; 2] {

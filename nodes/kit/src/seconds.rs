@@ -1,8 +1,81 @@
-//! Validation of durations that configs specify in seconds.
+//! Durations in configs.
 
-use std::time::Duration;
+use std::{borrow::Cow, time::Duration};
 
-use kailash_core::{Error, Result, node::Setup, validate::Issue};
+use jiff::{SignedDuration, Span, SpanRelativeTo};
+use kailash_core::{
+    Error, Result, Value,
+    comparison::{as_number, display_value},
+    node::Setup,
+    validate::Issue,
+};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Deserializer};
+
+/// A time since 1970, or a duration, in microseconds.
+pub type Micros = i64;
+
+/// One second.
+pub const SECOND: Micros = 1_000_000;
+/// A hundred years, which can be added to any time of an item.
+const MAX_DURATION: Micros = 100 * 366 * 86_400 * SECOND;
+
+/// A duration in a config: a number of seconds, or text such as `5m` or `1h 30m`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Seconds(pub Micros);
+
+impl Seconds {
+    /// Returns `None` for a value that is no duration.
+    pub fn parse(value: &Value) -> Option<Self> {
+        let duration = match as_number(value) {
+            Some(number) => SignedDuration::try_from_secs_f64(number.as_f64()?).ok()?,
+            None => value
+                .as_str()?
+                .trim()
+                .parse::<Span>()
+                .ok()?
+                .to_duration(SpanRelativeTo::days_are_24_hours())
+                .ok()?,
+        };
+        let micros = Micros::try_from((duration.as_nanos() + 500) / 1000).ok()?;
+        (0..=MAX_DURATION).contains(&micros).then_some(Self(micros))
+    }
+
+    /// Returns the microseconds of the `parameter`, which must not be zero.
+    pub fn positive(self, parameter: &'static str) -> Result<Micros> {
+        let zero = || {
+            Error::invalid("config.seconds", format!("`{parameter}` must be greater than 0")).at(parameter)
+        };
+        (self.0 > 0).then_some(self.0).ok_or_else(zero)
+    }
+
+    /// Converts the duration.
+    pub fn duration(self) -> Duration {
+        Duration::from_micros(self.0.unsigned_abs())
+    }
+}
+
+impl<'de> Deserialize<'de> for Seconds {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let value = Value::deserialize(deserializer)?;
+        Self::parse(&value).ok_or_else(|| {
+            serde::de::Error::custom(format!(
+                "{} is not a duration such as 30, `5m` or `1h 30m`",
+                display_value(&value)
+            ))
+        })
+    }
+}
+
+impl JsonSchema for Seconds {
+    fn schema_name() -> Cow<'static, str> {
+        "Seconds".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "type": ["number", "string"] })
+    }
+}
 
 /// One year. A duration up to this length can be added to any instant without overflow.
 const MAX_SECONDS: f64 = 365.0 * 86_400.0;

@@ -13,12 +13,16 @@ use kailash_core::{
 
 /// Returns a context for a single node of run `run`.
 pub fn context(run: u128) -> Context {
-    Context::new(
-        Arc::new(StandaloneRunScope { run, clock: SystemClock::default() }),
-        UnitKey::default(),
-        1,
-        None,
-    )
+    context_in(StandaloneRunScope { run, is_flow: false, clock: SystemClock::default() })
+}
+
+/// Returns a context for a node of a flow.
+pub fn flow_context() -> Context {
+    context_in(StandaloneRunScope { run: 1, is_flow: true, clock: SystemClock::default() })
+}
+
+fn context_in(scope: StandaloneRunScope) -> Context {
+    Context::new(Arc::new(scope), UnitKey::default(), 1, None)
 }
 
 pub use flow_output::FlowOutput;
@@ -64,6 +68,7 @@ mod flow_output {
 
 struct StandaloneRunScope {
     run: u128,
+    is_flow: bool,
     clock: SystemClock,
 }
 
@@ -79,6 +84,10 @@ impl RunScope for StandaloneRunScope {
 
     fn clock(&self) -> &dyn Clock {
         &self.clock
+    }
+
+    fn flow_start(&self) -> Option<RunId> {
+        self.is_flow.then(|| RunId::from_u128(self.run))
     }
 
     fn emit(&self, _: UnitKey, _: u32, _: EventKind) {}

@@ -8,7 +8,8 @@ use kailash_core::{
     data_warnings::reporting,
     expr::{EvaluationTime, Expr},
     node::{
-        Body, Context, Emit, Inputs, Item, Outputs, Setup, Stage, StageState, Streaming, TextSyntax, Whole,
+        Body, BoxFuture, CallInputs, Context, Emit, Inputs, Item, Outcome, Outputs, RunAsync, Setup, Stage,
+        StageState, Streaming, TextSyntax, Whole,
     },
 };
 use kailash_nodes_kit::field::{Field, ITEM, UnseenFields, at_item};
@@ -77,12 +78,7 @@ impl ColumnsConfig {
         let shape = columns.map(|columns| columns.compile(|_, source| Expr::compile(source))).transpose()?;
         let Some(shape) = shape.filter(|shape| !shape.0.is_empty()) else { return Ok(body) };
         if let Some(Whole::Future(write)) = body.whole.clone() {
-            let shape = shape.clone();
-            let write_list = move |mut inputs: Inputs, cx: Context| {
-                let call = shape.shape_list(&mut inputs, &cx).map(|()| write.run(inputs, cx));
-                async move { call?.await }
-            };
-            body.whole = Some(Whole::Future(Arc::new(write_list)));
+            body.whole = Some(Whole::Future(Arc::new(ShapingBody { write, shape: shape.clone() })));
         }
         if let Some(Streaming::Stage(factory)) = body.streaming.clone() {
             body = body.with_stage(move |inputs: Inputs, cx: &Context| {
@@ -135,6 +131,26 @@ impl RowShape {
             .map(|(index, item)| self.row(&item.value, cx).map_err(|error| at_item(error, index)));
         inputs.set(0, Value::list(rows.collect::<Result<_>>()?));
         Ok(())
+    }
+}
+
+struct ShapingBody {
+    write: Arc<dyn RunAsync>,
+    shape: RowShape,
+}
+
+impl RunAsync for ShapingBody {
+    fn run(&self, mut inputs: Inputs, cx: Context) -> BoxFuture<'static, Result<Outcome>> {
+        let call = self.shape.shape_list(&mut inputs, &cx).map(|()| self.write.run(inputs, cx));
+        Box::pin(async move { call?.await })
+    }
+
+    fn as_stage(&self, inputs_of: CallInputs) -> Option<Box<dyn Stage>> {
+        let shape = self.shape.clone();
+        self.write.as_stage(Arc::new(move |item, cx| {
+            let mut inputs = inputs_of(item, cx)?;
+            shape.shape_list(&mut inputs, cx).map(|()| inputs)
+        }))
     }
 }
 

@@ -43,13 +43,15 @@ pub(super) struct GrowingFile<E> {
     path: PathBuf,
     encoder: E,
     /// The length after the last batch, once it is known.
-    length: Option<u64>,
+    pub(super) length: Option<u64>,
+    /// Up to here, the file may hold rows that come again. Bytes beyond it are those of another writer.
+    repeats_until: Option<u64>,
     is_started: bool,
 }
 
 impl<E: RowEncoder> GrowingFile<E> {
     pub(super) fn new(path: PathBuf, encoder: E) -> Self {
-        Self { path, encoder, length: None, is_started: false }
+        Self { path, encoder, length: None, repeats_until: None, is_started: false }
     }
 
     /// Opens the file by its name, because another program may have rotated it. Returns it with its length.
@@ -75,14 +77,20 @@ impl<E: RowEncoder> GrowingFile<E> {
     }
 
     /// Finds where the rows of a first start begin. Blocks.
-    fn begin(&mut self, replaces: bool) -> Result<u64> {
+    pub(super) fn begin(&mut self, replaces: bool) -> Result<u64> {
         let begin = || {
             let (file, length) = self.open()?;
             let length = if replaces { file.set_len(0).map(|()| 0)? } else { self.end_of(&file, length)? };
             file.sync_data().map(|()| length)
         };
         let length = begin().map_err(|error| Error::io(&self.path, error))?;
+        self.repeats_until = Some(length);
         Ok(*self.length.insert(length))
+    }
+
+    /// Returns whether all rows that a crash has left in the file have come again.
+    pub(super) fn has_caught_up(&self) -> bool {
+        self.length >= self.repeats_until
     }
 
     /// Appends `rows` durably. Returns the position and the error of each that cannot be written. With `is_atomic`, the
@@ -91,8 +99,9 @@ impl<E: RowEncoder> GrowingFile<E> {
         let path = self.path.clone();
         let failed = |error| Error::io(&path, error);
         let (mut file, actual) = self.open().map_err(failed)?;
+        let repeats_until = *self.repeats_until.get_or_insert(actual);
         let mut start = match self.length {
-            Some(length) if length <= actual => length,
+            Some(length) if length == actual || length < actual.min(repeats_until) => length,
             _ => self.end_of(&file, actual).map_err(failed)?,
         };
         let (mut bytes, mut rejected) = self.encode(rows, start == 0)?;
@@ -102,10 +111,12 @@ impl<E: RowEncoder> GrowingFile<E> {
         if !bytes.starts_with(&present) {
             start = self.end_of(&file, actual).map_err(failed)?;
             self.is_started = false;
+            self.repeats_until = Some(start);
             (bytes, rejected) = self.encode(rows, false)?;
             present.clear();
         }
         if is_atomic && !rejected.is_empty() {
+            self.is_started = false;
             return Err(rejected.swap_remove(0).1);
         }
         if let Err(error) = file.write_all(&bytes[present.len()..]).and_then(|()| file.sync_data()) {
@@ -114,6 +125,7 @@ impl<E: RowEncoder> GrowingFile<E> {
             return Err(failed(error));
         }
         self.length = Some(start + bytes.len() as u64);
+        self.repeats_until = self.repeats_until.min(Some(actual)).max(self.length);
         Ok(rejected)
     }
 

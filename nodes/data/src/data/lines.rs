@@ -10,6 +10,7 @@ use kailash_nodes_kit::files::MAX_RECORD_BYTES;
 
 use super::{
     encoding::without_bom,
+    growth::is_pending,
     invalid_line::{InvalidLine, LinePart, leading_zeros, no_line_break_error, zero_bytes_error},
     stream::RowReader,
     table::{is_cut_off, read_error},
@@ -34,6 +35,8 @@ pub(super) struct LineReader {
     has_line: bool,
     /// Whether the file ends within `line`. Bytes appended to it would be mistaken for a new line.
     is_at_end: bool,
+    /// Whether the reader has stopped at the present end of a growing file. `line` then holds the start of a line.
+    pub(super) is_waiting: bool,
     invalid: Option<InvalidLine>,
 }
 
@@ -56,6 +59,7 @@ impl LineReader {
             needs_line_break,
             has_line: false,
             is_at_end: false,
+            is_waiting: false,
             invalid: None,
         }
     }
@@ -65,13 +69,20 @@ impl LineReader {
     /// # Errors
     /// Kind `Limit`, code `file.line_size`, for a line over 16 MiB. Also fails on I/O errors.
     fn advance(&mut self) -> Result<()> {
-        self.line.clear();
-        self.number += 1;
+        if !std::mem::take(&mut self.is_waiting) {
+            self.line.clear();
+            self.number += 1;
+        }
+        let mut earlier_bytes = self.line.len() as u64;
         // A hole in a file can be longer than any line.
         loop {
             let room = (MAX_RECORD_BYTES + 1 - self.line.len()) as u64;
             let read = match (&mut self.reader).take(room).read_until(b'\n', &mut self.line) {
                 Ok(read) => read as u64,
+                Err(error) if is_pending(&error) => {
+                    self.is_waiting = true;
+                    return Ok(());
+                }
                 Err(error) if is_cut_off(&error) => {
                     self.is_at_end = true;
                     self.reject(LinePart::Incomplete, read_error(&self.path, error));
@@ -79,7 +90,7 @@ impl LineReader {
                 }
                 Err(error) => return Err(read_error(&self.path, error)),
             };
-            self.bytes += read;
+            self.bytes += read + std::mem::take(&mut earlier_bytes);
             let (zeros, has_row) = leading_zeros(&self.line);
             self.line.drain(..zeros);
             if has_row {
@@ -137,6 +148,9 @@ impl RowReader for LineReader {
         while self.invalid.is_none() && (self.has_line || !self.is_at_end) {
             if !std::mem::take(&mut self.has_line) {
                 self.advance()?;
+                if self.is_waiting {
+                    break;
+                }
                 continue;
             }
             match self.parse_line() {

@@ -1,5 +1,6 @@
 //! Data nodes: file readers and writers, and list operations such as filter, map, sort and aggregate.
 
+mod appending;
 pub(crate) mod columns;
 mod csv;
 #[cfg(test)]
@@ -7,15 +8,19 @@ mod damage_tests;
 mod directory;
 mod encoding;
 mod growing_file;
+mod growth;
 mod invalid_line;
 mod json;
 mod lines;
 mod list;
 mod rotation;
+#[cfg(test)]
+mod source_fixture;
 mod static_input;
 mod stream;
 pub mod table;
 mod text;
+mod transfer;
 
 use kailash_core::{Registry, Result};
 pub use kailash_nodes_kit::{atomic::AtomicFile, compare, files::WorkDir, temporary::TemporaryFolder};
@@ -38,6 +43,9 @@ pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<directory::DirectoryReader>()?;
     registry.register::<directory::FileDiscovery>()?;
     registry.register::<directory::FileSearch>()?;
+    registry.register_replaceable::<transfer::MoveFile>()?;
+    registry.register_replaceable::<transfer::CopyFile>()?;
+    registry.register_replaceable::<transfer::DeleteFile>()?;
     registry.register::<list::FilterNode>()?;
     registry.register::<list::MapNode>()?;
     registry.register::<list::SortNode>()?;

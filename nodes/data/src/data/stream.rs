@@ -80,6 +80,19 @@ pub(super) trait RowReader: Send + Sized + 'static {
         })
     }
 
+    /// Returns whether the format was detected from so few rows that a grown file must be opened again.
+    fn is_provisional(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the reader holds back a row that the next lines of a growing file may continue.
+    fn holds_row(&self) -> bool {
+        false
+    }
+
+    /// Lets the next read return the row that is held back.
+    fn release_row(&mut self) {}
+
     /// Returns by how much the rows since the last call advance a position beyond their number.
     fn take_position_offset(&mut self) -> i64 {
         0

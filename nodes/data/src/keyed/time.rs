@@ -1,73 +1,11 @@
-//! Durations in configs, and times in items.
+//! Durations and times in items.
 
-use std::{borrow::Cow, time::Duration};
+use std::time::Duration;
 
-use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp, tz::TimeZone};
-use kailash_core::{
-    Error, Result, Value,
-    comparison::{as_number, display_value},
-    time_text::{ParsedTime, parse_zone},
-};
-use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
-use serde::{Deserialize, Deserializer};
-
-/// A time since 1970, or a duration, in microseconds.
-pub(crate) type Micros = i64;
-
-const SECOND: Micros = 1_000_000;
-/// A hundred years, which can be added to any time of an item.
-const MAX_DURATION: Micros = 100 * 366 * 86_400 * SECOND;
-
-/// A duration in a config: a number of seconds, or text such as `5m` or `1h 30m`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Seconds(pub(crate) Micros);
-
-impl Seconds {
-    pub(crate) fn parse(value: &Value) -> Option<Self> {
-        let duration = match as_number(value) {
-            Some(number) => SignedDuration::try_from_secs_f64(number.as_f64()?).ok()?,
-            None => value
-                .as_str()?
-                .trim()
-                .parse::<Span>()
-                .ok()?
-                .to_duration(SpanRelativeTo::days_are_24_hours())
-                .ok()?,
-        };
-        let micros = Micros::try_from((duration.as_nanos() + 500) / 1000).ok()?;
-        (0..=MAX_DURATION).contains(&micros).then_some(Self(micros))
-    }
-
-    /// Returns the microseconds of the `parameter`, which must not be zero.
-    pub(crate) fn positive(self, parameter: &'static str) -> Result<Micros> {
-        let zero = || {
-            Error::invalid("config.seconds", format!("`{parameter}` must be greater than 0")).at(parameter)
-        };
-        (self.0 > 0).then_some(self.0).ok_or_else(zero)
-    }
-}
-
-impl<'de> Deserialize<'de> for Seconds {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let value = Value::deserialize(deserializer)?;
-        Self::parse(&value).ok_or_else(|| {
-            serde::de::Error::custom(format!(
-                "{} is not a duration such as 30, `5m` or `1h 30m`",
-                display_value(&value)
-            ))
-        })
-    }
-}
-
-impl JsonSchema for Seconds {
-    fn schema_name() -> Cow<'static, str> {
-        "Seconds".into()
-    }
-
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": ["number", "string"] })
-    }
-}
+use jiff::{SignedDuration, Timestamp, tz::TimeZone};
+use kailash_core::{Result, Value, time_text::parse_zone};
+pub(super) use kailash_nodes_kit::item_time::read_time;
+pub(crate) use kailash_nodes_kit::seconds::{Micros, SECOND, Seconds};
 
 /// Returns a duration as a number of seconds, which is whole if it can be.
 pub(crate) fn seconds_value(micros: Micros) -> Value {
@@ -85,42 +23,6 @@ pub(super) fn to_duration(micros: Micros) -> Duration {
 /// Returns the zone of the parameter `timezone`.
 pub(super) fn time_zone(name: Option<&str>) -> Result<TimeZone> {
     name.map_or(Ok(TimeZone::UTC), parse_zone).map_err(|error| error.at("timezone"))
-}
-
-/// Reads the time of an item. Text without an offset is in `zone`.
-pub(super) fn read_time(value: &Value, zone: &TimeZone) -> Result<Micros> {
-    let from_text = |text: &str| match text
-        .parse()
-        .map(ParsedTime::Instant)
-        .ok()
-        .or_else(|| ParsedTime::detect(text.trim()))?
-    {
-        ParsedTime::Instant(time) => Some(time),
-        ParsedTime::Local(time) => zone.to_timestamp(time).ok(),
-    };
-    let time = value.as_str().and_then(from_text).or_else(|| from_number(&as_number(value)?));
-    time.map(Timestamp::as_microsecond).ok_or_else(|| {
-        Error::invalid("state.time", format!("{} is not a time", display_value(value)))
-            .with_hint("use RFC 3339 or a number since 1970, or convert it in `time` with `strptime`")
-    })
-}
-
-/// Tells the unit by the size: 10^11 seconds are in the year 5138, and as many milliseconds in 1973.
-fn from_number(number: &Value) -> Option<Timestamp> {
-    let magnitude = number.as_f64()?.abs();
-    let nanos_per_unit = [(1e11, 1_000_000_000), (1e14, 1_000_000), (1e17, 1000)];
-    let unit: i32 =
-        nanos_per_unit.into_iter().find(|(limit, _)| magnitude < *limit).map_or(1, |(_, nanos)| nanos);
-    let micros = match (number.as_i64(), unit) {
-        (Some(nanos), 1) => nanos.div_euclid(1000),
-        (Some(whole), _) => whole * i64::from(unit / 1000),
-        // A double has no more than microseconds for the present time.
-        (None, _) => {
-            let time = SignedDuration::try_from_secs_f64(number.as_f64()? * f64::from(unit) / 1e9).ok()?;
-            Micros::try_from((time.as_nanos() + 500).div_euclid(1000)).ok()?
-        }
-    };
-    Timestamp::from_microsecond(micros).ok()
 }
 
 /// Writes a time as RFC 3339, with the offset of `zone`.

@@ -8,7 +8,7 @@ use std::{collections::HashSet, path::Path};
 use kailash_core::{Map, NodeGuard, Registry, Result, Value, node::Spec, validate::Issue};
 use url::Url;
 
-use super::{FileAccess, NodePolicy, denied, invalid};
+use super::{FileAccess, MachineAddress, NodePolicy, denied, invalid};
 use crate::{files::WorkDir, secret::SecretRef};
 
 /// The kind of resource that a config field names.
@@ -25,6 +25,9 @@ enum FieldKind {
     CameraDevice,
     /// Comma-separated hosts, with the default port.
     Endpoints(u16),
+    /// A [`MachineAddress`] with its default port, for reading or for writing.
+    Machine(Option<u16>),
+    MachineWrite(Option<u16>),
     Database,
     Secret,
     Listen,
@@ -45,7 +48,9 @@ enum FieldKind {
 /// Returns the fields of a built-in node type that the policy checks. A path traverses maps and lists, and `*`
 /// stands for every key.
 fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
-    use FieldKind::{Database, Endpoints, Listen, ProcessFile, Read, Sandbox, Secret, Url, Write};
+    use FieldKind::{
+        Database, Endpoints, Listen, Machine, MachineWrite, ProcessFile, Read, Sandbox, Secret, Url, Write,
+    };
     match type_name {
         "CSVReader" | "JSONReader" | "JSONLinesReader" | "TextReader" | "FileReader"
         | "DocumentProcessor" | "AuditLog" => &[("file_path", Read)],
@@ -53,6 +58,9 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
             &[("file_path", Write)]
         }
         "JSONLinesLog" => &[("folder", Write)],
+        "MoveFile" => &[("file", Write), ("to", Write)],
+        "CopyFile" => &[("file", Read), ("to", Write)],
+        "DeleteFile" => &[("file", Write)],
         "DirectoryReader" | "FileDiscovery" => &[("directory_path", Read)],
         "FileSearch" => &[("search_paths", Read)],
         "WebAssembly" => &[
@@ -79,7 +87,8 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
             ("environment.*", Secret),
         ],
         "Program" => &[("command", FieldKind::Command), ("environment.*", Secret)],
-        "HTTPRequest" | "RateLimitedAPI" | "RESTClient" | "GraphQL" | "WebSocket" | "MJPEGCamera" => &[
+        "HTTPRequest" | "RateLimitedAPI" | "RESTClient" | "GraphQL" | "WebSocket" | "MJPEGCamera"
+        | "InfluxDBWriter" => &[
             ("url", Url),
             ("base_url", Url),
             ("endpoint", Url),
@@ -113,7 +122,17 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
         ],
         "KafkaConsumer" | "StreamPublisher" => &[("brokers", Endpoints(9092)), ("password", Secret)],
         "Gateway" => &[("listen", Listen), ("token", Secret), ("tcp.listen", Listen)],
-        "HTTPRequests" => &[("listen", Listen), ("token", Secret)],
+        "HTTPRequests" => &[("listen", Listen), ("token", Secret), ("signature.secret", Secret)],
+        "ModbusRead" => &[("address", Machine(Some(502))), ("registers_file", Read)],
+        "ModbusWrite" => &[("address", MachineWrite(Some(502))), ("registers_file", Read)],
+        "SerialReader" => &[("device", Machine(None))],
+        "SerialWriter" => &[("device", MachineWrite(None))],
+        "SocketReader" => &[("connect", Machine(None)), ("listen", Listen)],
+        "SocketWriter" => &[("address", MachineWrite(None))],
+        "RedisReader" | "RedisWriter" => {
+            &[("url", Url), ("data_url", Url), ("ca_file", Read), ("password", Secret)]
+        }
+        "SendEmail" => &[("server", Url), ("ca_file", Read), ("password", Secret)],
         _ => &[],
     }
 }
@@ -128,7 +147,7 @@ impl NodePolicy {
     /// Returns whether the built-in node type `type_name` works on a file or a folder of its host.
     #[must_use]
     pub fn is_file_node(type_name: &str) -> bool {
-        matches!(type_name, "ONNXModel" | "VideoReader")
+        matches!(type_name, "ONNXModel" | "VideoReader" | "MoveFile" | "CopyFile")
             || matches!(fields(type_name), [(_, FieldKind::Read | FieldKind::Write)])
     }
 
@@ -224,8 +243,10 @@ impl DocumentGuard {
                 let default_port = match url.scheme() {
                     "mqtt" | "tcp" => 1883,
                     "mqtts" | "ssl" | "tls" => 8883,
-                    "redis" => 6379,
+                    "redis" | "rediss" => 6379,
                     "rtsp" => 554,
+                    "smtp" => 587,
+                    "smtps" => 465,
                     _ => return policy.check_url(&url),
                 };
                 policy.check_host(url.host_str().unwrap_or_default(), url.port().unwrap_or(default_port))
@@ -241,6 +262,8 @@ impl DocumentGuard {
             FieldKind::Endpoints(default_port) => {
                 text.split(',').try_for_each(|endpoint| policy.check_endpoint(endpoint.trim(), default_port))
             }
+            FieldKind::Machine(port) => policy.check_machine(&MachineAddress::parse(text, port)?),
+            FieldKind::MachineWrite(port) => policy.check_machine_write(&MachineAddress::parse(text, port)?),
             #[cfg(feature = "sql")]
             FieldKind::Database => {
                 let read_only = config.get("read_only") == Some(&Value::Bool(true));

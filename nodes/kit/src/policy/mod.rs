@@ -12,6 +12,7 @@ pub mod database;
 mod documents;
 mod files;
 mod hosts;
+mod machines;
 mod network;
 mod programs;
 mod settings;
@@ -26,6 +27,7 @@ use std::{
 use kailash_core::{Error, ErrorKind, Result, Services, path_text};
 
 pub use files::FileAccess;
+pub use machines::MachineAddress;
 pub use network::is_loopback;
 pub use settings::{PolicySettings, PythonLimits};
 
@@ -74,6 +76,7 @@ impl NodePolicy {
             *program = programs::resolve_listed(program)?;
         }
         let hosts = settings.hosts.iter().map(|host| HostPattern::parse(host)).collect::<Result<_>>()?;
+        settings.machine_writes.iter().try_for_each(|entry| machines::check_listed(entry))?;
         settings.proxy.as_deref().map(hosts::check_proxy).transpose()?;
         let PythonLimits { max_processes, memory_mb, timeout_s } = settings.python;
         if max_processes == 0 || memory_mb == 0 || timeout_s == 0 {

@@ -41,9 +41,11 @@ pub struct PolicySettings {
     /// node, the interpreter of a virtual environment. No other `nodes` setting restricts what they do.
     #[serde(with = "path_text::list")]
     pub programs: Vec<PathBuf>,
-    /// Device files that nodes may open, such as `/dev/video0`.
+    /// Device files that nodes may open, such as `/dev/video0` or `/dev/ttyUSB0`.
     #[serde(with = "path_text::list")]
     pub devices: Vec<PathBuf>,
+    /// The machines among `hosts` and `devices` that nodes may also write to, in the same spelling.
+    pub machine_writes: Vec<String>,
     /// Whether Python code may run outside the sandbox, where no other `nodes` setting restricts it.
     pub trusted_python: bool,
     /// Limits of Python processes.

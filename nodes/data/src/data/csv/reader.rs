@@ -3,11 +3,10 @@
 use std::{collections::BTreeMap, num::NonZeroUsize, path::PathBuf};
 
 use kailash_core::{
-    Error, ErrorKind, Kind, Map, Result, Retry, Value,
+    Error, ErrorKind, Kind, Map, Result, Retry, Text, Value,
     import::SdkNode,
     node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup,
-        Source, Spec,
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
     },
 };
 use kailash_nodes_kit::{
@@ -24,7 +23,7 @@ use super::{
 use crate::data::{
     encoding::Encoding,
     invalid_line::SkipPolicy,
-    rotation::{FileSegment, RotatingSource},
+    rotation::{FileSegment, SourceSettings, whole_form},
     static_input,
     stream::RowReader,
     table::{ColumnType, DateFormat, Inference, RepeatedHour, TableSettings},
@@ -78,6 +77,11 @@ pub(in crate::data) struct CsvReader {
     skip_invalid: bool,
     /// Whether to leave a last line without a line break for later, because the file is still being written.
     skip_incomplete: bool,
+    /// Whether a flow waits for new lines at the end, and follows the file through rotations. `file_path` may then be a
+    /// glob, such as `logs/*.csv`.
+    follow: bool,
+    /// With `follow`, the field that gets the name of each row's file.
+    file_field: Option<String>,
     /// The maximum file size in bytes, unless the rows are sent over a stream connection. It also limits the
     /// decompressed size of a compressed file, which is 64 MiB if not set. By default, the rows may take 256
     /// MiB of memory. A sheet is held in memory as text, up to the decompressed limit, or 256 MiB over a
@@ -157,6 +161,7 @@ impl NodeType for CsvReader {
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         static_input::validate(setup, "delimiter", parse_delimiter)?;
         static_input::validate(setup, "encoding", str::parse::<Encoding>)?;
+        SourceSettings::check(self.follow, self.file_field.as_deref())?;
         self.settings().check()
     }
 
@@ -169,7 +174,13 @@ impl NodeType for CsvReader {
         let settings = self.settings();
         let max_bytes = self.max_bytes.unwrap_or(DEFAULT_MAX_BYTES);
         let skip = SkipPolicy { invalid: self.skip_invalid, incomplete: self.skip_incomplete };
-        let stream_dir = dir.clone();
+        let source_settings = SourceSettings {
+            access: dir.clone(),
+            port: 0,
+            skip,
+            follow: self.follow,
+            file_field: self.file_field.as_deref().map(Into::into),
+        };
         let stream_settings = settings.clone();
         let read_all = move |inputs: Inputs, cx: Context| {
             let request = CsvReadRequest::new(inputs, &dir, settings.clone());
@@ -180,8 +191,8 @@ impl NodeType for CsvReader {
             }
         };
         let source = move |inputs: Inputs, cx: &Context| {
-            let CsvReadRequest { path, mut settings, index } =
-                CsvReadRequest::new(inputs, &stream_dir, stream_settings.clone())?;
+            let CsvReadRequest { file_path, path, mut settings, index } =
+                CsvReadRequest::new(inputs, &source_settings.access, stream_settings.clone())?;
             if index.is_some() {
                 return Err(Error::invalid(
                     "csv.index_stream",
@@ -191,23 +202,23 @@ impl NodeType for CsvReader {
             }
             settings.is_stream = true;
             settings.max_bytes = u64::MAX;
-            let file = path.display().to_string();
-            let cx = cx.clone();
+            let reader_cx = cx.clone();
             let open = move |file: &FileSegment| {
-                TableRowReader::open(
-                    &file.path,
-                    TableSettings {
-                        skip_incomplete: skip.incomplete && !file.is_rotated,
-                        has_position: file.inode.is_some(),
-                        ..settings.clone()
-                    },
-                    &cx,
-                )
+                let settings = TableSettings {
+                    skip_incomplete: skip.incomplete && file.may_end_early(),
+                    has_position: file.inode.is_some(),
+                    growth: file.growth.clone(),
+                    ..settings.clone()
+                };
+                let rows = TableRowReader::open(&file.path, settings, &reader_cx)?;
+                if !file.is_reopened {
+                    rows.report_format(&file.path);
+                }
+                Ok(rows)
             };
-            Ok(Box::new(RotatingSource::new(path, file, 0, skip, &stream_dir.policy, open))
-                as Box<dyn Source>)
+            source_settings.open(&file_path, path.display().to_string(), cx, open)
         };
-        Ok(Body::future(read_all).with_source(source))
+        Ok(whole_form(self.follow, read_all).with_source(source))
     }
 }
 
@@ -237,6 +248,8 @@ impl CsvReader {
 
 /// The inputs of one execution.
 struct CsvReadRequest {
+    /// The path as configured.
+    file_path: Text,
     path: PathBuf,
     settings: TableSettings,
     index: Option<String>,
@@ -244,7 +257,8 @@ struct CsvReadRequest {
 
 impl CsvReadRequest {
     fn new(mut inputs: Inputs, dir: &FileAccess, mut settings: TableSettings) -> Result<Self> {
-        let path = dir.readable(&inputs.text(FILE_PATH)?)?;
+        let file_path = inputs.text(FILE_PATH)?;
+        let path = dir.readable(&file_path)?;
         let mut text = |input: usize| match inputs.get(input) {
             None | Some(Value::Null) => Ok(None),
             Some(_) => inputs.text(input).map(|text| Some(text.as_str().to_owned())),
@@ -254,7 +268,7 @@ impl CsvReadRequest {
         settings.encoding = text(ENCODING)?;
         settings.headers = inputs.bool(HEADERS)?.unwrap_or(true);
         settings.check()?;
-        Ok(Self { path, settings, index })
+        Ok(Self { file_path, path, settings, index })
     }
 
     fn read(self, max_bytes: u64, skip: SkipPolicy, cx: &Context) -> Result<Outcome> {
@@ -280,6 +294,7 @@ impl CsvReadRequest {
         let is_compressed = self.path.is_file() && files::is_compressed(&self.path)?;
         let memory = self.settings.max_bytes.saturating_mul(MEMORY_PER_BYTE);
         let mut rows = TableRowReader::open(&self.path, self.settings, cx)?;
+        rows.report_format(&self.path);
         if is_compressed {
             rows = rows.with_memory_limit(memory);
         }

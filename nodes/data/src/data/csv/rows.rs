@@ -42,7 +42,12 @@ impl TableRowReader {
     /// Opens the file at `path`. Blocks.
     pub(super) fn open(path: &Path, settings: TableSettings, cx: &Context) -> Result<Self> {
         let table = Table::open(path, settings)?;
-        let format = table.format().to_string();
+        Ok(Self { table, cx: cx.clone(), batch: None, next: 0, last_line: 0, memory_left: None })
+    }
+
+    /// Logs what was detected about the file at `path`, and warns of what is doubtful.
+    pub(super) fn report_format(&self, path: &Path) {
+        let format = self.format().to_string();
         if !format.is_empty() {
             tracing::info!(
                 target: "kailash_nodes::data::csv::rows",
@@ -51,10 +56,9 @@ impl TableRowReader {
                 "detected table format"
             );
         }
-        for warning in table.format().warnings() {
-            cx.warn(warning.code(), 1, || warning.clone());
+        for warning in self.format().warnings() {
+            self.cx.warn(warning.code(), 1, || warning.clone());
         }
-        Ok(Self { table, cx: cx.clone(), batch: None, next: 0, last_line: 0, memory_left: None })
     }
 
     /// Sets a limit: reads fail with code `file.too_large` once the rows use more than `bytes` of memory.
@@ -149,6 +153,10 @@ impl RowReader for TableRowReader {
     fn take_invalid(&mut self) -> Option<InvalidLine> {
         self.last_line = self.table.invalid_rows().first_line()?;
         self.table.invalid_rows().take_up_to(u64::MAX)
+    }
+
+    fn is_provisional(&self) -> bool {
+        self.table.is_provisional()
     }
 
     fn take_position_offset(&mut self) -> i64 {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use kailash_core::{
-    Error, Kind, Result, Text,
+    Error, Kind, Result, Text, Value,
     import::SdkNode,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Setup, Spec, Stage, TextSyntax,
@@ -20,11 +20,12 @@ use super::{
     table_file::{CsvFileWriter, CsvWriteOptions, ExtraKeys},
 };
 use crate::data::{
+    appending::{Appender, writer_body},
     columns::{self, ColumnsConfig},
     encoding::Encoding,
     growing_file::GrowingFile,
     static_input,
-    stream::{BlockingHandle, FileStage, write_rows, writer_outputs},
+    stream::{BlockingHandle, FileStage, RowWriter, write_rows, writer_outputs},
 };
 
 /// Writes a CSV file.
@@ -44,8 +45,8 @@ pub(in crate::data) struct CsvWriter {
     /// Whether to create missing parent directories.
     create_directories: bool,
     /// Whether to append rows under the file's existing header instead of replacing the file. This cannot be set per
-    /// run, because an appending node is not re-executed after a crash during the append. Each append copies
-    /// the file, so that it is never incomplete. Compressed files and workbooks are refused.
+    /// run, because an appending node is not re-executed after a crash during the append. In a run, each
+    /// append copies the file, so that it is never incomplete. Compressed files and workbooks are refused.
     append: bool,
     /// Whether to prefix text that a spreadsheet would interpret as a formula, such as `=1+1`, with an apostrophe.
     /// Numbers such as -5 are unchanged. The names of columns are protected too.
@@ -109,6 +110,7 @@ impl NodeType for CsvWriter {
         let this = self.clone();
         let stage_dir = dir.clone();
         let stage = this.clone();
+        let appender = self.append.then(|| CsvAppender { writer: self.clone(), dir: dir.clone() });
         let write_all = move |mut inputs: Inputs, cx: Context| {
             let rows = inputs.list(DATA);
             let request = this.request(inputs, &dir);
@@ -139,7 +141,35 @@ impl NodeType for CsvWriter {
             Ok(Box::new(FileStage { sink: BlockingHandle::lazy(move || request.create()), file_path })
                 as Box<dyn Stage>)
         };
-        ColumnsConfig::apply(self.columns.as_ref(), Body::future(write_all).with_stage(stage))
+        ColumnsConfig::apply(self.columns.as_ref(), writer_body(write_all, appender).with_stage(stage))
+    }
+}
+
+struct CsvAppender {
+    writer: CsvWriter,
+    dir: FileAccess,
+}
+
+impl Appender for CsvAppender {
+    type Encoder = CsvEncoder;
+
+    fn rows(&self, inputs: &mut Inputs) -> Result<(Text, Vec<Value>)> {
+        Ok((inputs.text(FILE_PATH)?, inputs.list(DATA)?))
+    }
+
+    fn file(&self, file_path: &Text, mut inputs: Inputs) -> Result<GrowingFile<CsvEncoder>> {
+        inputs.set(FILE_PATH, file_path.clone().into());
+        self.writer.request(inputs, &self.dir)?.growing_file()
+    }
+
+    fn rewrite(&self, file_path: &Text, mut inputs: Inputs, rows: &[Value], obstacle: Error) -> Result<()> {
+        if obstacle.code() != NEW_COLUMN {
+            return Err(obstacle);
+        }
+        inputs.set(FILE_PATH, file_path.clone().into());
+        let mut file = self.writer.request(inputs, &self.dir)?.create()?;
+        rows.iter().try_for_each(|row| file.write_row(row))?;
+        file.finish().map(drop)
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
 
 use kailash_core::{Map, Value, exec::Timestamp, path_text};
 
-use super::mime;
+use kailash_nodes_kit::media_type;
 
 const MEGABYTE: f64 = 1_048_576.0;
 const SECONDS_PER_DAY: f64 = 86_400.0;
@@ -75,8 +75,11 @@ fn add_metadata(file: &mut Map, path: &Path, mode: u32) {
         _ => None,
     };
     // The type of a compressed file is that of its content.
-    let mime =
-        if encoding.is_some() { mime::from_path(&path.with_extension("")) } else { mime::from_path(path) };
+    let mime = if encoding.is_some() {
+        media_type::from_path(&path.with_extension(""))
+    } else {
+        media_type::from_path(path)
+    };
     file.insert("mime_type", mime);
     file.insert("encoding", encoding);
     file.insert("extension", outer_extension.map_or_else(String::new, |suffix| format!(".{suffix}")));

@@ -6,7 +6,7 @@ use kailash_core::{Error, Result, Value, node::Setup, validate::Issue};
 ///
 /// # Errors
 /// Kind `Invalid`, code `directory.pattern`.
-pub(super) fn validate_pattern(value: &Value) -> Result<&str> {
+pub(in crate::data) fn validate_pattern(value: &Value) -> Result<&str> {
     let invalid = |message: String| Error::invalid("directory.pattern", message);
     let Value::Str(text) = value else {
         return Err(

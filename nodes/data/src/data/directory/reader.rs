@@ -1,24 +1,32 @@
 //! `DirectoryReader`: lists the files of a directory with their types and sizes.
 
+use std::path::PathBuf;
+
 use kailash_core::{
     Error, Kind, Map, Result, Value,
     import::SdkNode,
     node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup,
+        Source, Spec,
     },
     value,
 };
-use kailash_nodes_kit::policy::FileAccess;
+use kailash_nodes_kit::{
+    policy::FileAccess,
+    seconds::{SECOND, Seconds},
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
     pattern::{check_configured, validate_pattern},
     scan::{DirectoryQuery, FileEntry},
+    watch::{WatchSource, WatchTimes},
 };
+use crate::data::rotation::needs_flow_error;
 
 /// Lists the files of a directory.
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct DirectoryReader {
     /// The maximum number of matching files; more are an error.
@@ -27,11 +35,26 @@ pub(in crate::data) struct DirectoryReader {
     absolute_paths: bool,
     /// Whether to add a `mime_type` to each file, based on its extension.
     mime_types: bool,
+    /// Whether a flow watches the directory, and emits each file once when it is complete, with an absolute `file_path`.
+    /// `discovered_files` is then the only output.
+    watch: bool,
+    /// With `watch`, the time between two listings [default: 1s].
+    every: Seconds,
+    /// With `watch`, how long the size and the time of a file must stay the same before it counts as complete
+    /// [default: 2s].
+    settle: Seconds,
 }
 
 impl Default for DirectoryReader {
     fn default() -> Self {
-        Self { max_files: 100_000, absolute_paths: false, mime_types: false }
+        Self {
+            max_files: 100_000,
+            absolute_paths: false,
+            mime_types: false,
+            watch: false,
+            every: Seconds(SECOND),
+            settle: Seconds(2 * SECOND),
+        }
     }
 }
 
@@ -45,7 +68,7 @@ const PATTERN: usize = 5;
 impl NodeType for DirectoryReader {
     fn spec() -> Spec {
         let patterns = "Glob patterns with `*`, `?`, `[a-z]` and `{a,b}`, such as `*.csv`; a file's name must match one. A pattern with `/` matches the relative path.";
-        Spec::new("DirectoryReader", "data", "Lists the files of a directory.")
+        Spec::new("DirectoryReader", "data", "Lists the files of a directory, or watches it for new ones.")
             .inputs([
                 Input::required("directory_path", Kind::Text, "The directory to list."),
                 Input::with_default("recursive", Kind::Bool, false, "Whether to list subdirectories too."),
@@ -87,54 +110,86 @@ impl NodeType for DirectoryReader {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         check_configured(setup, &["file_patterns", "pattern", "exclude_patterns"]);
-        Ok(())
+        if self.watch {
+            setup.ports.outputs = [setup.ports.outputs[0].clone().streaming()].into();
+        }
+        self.every.positive("every").map(drop)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
-        let max_files = self.max_files;
-        let absolute = self.absolute_paths;
-        let mime_types = self.mime_types;
+        let this = *self;
+        if self.watch {
+            let times = WatchTimes { every: self.every.duration(), settle: self.settle.duration() };
+            let source = move |mut inputs: Inputs, cx: &Context| {
+                cx.flow_start().ok_or_else(|| needs_flow_error("watch"))?;
+                Ok(Box::new(WatchSource::new(this.listing(&mut inputs, &dir)?, times)) as Box<dyn Source>)
+            };
+            return Ok(Body::inline(|_, _| Err(needs_flow_error("watch"))).with_source(source));
+        }
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
-            let dir = dir.clone();
+            let directory_path = inputs.get(DIRECTORY_PATH).cloned().unwrap_or_default();
+            let listing = this.listing(&mut inputs, &dir);
             async move {
-                let directory_path = inputs.value(DIRECTORY_PATH)?;
-                let recursive = inputs.bool(RECURSIVE)?.unwrap_or(false);
-                let mut patterns = read_patterns(&mut inputs, FILE_PATTERNS)?;
-                if let Some(value @ Value::Str(_)) = inputs.get(PATTERN) {
-                    patterns.push(validate_pattern(value)?.to_owned());
-                }
-                let mut query = DirectoryQuery {
-                    directory: dir.readable(directory_path.as_str().unwrap_or_default())?,
-                    depth: if recursive { usize::MAX } else { 1 },
-                    include_hidden: inputs.bool(INCLUDE_HIDDEN)?.unwrap_or(false),
-                    patterns,
-                    patterns_input: "file_patterns",
-                    exclude: read_patterns(&mut inputs, EXCLUDE_PATTERNS)?,
-                    max_files,
-                    policy: dir.policy,
-                };
-                let task_cx = cx.clone();
-                let entries = cx.blocking(move || {
-                    if absolute {
-                        let directory = &query.directory;
-                        query.directory =
-                            std::fs::canonicalize(directory).map_err(|error| Error::io(directory, error))?;
-                    }
-                    let mut entries = query.scan(&task_cx)?;
-                    if mime_types {
-                        entries.iter_mut().for_each(FileEntry::add_mime_type);
-                    }
-                    Ok(entries)
-                });
-                let entries = entries.await?;
-                Ok(Outcome::Done(outputs(&entries, directory_path, recursive)))
+                let listing = listing?;
+                let recursive = listing.query.depth > 1;
+                Ok(Outcome::Done(outputs(&listing.list(&cx).await?.1, directory_path, recursive)))
             }
         }))
     }
 
     fn overrides() -> &'static [(&'static str, &'static [&'static str])] {
         &[("pattern", &["file_patterns"])]
+    }
+}
+
+impl DirectoryReader {
+    fn listing(self, inputs: &mut Inputs, dir: &FileAccess) -> Result<Listing> {
+        let mut patterns = read_patterns(inputs, FILE_PATTERNS)?;
+        if let Some(value @ Value::Str(_)) = inputs.get(PATTERN) {
+            patterns.push(validate_pattern(value)?.to_owned());
+        }
+        let query = DirectoryQuery {
+            directory: dir.readable(inputs.value(DIRECTORY_PATH)?.as_str().unwrap_or_default())?,
+            depth: if inputs.bool(RECURSIVE)?.unwrap_or(false) { usize::MAX } else { 1 },
+            include_hidden: inputs.bool(INCLUDE_HIDDEN)?.unwrap_or(false),
+            patterns,
+            patterns_input: "file_patterns",
+            exclude: read_patterns(inputs, EXCLUDE_PATTERNS)?,
+            max_files: self.max_files,
+            policy: dir.policy.clone(),
+        };
+        // Other nodes would take a relative path to start at the document's folder once more.
+        Ok(Listing { query, is_absolute: self.absolute_paths || self.watch, has_mime_types: self.mime_types })
+    }
+}
+
+/// What to list, and how to describe the files.
+#[derive(Clone)]
+pub(super) struct Listing {
+    pub(super) query: DirectoryQuery,
+    is_absolute: bool,
+    has_mime_types: bool,
+}
+
+impl Listing {
+    /// Returns the folder in which the files were found, and the files.
+    pub(super) async fn list(mut self, cx: &Context) -> Result<(PathBuf, Vec<FileEntry>)> {
+        let task_cx = cx.clone();
+        cx.blocking(move || {
+            let mut directory = self.query.directory;
+            if self.is_absolute {
+                directory =
+                    std::fs::canonicalize(&directory).map_err(|error| Error::io(&directory, error))?;
+            }
+            self.query.directory = directory.clone();
+            let mut entries = self.query.scan(&task_cx)?;
+            if self.has_mime_types {
+                entries.iter_mut().for_each(FileEntry::add_mime_type);
+            }
+            Ok((directory, entries))
+        })
+        .await
     }
 }
 

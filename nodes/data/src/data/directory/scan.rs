@@ -2,6 +2,7 @@
 
 use std::{
     fs::Metadata,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::UNIX_EPOCH,
 };
@@ -13,37 +14,40 @@ use kailash_core::{
 use kailash_nodes_kit::policy::NodePolicy;
 use walkdir::{DirEntry, FilterEntry, IntoIter, WalkDir};
 
-use super::mime;
+use kailash_nodes_kit::media_type;
 
 /// The parameters of a directory scan.
-pub(super) struct DirectoryQuery {
-    pub(super) directory: PathBuf,
+#[derive(Clone)]
+pub(in crate::data) struct DirectoryQuery {
+    pub(in crate::data) directory: PathBuf,
     /// The maximum directory depth, starting at 1.
-    pub(super) depth: usize,
-    pub(super) include_hidden: bool,
-    pub(super) patterns: Vec<String>,
+    pub(in crate::data) depth: usize,
+    pub(in crate::data) include_hidden: bool,
+    pub(in crate::data) patterns: Vec<String>,
     /// The name of the input that holds `patterns`, for hints.
-    pub(super) patterns_input: &'static str,
-    pub(super) exclude: Vec<String>,
-    pub(super) max_files: usize,
+    pub(in crate::data) patterns_input: &'static str,
+    pub(in crate::data) exclude: Vec<String>,
+    pub(in crate::data) max_files: usize,
     /// Entries that this policy does not allow nodes to read are skipped.
-    pub(super) policy: NodePolicy,
+    pub(in crate::data) policy: NodePolicy,
 }
 
 /// A file that matches the query.
-pub(super) struct FileEntry {
-    pub(super) path: PathBuf,
+pub(in crate::data) struct FileEntry {
+    pub(in crate::data) path: PathBuf,
     pub(super) info: Value,
     pub(super) kind: &'static str,
     pub(super) size: u64,
     pub(super) modified: Option<Timestamp>,
+    /// When the file was last written, renamed or otherwise changed, in nanoseconds.
+    pub(super) changed: i64,
 }
 
 impl FileEntry {
     /// Adds the MIME type to the file's description.
     pub(super) fn add_mime_type(&mut self) {
         let mut info = std::mem::take(&mut self.info).into_map().unwrap_or_default();
-        info.insert("mime_type", mime::from_path(&self.path).unwrap_or("application/octet-stream"));
+        info.insert("mime_type", media_type::from_path(&self.path).unwrap_or("application/octet-stream"));
         self.info = info.into();
     }
 }
@@ -78,7 +82,7 @@ impl DirectoryQuery {
     }
 
     /// Returns all matching files, sorted by path. Blocks.
-    pub(super) fn scan(self, cx: &Context) -> Result<Vec<FileEntry>> {
+    pub(in crate::data) fn scan(self, cx: &Context) -> Result<Vec<FileEntry>> {
         let mut walk = self.walk()?;
         let mut files = Vec::new();
         while let Some(file) = walk.next_file(cx, |_| true)? {
@@ -126,12 +130,18 @@ impl DirectoryWalk {
             }
             visited += 1;
             let Some(entry) = self.entries.next() else { return Ok(None) };
-            let entry = entry.map_err(|error| self.query.io_error(error))?;
-            // Skip files that were deleted since the listing, and dangling symlinks.
-            let Ok(metadata) = std::fs::metadata(entry.path()) else { continue };
-            if !metadata.is_file() || !self.query.selects(&entry) {
+            let entry = match entry {
+                // A subdirectory was removed since the listing.
+                Err(error) if error.depth() > 0 && error.io_error().is_some_and(is_missing) => continue,
+                entry => entry.map_err(|error| self.query.io_error(error))?,
+            };
+            if !self.query.selects(&entry) {
                 continue;
             }
+            // Skip files that were deleted since the listing, and dangling symlinks.
+            let Some(metadata) = std::fs::metadata(entry.path()).ok().filter(Metadata::is_file) else {
+                continue;
+            };
             let mut file = describe(entry.path(), &metadata);
             if !accept(&mut file) {
                 continue;
@@ -146,7 +156,7 @@ impl DirectoryWalk {
 }
 
 /// Returns whether `name` matches `pattern`. Extensions are case-insensitive: `*.csv` also matches `REPORT.CSV`.
-fn matches_glob(pattern: &str, name: &str) -> bool {
+pub(in crate::data) fn matches_glob(pattern: &str, name: &str) -> bool {
     glob_match(pattern, name.as_bytes())
         || with_lowercase_extension(pattern)
             .zip(with_lowercase_extension(name))
@@ -159,6 +169,10 @@ fn with_lowercase_extension(name: &str) -> Option<String> {
     (!extension.contains(['[', ']', '/', '\\'])).then(|| format!("{stem}.{}", extension.to_lowercase()))
 }
 
+fn is_missing(error: &std::io::Error) -> bool {
+    error.kind() == std::io::ErrorKind::NotFound
+}
+
 fn is_hidden(entry: &DirEntry) -> bool {
     entry.file_name().as_encoded_bytes().starts_with(b".")
 }
@@ -169,11 +183,7 @@ fn describe(path: &Path, metadata: &Metadata) -> FileEntry {
         path.extension().map_or_else(String::new, |suffix| format!(".{}", path_text::encode(suffix)));
     let extension = extension.to_lowercase();
     let kind = kind_of(&extension);
-    let modified = metadata.modified().ok().and_then(|time| {
-        let since = time.duration_since(UNIX_EPOCH).ok()?;
-        let millis = i64::try_from(since.as_millis()).ok()?;
-        Some(Timestamp::from_unix_millis(millis))
-    });
+    let modified = modified_time(metadata);
     let size = metadata.len();
     let info = value!({
         "file_path": (path_text::encode(path).into_owned()),
@@ -183,7 +193,14 @@ fn describe(path: &Path, metadata: &Metadata) -> FileEntry {
         "file_size": size,
         "modified_time": (modified.map(|time| time.to_string())),
     });
-    FileEntry { path: path.to_owned(), info, kind, size, modified }
+    let changed = metadata.ctime().saturating_mul(1_000_000_000).saturating_add(metadata.ctime_nsec());
+    FileEntry { path: path.to_owned(), info, kind, size, modified, changed }
+}
+
+/// Returns the `modified_time` of a file's description.
+pub(in crate::data) fn modified_time(metadata: &Metadata) -> Option<Timestamp> {
+    let since = metadata.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
+    Some(Timestamp::from_unix_millis(i64::try_from(since.as_millis()).ok()?))
 }
 
 fn kind_of(extension: &str) -> &'static str {

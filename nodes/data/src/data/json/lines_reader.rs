@@ -1,7 +1,7 @@
 //! `JSONLinesReader`: reads a file with one JSON value per line as a list or a stream.
 
 use std::{
-    io::{BufRead, BufReader},
+    io::{BufRead, BufReader, Read},
     path::Path,
     sync::Arc,
 };
@@ -9,7 +9,7 @@ use std::{
 use kailash_core::{
     Kind, Result, Value,
     node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Source, Spec,
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
     },
 };
 use kailash_nodes_kit::{files::DEFAULT_MAX_BYTES, policy::FileAccess};
@@ -18,9 +18,10 @@ use serde::Deserialize;
 
 use crate::data::{
     encoding::Encoding,
+    growth::is_pending,
     invalid_line::SkipPolicy,
     lines::LineReader,
-    rotation::{FileSegment, RotatingSource},
+    rotation::{FileSegment, SourceSettings, whole_form},
     stream::RowReader,
     table::{Transcoder, open_decompressed, read_error},
 };
@@ -35,11 +36,22 @@ pub(in crate::data) struct JsonLinesReader {
     skip_invalid: bool,
     /// Whether to leave a last line without a line break for later, because the file is still being written.
     skip_incomplete: bool,
+    /// Whether a flow waits for new lines at the end, and follows the file through rotations. `file_path` may then be a
+    /// glob, such as `logs/*.jsonl`.
+    follow: bool,
+    /// With `follow`, the field that gets the name of each row's file. A value that is not a map is then in the field `value`.
+    file_field: Option<String>,
 }
 
 impl Default for JsonLinesReader {
     fn default() -> Self {
-        Self { max_bytes: DEFAULT_MAX_BYTES, skip_invalid: false, skip_incomplete: false }
+        Self {
+            max_bytes: DEFAULT_MAX_BYTES,
+            skip_invalid: false,
+            skip_incomplete: false,
+            follow: false,
+            file_field: None,
+        }
     }
 }
 
@@ -55,6 +67,10 @@ impl NodeType for JsonLinesReader {
             .effect(Effect::Idempotent)
     }
 
+    fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
+        SourceSettings::check(self.follow, self.file_field.as_deref())
+    }
+
     fn always_emits(&self, _: &str) -> bool {
         true
     }
@@ -63,35 +79,43 @@ impl NodeType for JsonLinesReader {
         let dir = FileAccess::of(cx);
         let max_bytes = self.max_bytes;
         let skip = SkipPolicy { invalid: self.skip_invalid, incomplete: self.skip_incomplete };
-        let source_dir = dir.clone();
+        let settings = SourceSettings {
+            access: dir.clone(),
+            port: 0,
+            skip,
+            follow: self.follow,
+            file_field: self.file_field.as_deref().map(Into::into),
+        };
         let read_all = move |mut inputs: Inputs, cx: Context| {
             let path = inputs.text(0).and_then(|path| dir.readable(&path));
             async move {
                 let path = path?;
                 let task_cx = cx.clone();
                 let rows = cx.blocking(move || {
-                    open_lines(&path, max_bytes, skip.incomplete)?.read_all(skip, &task_cx)
+                    open_lines(open_decompressed(&path, max_bytes)?, &path, skip.incomplete)?
+                        .read_all(skip, &task_cx)
                 });
                 Ok(Outcome::Done(Outputs::one(rows.await?)))
             }
         };
-        let source = move |mut inputs: Inputs, _: &Context| {
+        let source = move |mut inputs: Inputs, cx: &Context| {
             let name = inputs.text(0)?;
-            let path = source_dir.readable(&name)?;
             let open = move |file: &FileSegment| {
-                open_lines(&file.path, u64::MAX, skip.incomplete && !file.is_rotated)
+                open_lines(file.open()?, &file.path, skip.incomplete && file.may_end_early())
             };
-            Ok(Box::new(RotatingSource::new(path, name, 0, skip, &source_dir.policy, open))
-                as Box<dyn Source>)
+            settings.open(&name, name.clone(), cx, open)
         };
-        Ok(Body::future(read_all).with_source(source))
+        Ok(whole_form(self.follow, read_all).with_source(source))
     }
 }
 
-/// Opens the file as UTF-8, unless it starts with a byte order mark or with the zero bytes of UTF-16. Blocks.
-fn open_lines(path: &Path, max_bytes: u64, needs_line_break: bool) -> Result<LineReader> {
-    let mut file = BufReader::new(open_decompressed(path, max_bytes)?);
-    let head = file.fill_buf().map_err(|error| read_error(path, error))?;
+/// Reads the `content` of the file at `path` as UTF-8, unless it starts with a byte order mark or with the zero bytes of UTF-16. Blocks.
+fn open_lines(content: Box<dyn Read + Send>, path: &Path, needs_line_break: bool) -> Result<LineReader> {
+    let mut file = BufReader::new(content);
+    let head = match file.fill_buf() {
+        Err(error) if is_pending(&error) => &[],
+        head => head.map_err(|error| read_error(path, error))?,
+    };
     let is_utf_16 = matches!(head, [0, 1..=255, ..] | [1..=255, 0, ..]);
     let text = Transcoder::new(Box::new(file), (!is_utf_16).then_some(Encoding::UTF_8), Arc::default());
     Ok(LineReader::new(text, path, parse_line, needs_line_break))

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kailash_core::{
-    Error, Kind, Result, Value,
+    Error, Kind, Result, Text, Value,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Setup, Spec, Stage, TextSyntax,
     },
@@ -17,6 +17,7 @@ use serde::Deserialize;
 
 use super::writer::serialize_error;
 use crate::data::{
+    appending::{Appender, writer_body},
     columns::{self, ColumnsConfig},
     growing_file::{GrowingFile, RowEncoder},
     stream::{BlockingHandle, FileStage, RowWriter, write_rows, writer_outputs},
@@ -65,6 +66,7 @@ impl NodeType for JsonLinesWriter {
         let append = self.append;
         let dir = FileAccess::of(cx);
         let stage_dir = dir.clone();
+        let appender = append.then(|| JsonAppender(dir.clone()));
         let write_all = move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
@@ -88,7 +90,21 @@ impl NodeType for JsonLinesWriter {
             let sink = BlockingHandle::lazy(move || JsonRowWriter::create(&path));
             Ok(Box::new(FileStage { sink, file_path }) as Box<dyn Stage>)
         };
-        ColumnsConfig::apply(self.columns.as_ref(), Body::future(write_all).with_stage(stage))
+        ColumnsConfig::apply(self.columns.as_ref(), writer_body(write_all, appender).with_stage(stage))
+    }
+}
+
+struct JsonAppender(FileAccess);
+
+impl Appender for JsonAppender {
+    type Encoder = JsonEncoder;
+
+    fn rows(&self, inputs: &mut Inputs) -> Result<(Text, Vec<Value>)> {
+        Ok((inputs.text(1)?, inputs.list(0)?))
+    }
+
+    fn file(&self, file_path: &Text, _: Inputs) -> Result<GrowingFile<JsonEncoder>> {
+        Ok(GrowingFile::new(self.0.writable(file_path)?, JsonEncoder))
     }
 }
 

@@ -12,7 +12,8 @@ use std::{
 use kailash_core::{Error, Result, path_text};
 use kailash_nodes_kit::{files, fingerprint::Fingerprint, policy::NodePolicy};
 
-use crate::data::table;
+use super::claims::FileClaims;
+use crate::data::{growth::Growth, table};
 
 /// A larger numeric suffix is treated as a date.
 const MAX_ROTATION_COUNTER: u16 = 999;
@@ -27,11 +28,26 @@ pub(in crate::data) struct FileSegment {
     pub(super) is_compressed: bool,
     /// `None` if the content cannot be read twice, as with a pipe.
     pub(in crate::data) inode: Option<u64>,
+    /// Set if the file is followed while it grows.
+    pub(in crate::data) growth: Option<Growth>,
+    /// Whether a followed file is opened after its first rows were read.
+    pub(in crate::data) is_reopened: bool,
 }
 
 impl FileSegment {
     pub(super) fn untracked(path: &Path) -> Self {
-        Self { path: path.to_owned(), is_rotated: false, is_compressed: false, inode: None }
+        let path = path.to_owned();
+        Self { path, is_rotated: false, is_compressed: false, inode: None, growth: None, is_reopened: false }
+    }
+
+    /// Opens the file for a reader of lines.
+    pub(in crate::data) fn open(&self) -> Result<Box<dyn Read + Send>> {
+        Ok(Growth::limit(self.growth.as_ref(), table::open_decompressed(&self.path, u64::MAX)?))
+    }
+
+    /// Returns whether a last line without a line break may be all that its writer has written so far.
+    pub(in crate::data) fn may_end_early(&self) -> bool {
+        !self.is_rotated && self.growth.is_none()
     }
 
     /// Opens the content for reading, decompressing it if needed.
@@ -53,7 +69,7 @@ impl FileSegment {
     }
 
     /// Returns the segment if `fingerprint` matches its raw or decompressed bytes. An unreadable file never matches.
-    fn matching(&self, fingerprint: &Fingerprint) -> Option<Self> {
+    pub(super) fn matching(&self, fingerprint: &Fingerprint) -> Option<Self> {
         if File::open(&self.path).and_then(|file| fingerprint.matches(&file)).ok()? {
             return Some(Self { is_compressed: false, ..self.clone() });
         }
@@ -89,13 +105,24 @@ impl SiblingFile {
 
 /// Locates the configured file and its siblings, within the limits of the read policy.
 pub(super) struct SegmentFinder {
-    path: PathBuf,
+    pub(super) path: PathBuf,
     policy: NodePolicy,
+    /// Set if the file is followed. The files that are read under other names are left out.
+    pub(super) claims: Option<FileClaims>,
 }
 
 impl SegmentFinder {
-    pub(super) fn new(path: PathBuf, policy: NodePolicy) -> Self {
-        Self { path, policy }
+    pub(super) fn new(path: PathBuf, policy: NodePolicy, claims: Option<FileClaims>) -> Self {
+        Self { path, policy, claims }
+    }
+
+    fn is_free(&self, segment: &FileSegment) -> bool {
+        !self.claims.as_ref().is_some_and(|claims| claims.is_held_by_another(&self.path, segment))
+    }
+
+    /// Returns whether the file with the configured name is still being read under its former name.
+    pub(super) fn is_live_held(&self) -> bool {
+        self.live().is_ok_and(|live| !self.is_free(&live))
     }
 
     /// Returns the file that currently has the configured name.
@@ -109,7 +136,7 @@ impl SegmentFinder {
     fn live_if_present(&self) -> Result<Option<FileSegment>> {
         match self.live() {
             Err(error) if error.code() == "io.not_found" => Ok(None),
-            live => live.map(Some),
+            live => live.map(|live| Some(live).filter(|live| self.is_free(live))),
         }
     }
 
@@ -151,6 +178,17 @@ impl SegmentFinder {
         Ok(later.map(|sibling| sibling.segment.clone()).chain(live).find(|segment| !segment.is_empty()))
     }
 
+    /// Returns the oldest non-empty file whose name is the configured one with the number or date of a rotation.
+    pub(super) fn oldest(&self) -> Option<FileSegment> {
+        let name = |path: &Path| path_text::encode(path.file_name().unwrap_or_default()).into_owned();
+        let live_name = name(&self.path);
+        let mut segments = self.siblings(None).into_iter().map(|sibling| sibling.segment);
+        segments.find(|segment| {
+            name(&segment.path).strip_prefix(&live_name).is_some_and(is_rotation_suffix)
+                && !segment.is_empty()
+        })
+    }
+
     /// Lists the siblings whose name starts with the configured file's stem, or that have `inode`, oldest first.
     fn siblings(&self, inode: Option<u64>) -> Vec<SiblingFile> {
         let path = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
@@ -175,8 +213,11 @@ impl SegmentFinder {
             let metadata = entry.metadata().ok().filter(Metadata::is_file)?;
             let counter =
                 plain_name.strip_prefix(&*live_name).and_then(|rest| rest.strip_prefix('.')?.parse().ok());
+            let inode = Some(metadata.ino());
+            let segment =
+                FileSegment { is_rotated: true, is_compressed, inode, ..FileSegment::untracked(&path) };
             Some(SiblingFile {
-                segment: FileSegment { path, is_rotated: true, is_compressed, inode: Some(metadata.ino()) },
+                segment: Some(segment).filter(|segment| self.is_free(segment))?,
                 suffix: suffix.map(str::to_owned),
                 counter: counter.filter(|counter| *counter <= MAX_ROTATION_COUNTER).unwrap_or(0),
                 modified: metadata.modified().ok(),
@@ -198,6 +239,16 @@ impl SegmentFinder {
         }
         siblings
     }
+}
+
+/// Returns whether rotation appends such a `suffix` to a name: `.1`, `.2.gz`, `.old`, `-20260302` or `.2026-03-02_08`.
+pub(super) fn is_rotation_suffix(suffix: &str) -> bool {
+    let plain = suffix.strip_suffix(".gz").or_else(|| suffix.strip_suffix(".zst")).unwrap_or(suffix);
+    let digits = plain.bytes().filter(u8::is_ascii_digit).count();
+    // `sensor-2` is not a rotation of `sensor`.
+    let min_digits = if plain.starts_with('.') { 1 } else { "20260302".len() };
+    let is_number = plain.bytes().all(|byte| byte.is_ascii_digit() || b".-_T".contains(&byte));
+    plain == ".old" || plain.starts_with(['.', '-', '_']) && is_number && digits >= min_digits
 }
 
 /// Returns whether the kernel generates the content on each read, as in `/sys`. Such a file is shorter than its

@@ -15,6 +15,7 @@ use kailash_core::{Error, Result, Retry};
 use kailash_nodes_kit::files;
 
 use super::zstd::ZstdReader;
+use crate::data::growth::is_pending;
 
 /// The source of a table.
 #[derive(Clone, Debug)]
@@ -133,7 +134,7 @@ pub(in crate::data) fn is_cut_off(error: &io::Error) -> bool {
 
 /// Lets a reader that looks ahead see an early end as the end, so that the text before it is not lost.
 pub(super) fn defer_cut_off(read: io::Result<usize>) -> io::Result<usize> {
-    read.or_else(|error| if is_cut_off(&error) { Ok(0) } else { Err(error) })
+    read.or_else(|error| if is_cut_off(&error) || is_pending(&error) { Ok(0) } else { Err(error) })
 }
 
 pub(super) fn cut_off_error(within: &str) -> io::Error {

@@ -15,11 +15,12 @@ use super::{
     invalid_rows::InvalidRows,
     position::PositionOffsets,
     profile::ColumnProfile,
-    rows::BodyReader,
+    rows::{BodyReader, SAMPLE_BYTES},
     schema::{TableSchema, date_column},
     settings::{ColumnType, Inference, TableSettings, unused_zone},
     workbook,
 };
+use crate::data::growth::Growth;
 
 /// Number of rows used to infer the column types of a stream.
 const STREAM_INFERENCE_ROWS: usize = 10_000;
@@ -33,6 +34,8 @@ pub struct Table {
     profiles: Vec<ColumnProfile>,
     format: TableFormat,
     path: Arc<Path>,
+    /// Whether the layout or the types were detected from fewer rows than a longer file would offer.
+    is_provisional: bool,
 }
 
 impl Table {
@@ -87,7 +90,10 @@ impl Table {
         let profiles = vec![ColumnProfile::default(); names.len()];
         let mut schema = TableSchema::new(&names, settings.headers, settings.inference);
         schema.omits_missing = settings.is_plain;
-        let mut table = Self { input, settings, rows, schema: Arc::default(), profiles, format, path };
+        let length = settings.growth.as_ref().and_then(Growth::length);
+        let is_provisional = length.is_some_and(|length| length < SAMPLE_BYTES as u64);
+        let mut table =
+            Self { input, settings, rows, schema: Arc::default(), profiles, format, path, is_provisional };
         table.infer(schema)?;
         table.check_columns();
         (0..names.len()).try_for_each(|column| table.find_hour_passes(column))?;
@@ -197,6 +203,10 @@ impl Table {
         self.rows.scanner.invalid.add(batch.line(row), text, error, &self.path)
     }
 
+    pub(in crate::data) fn is_provisional(&self) -> bool {
+        self.is_provisional
+    }
+
     /// Returns the number of text bytes read so far.
     pub(crate) fn bytes_read(&self) -> u64 {
         self.rows.bytes_read()
@@ -268,6 +278,7 @@ impl Table {
                 recycled = Some(batch);
             }
         }
+        self.is_provisional |= is_complete;
         self.format.ambiguous_columns = schema
             .resolve_types(&self.profiles, &self.settings, self.format.delimiter)
             .map_err(|error| error.at(self.path.display().to_string()))?;

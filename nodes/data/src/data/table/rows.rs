@@ -22,9 +22,10 @@ use super::{
     transcoder::Transcoder,
     workbook,
 };
+use crate::data::growth::Growth;
 
 /// Number of bytes sampled to detect the layout.
-const SAMPLE_BYTES: usize = 64 << 10;
+pub(super) const SAMPLE_BYTES: usize = 64 << 10;
 
 /// Reads the data rows of a table.
 pub(super) struct BodyReader {
@@ -221,6 +222,7 @@ fn open_scanner(
     let (compression, source) = input.open()?;
     let io_error = |error| input::read_error(input.path(), error);
     let source = input::decompress(compression, source, settings.max_bytes);
+    let source = Growth::limit(settings.growth.as_ref(), source);
     let mut text = Transcoder::new(source, settings.declared_encoding()?, Arc::clone(&format.encoding));
     let mut sample = Vec::new();
     let mut chunk = vec![0; SAMPLE_BYTES];
@@ -257,14 +259,19 @@ fn open_scanner(
         is_plain: settings.is_plain,
         is_basic: false,
     };
-    let layout = TextLayout::detect(&sample, is_complete, layout_settings, input.path())?;
+    // A half-written line says nothing about the layout.
+    let settled = match settings.growth.is_some() && is_complete {
+        true => &sample[..memchr::memrchr2(b'\n', b'\r', &sample).map_or(0, |end| end + 1)],
+        false => &sample,
+    };
+    let layout = TextLayout::detect(settled, is_complete, layout_settings, input.path())?;
     let (skipped, lines) = layout.skipped;
     format.delimiter = layout.dialect.delimiter;
     format.skipped_lines = lines;
     let offsets = (settings.has_position && settings.headers && !settings.is_plain).then(|| {
         let basic = LayoutSettings { is_basic: true, ..layout_settings };
-        let basic = TextLayout::detect(&sample, is_complete, basic, input.path());
-        PositionOffsets::new(&sample, basic.as_ref().unwrap_or(&layout), lines)
+        let basic = TextLayout::detect(settled, is_complete, basic, input.path());
+        PositionOffsets::new(settled, basic.as_ref().unwrap_or(&layout), lines)
     });
     sample.drain(..skipped);
     let scanner = RowScanner::new(Box::new(Cursor::new(sample).chain(text)), layout.dialect, lines + 1);

@@ -19,7 +19,10 @@ use super::{
     input::{is_cut_off, read_error},
     invalid_rows::InvalidRows,
 };
-use crate::data::invalid_line::{LinePart, leading_zeros, no_line_break_error, zero_bytes_error};
+use crate::data::{
+    growth::is_pending,
+    invalid_line::{LinePart, leading_zeros, no_line_break_error, zero_bytes_error},
+};
 
 /// Number of bytes read at once.
 const FILL_BYTES: usize = 256 << 10;
@@ -128,7 +131,9 @@ impl RowScanner {
                     if cells.text.len() > MAX_RECORD_BYTES {
                         return Err(row_too_long_error(path, self.line));
                     }
-                    self.fill(&mut cells.text, path)?;
+                    if !self.fill(&mut cells.text, path)? {
+                        break;
+                    }
                     zero = next_zero(&cells.text, 0);
                 }
                 RowScan::BadQuote(quote, message) => {
@@ -193,7 +198,8 @@ impl RowScanner {
         Ok(())
     }
 
-    fn fill(&mut self, text: &mut Vec<u8>, path: &Path) -> Result<()> {
+    /// Reads more text. Returns `false` if it is not written yet.
+    fn fill(&mut self, text: &mut Vec<u8>, path: &Path) -> Result<bool> {
         // Grow in proportion to the buffer, so that a long row is not rescanned too often.
         let length = text.len();
         let additional = FILL_BYTES.max(text.len());
@@ -201,13 +207,14 @@ impl RowScanner {
         // Read only once, so that available data from a pipe is not delayed.
         let read = self.source.read(&mut text[length..]);
         text.truncate(length + *read.as_ref().unwrap_or(&0));
-        self.is_at_end = text.len() == length;
         match read {
             Ok(_) => {}
+            Err(error) if is_pending(&error) => return Ok(false),
             Err(error) if is_cut_off(&error) => self.cut = Some(read_error(path, error)),
             Err(error) => return Err(read_error(path, error)),
         }
-        Ok(())
+        self.is_at_end = text.len() == length;
+        Ok(true)
     }
 
     /// Adds the row that starts at `from` to `cells`.

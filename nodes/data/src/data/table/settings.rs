@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{number::NumberFormat, repeated_hour::RepeatedHour, time::DateFormat};
-use crate::data::encoding::Encoding;
+use crate::data::{encoding::Encoding, growth::Growth};
 
 /// The type of a column.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -98,6 +98,8 @@ pub struct TableSettings {
     pub(crate) accepts_empty: bool,
     /// Whether a flow stores its position in the table.
     pub(crate) has_position: bool,
+    /// Set if the file is followed while it grows.
+    pub(crate) growth: Option<Growth>,
 }
 
 impl Default for TableSettings {
@@ -125,6 +127,7 @@ impl Default for TableSettings {
             last_lines: Vec::new(),
             accepts_empty: false,
             has_position: false,
+            growth: None,
         }
     }
 }

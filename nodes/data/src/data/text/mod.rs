@@ -1,5 +1,6 @@
 //! Nodes that read and write text files and binary files.
 
+mod entries;
 mod file_reader;
 mod file_writer;
 mod reader;

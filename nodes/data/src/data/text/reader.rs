@@ -5,21 +5,21 @@ use std::{path::Path, sync::Arc};
 use kailash_core::{
     Error, Kind, Result, Text, Value,
     node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup,
-        Source, Spec,
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
     },
 };
 use kailash_nodes_kit::{files::DEFAULT_MAX_BYTES, policy::FileAccess};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::entries::{EntryReader, EntryStart};
 use crate::data::{
     encoding::Encoding,
     invalid_line::{SkipPolicy, zero_bytes_error},
     lines::LineReader,
-    rotation::{FileSegment, RotatingSource},
+    rotation::{FileSegment, SourceSettings, whole_form},
     static_input,
-    table::{Transcoder, open_decompressed, read_decompressed},
+    table::{Transcoder, read_decompressed},
 };
 
 /// Reads a text file, optionally compressed (`.gz`, `.zst`).
@@ -33,11 +33,26 @@ pub(in crate::data) struct TextReader {
     skip_invalid: bool,
     /// Whether to leave a last line without a line break out of `lines`, because it is still being written.
     skip_incomplete: bool,
+    /// Whether a flow waits for new lines at the end, and follows the file through rotations. `file_path` may then be a
+    /// glob, such as `logs/*.log`.
+    follow: bool,
+    /// With `follow`, the field that gets the name of each row's file. The line is then in the field `value`.
+    file_field: Option<String>,
+    /// A regular expression with which each entry of a log begins, such as `\d{4}-`. Other lines join the one above, so
+    /// that `lines` has a stack trace together with its message.
+    entry_start: Option<String>,
 }
 
 impl Default for TextReader {
     fn default() -> Self {
-        Self { max_bytes: DEFAULT_MAX_BYTES, skip_invalid: false, skip_incomplete: false }
+        Self {
+            max_bytes: DEFAULT_MAX_BYTES,
+            skip_invalid: false,
+            skip_incomplete: false,
+            follow: false,
+            file_field: None,
+            entry_start: None,
+        }
     }
 }
 
@@ -68,6 +83,11 @@ impl NodeType for TextReader {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        SourceSettings::check(self.follow, self.file_field.as_deref())?;
+        self.entry_start.as_deref().map(EntryStart::new).transpose()?;
+        if self.follow {
+            setup.ports.outputs = setup.ports.outputs[LINES_PORT..].into();
+        }
         static_input::validate(setup, "encoding", str::parse::<Encoding>)
     }
 
@@ -79,7 +99,14 @@ impl NodeType for TextReader {
         let dir = FileAccess::of(cx);
         let max_bytes = self.max_bytes;
         let skip = SkipPolicy { invalid: self.skip_invalid, incomplete: self.skip_incomplete };
-        let source_dir = dir.clone();
+        let settings = SourceSettings {
+            access: dir.clone(),
+            port: if self.follow { 0 } else { LINES_PORT },
+            skip,
+            follow: self.follow,
+            file_field: self.file_field.as_deref().map(Into::into),
+        };
+        let entry_start = self.entry_start.as_deref().map(EntryStart::new).transpose()?;
         let read_all = move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
@@ -92,19 +119,21 @@ impl NodeType for TextReader {
                 Ok(Outcome::Done(outputs))
             }
         };
-        let source = move |mut inputs: Inputs, _: &Context| {
-            let path = source_dir.readable(&inputs.text(0)?)?;
-            let file = path.display().to_string();
+        let source = move |mut inputs: Inputs, cx: &Context| {
+            let file_path = inputs.text(0)?;
+            let name = settings.access.dir.resolve(&file_path).display().to_string();
             let encoding = inputs.text(1)?.parse()?;
             let open = move |file: &FileSegment| {
-                let text =
-                    Transcoder::new(open_decompressed(&file.path, u64::MAX)?, Some(encoding), Arc::default());
-                Ok(LineReader::new(text, &file.path, parse_line, skip.incomplete && !file.is_rotated))
+                let text = Transcoder::new(file.open()?, Some(encoding), Arc::default());
+                Ok(LineReader::new(text, &file.path, parse_line, skip.incomplete && file.may_end_early()))
             };
-            let source = RotatingSource::new(path, file, LINES_PORT, skip, &source_dir.policy, open);
-            Ok(Box::new(source) as Box<dyn Source>)
+            match entry_start.clone() {
+                None => settings.open(&file_path, name, cx, open),
+                Some(start) => settings
+                    .open(&file_path, name, cx, move |file| Ok(EntryReader::new(open(file)?, start.clone()))),
+            }
         };
-        Ok(Body::future(read_all).with_source(source))
+        Ok(whole_form(self.follow, read_all).with_source(source))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{fs::OpenOptions, io::Write, path::Path};
 
 use kailash_core::{
-    Error, Kind, Result, Value,
+    Error, Kind, Result, Text, Value,
     import::SdkNode,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
@@ -13,7 +13,12 @@ use kailash_nodes_kit::{atomic::AtomicFile, files::create_parent_dirs, policy::F
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::data::{encoding::Encoding, static_input};
+use crate::data::{
+    appending::{Appender, writer_body},
+    encoding::Encoding,
+    growing_file::{GrowingFile, RowEncoder},
+    static_input,
+};
 
 /// Writes a text file.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -65,7 +70,8 @@ impl NodeType for TextWriter {
         let dir = FileAccess::of(cx);
         let append = self.append;
         let create_directories = self.create_directories;
-        Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
+        let appender = append.then(|| TextAppender { dir: dir.clone(), create_directories });
+        let write = move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
                 let file_path = inputs.text(0)?;
@@ -86,7 +92,44 @@ impl NodeType for TextWriter {
                 let bytes = Value::from(bytes.await?);
                 Ok(Outcome::Done([Some(file_path.into()), Some(bytes)].into_iter().collect::<Outputs>()))
             }
-        }))
+        };
+        Ok(writer_body(write, appender))
+    }
+}
+
+struct TextAppender {
+    dir: FileAccess,
+    create_directories: bool,
+}
+
+impl Appender for TextAppender {
+    type Encoder = Encoding;
+
+    fn rows(&self, inputs: &mut Inputs) -> Result<(Text, Vec<Value>)> {
+        Ok((inputs.text(0)?, vec![inputs.text(1)?.into()]))
+    }
+
+    fn file(&self, file_path: &Text, mut inputs: Inputs) -> Result<GrowingFile<Encoding>> {
+        let path = self.dir.writable(file_path)?;
+        if self.create_directories {
+            create_parent_dirs(&path)?;
+        }
+        Ok(GrowingFile::new(path, inputs.text(2)?.parse()?))
+    }
+}
+
+/// Each row is a text, which is written as it is.
+impl RowEncoder for Encoding {
+    fn start(&mut self, _: &Path, _: Option<&Value>, is_empty: bool) -> Result<Vec<u8>> {
+        Ok(if is_empty { self.bom().to_vec() } else { Vec::new() })
+    }
+
+    fn encode(&mut self, row: &Value) -> Result<Vec<u8>> {
+        Encoding::encode(*self, row.as_str().unwrap_or_default()).map(Into::into)
+    }
+
+    fn line_end(&self) -> Vec<u8> {
+        Vec::new()
     }
 }
 

@@ -52,7 +52,7 @@ const MIME_TYPES: &[(&str, &str)] = &[
 ];
 
 /// Returns the MIME type for the extension of `path`, if it is known.
-pub(super) fn from_path(path: &Path) -> Option<&'static str> {
+pub fn from_path(path: &Path) -> Option<&'static str> {
     let extension = path.extension()?.to_str()?;
     MIME_TYPES.iter().find(|(candidate, _)| candidate.eq_ignore_ascii_case(extension)).map(|(_, mime)| *mime)
 }

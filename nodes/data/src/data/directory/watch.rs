@@ -1,0 +1,175 @@
+//! The source of a `DirectoryReader` with `watch: true`. It lists the folder, because network shares send no events.
+
+use std::{collections::HashMap, path::Path, time::Duration};
+
+use async_trait::async_trait;
+use kailash_core::{
+    Error, ErrorKind, Result, Text, Value,
+    node::{Context, Emit, Item, Progress, Source, StageState},
+    path_text, value,
+};
+use kailash_nodes_kit::fingerprint;
+use tokio::time::{Instant, sleep_until};
+
+use super::{reader::Listing, scan::FileEntry};
+
+/// The prefix of the state key of each file that was emitted.
+const FILE_PREFIX: &str = "file:";
+
+/// The longest wait of one pull, so that the flow can stop.
+const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
+/// A share that is not mounted looks like an empty folder, so files that are gone are remembered for a week.
+const MEMORY_MILLIS: i64 = 7 * 86_400_000;
+/// An empty file is usually one whose writer has not begun, so it must be unchanged for this many times as long.
+const EMPTY_FILE_FACTOR: u32 = 10;
+
+/// Exceeds a nearly full link, because a listing for each file would take quadratic time.
+const MIN_FILES_PER_LISTING: usize = 1000;
+
+/// The times of a watch.
+#[derive(Clone, Copy)]
+pub(super) struct WatchTimes {
+    pub(super) every: Duration,
+    pub(super) settle: Duration,
+}
+
+pub(super) struct WatchSource {
+    listing: Listing,
+    times: WatchTimes,
+    list_at: Instant,
+    /// The files that are not emitted yet, each with its version and since when it has that.
+    unsettled: HashMap<Text, (Value, Instant)>,
+    /// For each file: `version`, its size and time; `changed`; and `gone`, since when it is missing.
+    state: StageState,
+    is_started: bool,
+}
+
+fn version_of(file: &FileEntry) -> Value {
+    value!([(file.size), (file.modified.map(|time| time.unix_millis()))])
+}
+
+impl WatchSource {
+    pub(super) fn new(listing: Listing, times: WatchTimes) -> Self {
+        let state = StageState::default();
+        Self { listing, times, list_at: Instant::now(), unsettled: HashMap::new(), state, is_started: false }
+    }
+
+    /// Returns the `files` that are new and complete, oldest first, and counts up to `limit` of them as emitted.
+    fn take_ready(
+        &mut self,
+        folder: &Path,
+        files: Vec<FileEntry>,
+        limit: usize,
+        now: Instant,
+        now_millis: i64,
+    ) -> Vec<Value> {
+        let key_of = |file: &FileEntry| {
+            let name = file.path.strip_prefix(folder).unwrap_or(&file.path);
+            Text::from(format!("{FILE_PREFIX}{}", path_text::encode(name)))
+        };
+        let files: HashMap<Text, FileEntry> = files.into_iter().map(|file| (key_of(&file), file)).collect();
+        self.note_missing(&files, now_millis);
+        self.unsettled.retain(|key, _| files.contains_key(key));
+        let mut ready: Vec<_> =
+            files.into_iter().filter(|(key, file)| self.is_ready(key, file, now)).collect();
+        ready.sort_by(|(_, a), (_, b)| (a.modified, &a.path).cmp(&(b.modified, &b.path)));
+        if ready.len() > limit {
+            ready.truncate(limit);
+            self.list_at = now;
+        }
+        for (key, file) in &ready {
+            self.unsettled.remove(key);
+            self.remember(key, file);
+        }
+        ready.into_iter().map(|(_, file)| file.info).collect()
+    }
+
+    fn remember(&mut self, key: &Text, file: &FileEntry) {
+        self.state.set(key.clone(), value!({"version": (version_of(file)), "changed": (file.changed)}));
+    }
+
+    fn is_ready(&mut self, key: &Text, file: &FileEntry, now: Instant) -> bool {
+        let version = version_of(file);
+        if let Some(known) = self.state.get(key).filter(|known| known.get("version") == Some(&version)) {
+            let is_untouched = known.get("changed").and_then(Value::as_i64) == Some(file.changed);
+            // New permissions do not make a file new. Moving it back into the folder does.
+            match (is_untouched, known.get("gone").is_some()) {
+                (false, true) => {}
+                (true, false) => return false,
+                _ => {
+                    self.remember(key, file);
+                    return false;
+                }
+            }
+        }
+        let unsettled = self.unsettled.entry(key.clone()).or_insert_with(|| (version.clone(), now));
+        if unsettled.0 != version {
+            *unsettled = (version, now);
+        }
+        let settle = self.times.settle * if file.size == 0 { EMPTY_FILE_FACTOR } else { 1 };
+        now.duration_since(unsettled.1) >= settle
+    }
+
+    /// Marks the emitted files that are not `present`, and forgets those that have been gone for longest.
+    fn note_missing(&mut self, present: &HashMap<Text, FileEntry>, now_millis: i64) {
+        let missing =
+            self.state.iter().filter(|(key, _)| key.starts_with(FILE_PREFIX) && !present.contains_key(*key));
+        let mut missing: Vec<_> =
+            missing.map(|(key, known)| (known.get("gone").and_then(Value::as_i64), key.clone())).collect();
+        let excess = missing.len().saturating_sub(self.listing.query.max_files);
+        if excess > 0 {
+            missing.sort_by_key(|(gone, _)| gone.unwrap_or(i64::MAX));
+        }
+        for (index, (gone, key)) in missing.into_iter().enumerate() {
+            if index < excess || gone.is_some_and(|gone| now_millis - gone > MEMORY_MILLIS) {
+                self.state.remove(&key);
+            } else if gone.is_none() {
+                let mut known =
+                    self.state.remove(&key).and_then(|known| known.into_map().ok()).unwrap_or_default();
+                known.insert("gone", now_millis);
+                self.state.set(key, known);
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Source for WatchSource {
+    async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
+        if !std::mem::replace(&mut self.is_started, true) {
+            fingerprint::adopt_state(&mut self.state)?;
+        }
+        sleep_until(self.list_at.min(Instant::now() + MAX_PULL_WAIT)).await;
+        let now = Instant::now();
+        if now < self.list_at {
+            return Ok(Progress::More);
+        }
+        self.list_at = now + self.times.every;
+        match self.listing.clone().list(cx).await {
+            Ok((folder, files)) => {
+                let limit = out.room().max(MIN_FILES_PER_LISTING);
+                let ready = self.take_ready(&folder, files, limit, now, cx.clock().now().unix_millis());
+                out.emit(0, Item::all(ready)).await?;
+            }
+            Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
+            // The source stays open, because without a durable link it would forget what it has emitted.
+            Err(error) => out.leave_out(Item::default(), unlisted_error(error)).await?,
+        }
+        Ok(Progress::More)
+    }
+
+    fn state(&mut self) -> Option<&mut StageState> {
+        Some(&mut self.state)
+    }
+}
+
+fn unlisted_error(error: Error) -> Error {
+    if error.code() == "io.not_found" {
+        error.with_hint("create or mount the folder; the node keeps trying")
+    } else {
+        error
+    }
+}
+
+#[cfg(test)]
+mod tests;
