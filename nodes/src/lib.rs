@@ -3,8 +3,8 @@
 //! This crate has the node types for logic, text, operations and WebAssembly. Each other family is a crate:
 //!
 //! ```text
-//! kit ─┬─ data
-//!      ├─ net ─── ai ─── pipeline
+//! kit ─┬─ data ──┬────── site
+//!      ├─ net ───┴─ ai ─ pipeline
 //!      ├─ sql ────┬───── edge
 //!      └─ python ─┘
 //! ```
@@ -75,6 +75,8 @@ pub fn register_all(registry: &mut Registry) -> Result<()> {
     kailash_nodes_python::register(registry)?;
     #[cfg(any(feature = "gateway", feature = "http", feature = "kafka", feature = "mqtt"))]
     kailash_nodes_net::register(registry)?;
+    #[cfg(feature = "site")]
+    kailash_nodes_site::register(registry)?;
     #[cfg(feature = "sql")]
     kailash_nodes_sql::register(registry)?;
     #[cfg(feature = "http")]

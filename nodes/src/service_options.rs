@@ -72,6 +72,8 @@ pub fn services(options: ServiceOptions) -> Result<Services> {
     let services = kailash_nodes_python::add_services(services, &options.policy)?;
     #[cfg(any(feature = "gateway", feature = "http", feature = "kafka", feature = "mqtt"))]
     let services = kailash_nodes_net::add_services(services)?;
+    #[cfg(feature = "site")]
+    let services = kailash_nodes_site::add_services(services)?;
     #[cfg(feature = "sql")]
     let services = kailash_nodes_sql::add_services(services)?;
     #[cfg(feature = "http")]

@@ -44,6 +44,7 @@ pub(super) enum Command {
     Deploy(super::deploy::Args),
     Status(super::status::Args),
     Doctor(super::doctor::Args),
+    Probe(super::probe::Args),
     #[command(alias = "workflows")]
     Workflow(super::workflow::Args),
     Runs(runs::Args),

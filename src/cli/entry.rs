@@ -94,6 +94,7 @@ fn run_command(arguments: Vec<OsString>) -> ExitCode {
         Command::Apply(args) => super::apply::main(args),
         Command::Deploy(args) => super::deploy::main(args),
         Command::Doctor(args) => super::doctor::main(args),
+        Command::Probe(args) => super::probe::main(args),
         Command::Status(args) => super::status::main(args),
         Command::Workflow(args) => super::workflow::main(args),
         Command::Alert(args) => super::alert::main(args),

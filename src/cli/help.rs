@@ -10,7 +10,10 @@ const GROUPS: [(&str, &[&str]); 6] = [
         "Everyday commands",
         &["new", "run", "serve", "apply", "status", "workflow", "runs", "flow", "schedule", "alert", "dlq"],
     ),
-    ("Document commands", &["validate", "test", "nodes", "eval", "graph", "convert", "schema", "resume"]),
+    (
+        "Document commands",
+        &["validate", "test", "nodes", "probe", "eval", "graph", "convert", "schema", "resume"],
+    ),
     (
         "Host commands",
         &[

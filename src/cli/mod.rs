@@ -67,6 +67,7 @@ mod output_option;
 mod params;
 mod place;
 mod plot;
+mod probe;
 mod refusal;
 mod remote;
 mod resume;

@@ -1,8 +1,10 @@
-//! Node types that speak network protocols: HTTP as a client and as a server, MQTT and Kafka.
+//! Node types that speak network protocols: HTTP as a client and as a server, MQTT, Kafka, Redis and SMTP.
 //!
 //! Each protocol is a feature. Its clients are services, so nodes and runs share their connections.
 
 pub mod charset;
+#[cfg(feature = "site")]
+mod email;
 #[cfg(feature = "gateway")]
 pub mod gateway;
 #[cfg(feature = "http")]
@@ -11,10 +13,16 @@ pub mod http;
 pub mod http_server;
 #[cfg(feature = "kafka")]
 pub mod kafka;
-#[cfg(any(feature = "kafka", feature = "mqtt"))]
+#[cfg(any(feature = "kafka", feature = "mqtt", feature = "site"))]
 pub mod messaging;
 #[cfg(feature = "mqtt")]
 pub mod mqtt;
+#[cfg(feature = "site")]
+mod redis_queue;
+#[cfg(feature = "gateway")]
+pub mod senders;
+#[cfg(feature = "site")]
+mod server_access;
 
 use kailash_core::{Registry, Result, ServicesBuilder};
 
@@ -33,6 +41,10 @@ pub fn register(registry: &mut Registry) -> Result<()> {
     kafka::register(registry)?;
     #[cfg(feature = "mqtt")]
     mqtt::register(registry)?;
+    #[cfg(feature = "site")]
+    redis_queue::register(registry)?;
+    #[cfg(feature = "site")]
+    registry.register_replaceable::<email::SendEmail>()?;
     Ok(())
 }
 

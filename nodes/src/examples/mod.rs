@@ -14,10 +14,11 @@ macro_rules! embed {
 const EXAMPLES: &[&[(&str, &str)]] = &[
     embed! {
         Aggregate Alarm AsyncPythonCode AuditLog Batch BatchProcessor CSVReader CSVWriter Cache Changes
-        ConvergenceChecker ConvergenceReport Counter DataTransformer Delay DirectoryReader DocumentProcessor
+        ConvergenceChecker ConvergenceReport CopyFile Counter DataTransformer Delay DeleteFile DirectoryReader
+        DocumentProcessor
         Expression FileDiscovery FileReader FileSearch FileWriter Filter ForEach Fuse HealthCheck
         HierarchicalChunker JSONLinesLog JSONLinesReader JSONLinesWriter JSONReader JSONWriter Join Lookup Map Merge
-        MetricsCollector MultiCriteriaConvergence Program Python PythonCode Reject Rules SDKAuditLog
+        MetricsCollector MoveFile MultiCriteriaConvergence Program Python PythonCode Reject Rules SDKAuditLog
         SDKBatchProcessor SDKCache
         SDKHealthCheck SDKMetricsCollector SDKSagaCoordinator SagaCoordinator SignalWait Sort Split StartRun State
         Switch Template TextReader TextSplitter TextWriter Throttle Timer Window Workflow
@@ -41,6 +42,11 @@ const EXAMPLES: &[&[(&str, &str)]] = &[
     embed! { MQTTPublish MQTTSubscribe },
     #[cfg(feature = "pipelines")]
     embed! { PipelineControl PipelineLoop PipelineStage },
+    #[cfg(feature = "site")]
+    embed! {
+        InfluxDBWriter ModbusRead ModbusWrite RedisReader RedisWriter SendEmail SerialReader SerialWriter SocketReader
+        SocketWriter
+    },
     #[cfg(feature = "sql")]
     embed! { AsyncSQLDatabase SQLBulkUpsert SQLDatabase },
     #[cfg(feature = "vision")]

@@ -1,6 +1,6 @@
 //! Runs the examples of client node types against servers that the tests start.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, io::read_to_string, net::TcpListener};
 
 use axum::{
     Json, Router,
@@ -8,12 +8,17 @@ use axum::{
         Path, Query,
         ws::{WebSocket, WebSocketUpgrade},
     },
+    http::StatusCode,
     routing::{get, post},
 };
 use kailash_core::testing::reserve_address;
+use kailash_test_support::{
+    free_address,
+    site::{python_server, repeat_during},
+};
 use serde_json::{Value, json};
 
-use super::examples::check_results;
+use super::examples::{check_results, run, save};
 
 fn web_service() -> Router {
     let device = |id: &str| json!({"name": format!("pump {id}")});
@@ -27,6 +32,7 @@ fn web_service() -> Router {
         .route("/weather", get(|Query(query): Query<HashMap<String, String>>| async move { Json(query) }))
         .route("/api/chat", post(|| async { Json(json!({"message": {"content": "urgent"}, "done": true})) }))
         .route("/api/embed", post(|| async { Json(json!({"embeddings": [[3, 4], [0, 2]]})) }))
+        .route("/write", post(|| async { StatusCode::NO_CONTENT }))
         .route("/health", get(|| async { "ok" }))
         .route("/feed", get(|upgrade: WebSocketUpgrade| async move { upgrade.on_upgrade(echo) }))
 }
@@ -46,6 +52,85 @@ fn web_examples_give_their_results() {
     let address = listener.local_addr().unwrap().to_string();
     runtime.spawn(async move { axum::serve(listener, web_service()).await });
     check_results("web", &[("127.0.0.1:8000", &address)]);
+}
+
+#[test]
+fn socket_writer_example_sends_its_label() {
+    let printer = TcpListener::bind("127.0.0.1:0").unwrap();
+    let output =
+        run(&save("SocketWriter", &[("127.0.0.1:9100", &printer.local_addr().unwrap().to_string())]));
+    assert_eq!(output.code, 0, "{output:?}");
+    assert_eq!(read_to_string(printer.accept().unwrap().0).unwrap(), "^XA^FDorder 17^FS^XZ\n");
+}
+
+#[test]
+fn socket_reader_example_logs_syslog() {
+    let address = kailash_test_support::free_udp_address();
+    let folder = save("SocketReader", &[("127.0.0.1:5514", &address), ("127.0.0.1 --port 5514", "")]);
+    let sender = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let send = || drop(sender.send_to(b"<13>Mar  2 08:00:00 hall gate: door open", &address));
+    assert_eq!(repeat_during(send, || run(&folder)).code, 0);
+    assert_eq!(folder.read("syslog.jsonl"), "{\"text\":\"door open\"}\n".repeat(3));
+}
+
+mod needs_socat {
+    use std::{fs, io::Read};
+
+    use kailash_test_support::site::SerialCable;
+
+    use super::*;
+
+    #[test]
+    fn serial_examples_command_and_read_a_scale() {
+        let ports = tempfile::tempdir().unwrap();
+        let cable = SerialCable::plug_in(ports.path());
+        let example = |name| {
+            let folder = save(name, &[]);
+            folder.write("example.yaml", folder.read("example.yaml").replace("/dev/ttyUSB0", &cable.near));
+            folder
+        };
+        let mut scale = fs::File::open(&cable.far).unwrap();
+        assert_eq!(run(&example("SerialWriter")).code, 0);
+        let mut command = [0; 3];
+        scale.read_exact(&mut command).unwrap();
+        assert_eq!(&command, b"T\r\n");
+        let folder = example("SerialReader");
+        assert_eq!(repeat_during(|| fs::write(&cable.far, "12 kg\r\n").unwrap(), || run(&folder)).code, 0);
+        assert_eq!(folder.read("weights.jsonl"), "{\"payload\":\"12 kg\"}\n".repeat(3));
+    }
+}
+
+mod needs_pymodbus {
+    use super::*;
+
+    #[test]
+    fn modbus_reader_example_sees_the_value_of_the_writer_example() {
+        let address = free_address();
+        let _meter = python_server("modbus", &["tcp", &address]);
+        check_results("modbus", &[("127.0.0.1:5020", &address)]);
+    }
+}
+
+mod needs_aiosmtpd {
+    use super::*;
+
+    #[test]
+    fn email_example_sends_its_attachment() {
+        let address = free_address();
+        let mut server = python_server("smtp", &[&address]);
+        assert_eq!(run(&save("SendEmail", &[("127.0.0.1:2525", &address)])).code, 0);
+        assert!(server.expect_line("mail ").contains("shift.csv"));
+    }
+}
+
+mod needs_redis {
+    use super::*;
+
+    #[test]
+    fn redis_reader_example_receives_the_order_of_the_writer_example() {
+        let redis = kailash_test_support::redis::RedisServer::on_tcp("");
+        check_results("redis", &[("redis://127.0.0.1:6379", &redis.url())]);
+    }
 }
 
 #[cfg(feature = "kafka")]

@@ -9,7 +9,7 @@ use crate::cli::support::{CommandOutput, Folder};
 
 const RESULTS: &str = include_str!("results.tsv");
 
-/// The types whose examples have tests of their own, here, in `servers` or in `tests/serve`, instead of a
+/// The types whose examples have tests of their own, here, in `clients`, `servers` or in `tests/serve`, instead of a
 /// row in `results.tsv`.
 const TESTED_SEPARATELY: &[&str] = &[
     "CropImage",
@@ -24,6 +24,11 @@ const TESTED_SEPARATELY: &[&str] = &[
     "MotionFilter",
     "ONNXModel",
     "ResizeImage",
+    "SendEmail",
+    "SerialReader",
+    "SerialWriter",
+    "SocketReader",
+    "SocketWriter",
     "StartRun",
     "VideoReader",
 ];
@@ -49,7 +54,7 @@ pub(super) fn save(name: &str, addresses: &[(&str, &str)]) -> Folder {
 }
 
 /// Runs a saved example to its end, as a flow if its comment says so.
-fn run(folder: &Folder) -> CommandOutput {
+pub(super) fn run(folder: &Folder) -> CommandOutput {
     let is_flow = folder.read("example.yaml").contains("`kailash flow run`");
     let command: &[&str] = if is_flow { &["flow", "run"] } else { &["run"] };
     folder.kailash(&[command, &["example.yaml", "--json"]].concat())
@@ -90,7 +95,7 @@ pub(super) fn copy_samples(folder: &Folder, names: &[&str]) {
 
 #[test]
 fn every_type_has_an_example_that_a_test_runs() {
-    let servers = ["none", "web", "mqtt", "kafka"];
+    let servers = ["none", "web", "mqtt", "kafka", "modbus", "redis"];
     for name in type_names() {
         let has_row = rows(RESULTS).any(|row| row[0] == name && servers.contains(&row[1]));
         assert!(has_row || TESTED_SEPARATELY.contains(&name.as_str()), "add {name} to results.tsv");

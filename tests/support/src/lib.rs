@@ -13,9 +13,15 @@ pub mod postgres;
 pub mod process;
 #[cfg(feature = "redis")]
 pub mod redis;
+pub mod site;
 pub mod wait;
 
 /// Returns a loopback address, as `host:port`, that no other test gets.
 pub fn free_address() -> String {
     kailash_core::testing::reserve_address().to_string()
+}
+
+/// Like [`free_address`], but also free for UDP, whose port on 127.0.0.1 is the lock of the reservation.
+pub fn free_udp_address() -> String {
+    format!("127.0.0.2:{}", kailash_core::testing::reserve_address().port())
 }

@@ -11,7 +11,7 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::wait::block_until;
+use crate::{free_address, wait::block_until};
 
 /// A Redis server that stops on drop.
 pub struct RedisServer {
@@ -19,6 +19,7 @@ pub struct RedisServer {
     child: Child,
     pid: Pid,
     options: String,
+    tcp_address: Option<String>,
     folder: TempDir,
 }
 
@@ -32,14 +33,26 @@ impl RedisServer {
     pub fn with(options: &str) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let (child, pid) = spawn(folder.path(), options);
-        let server = Self { child, pid, options: options.to_owned(), folder };
+        let server = Self { child, pid, options: options.to_owned(), tcp_address: None, folder };
         server.wait_until_ready();
+        server
+    }
+
+    /// Starts a server with extra options that also listens on a free port of loopback.
+    pub fn on_tcp(options: &str) -> Self {
+        let address = free_address();
+        let (host, port) = address.split_once(':').expect("a port");
+        let mut server = Self::with(&format!("--bind {host} --port {port} {options}"));
+        server.tcp_address = Some(address);
         server
     }
 
     /// Returns the URL of the server.
     pub fn url(&self) -> String {
-        format!("redis+unix://{}", self.socket().display())
+        match &self.tcp_address {
+            Some(address) => format!("redis://{address}"),
+            None => format!("redis+unix://{}", self.socket().display()),
+        }
     }
 
     /// Sends a signal to the server.

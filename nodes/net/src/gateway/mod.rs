@@ -11,7 +11,7 @@ mod interface_task;
 mod node;
 mod running;
 pub(crate) mod task;
-mod tcp;
+pub(crate) mod tcp;
 pub(crate) mod web;
 
 pub use interface::{GatewayInterfaces, Interface};

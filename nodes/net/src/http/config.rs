@@ -20,11 +20,11 @@ use crate::charset;
 /// Defines a config struct with the shared request fields, followed by the node's own fields. This is a macro because
 /// `serde(flatten)` loses the name of an invalid field.
 macro_rules! request_config {
-    ($(#[$meta:meta])* pub struct $name:ident { $($own:tt)* }) => {
+    ($(#[$meta:meta])* $visibility:vis struct $name:ident { $($own:tt)* }) => {
         $(#[$meta])*
         #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
         #[serde(deny_unknown_fields)]
-        pub struct $name {
+        $visibility struct $name {
             /// The timeout for one attempt in seconds, including redirects and the response body.
             #[serde(default = "crate::http::config::timeout_s", alias = "timeout")]
             timeout_s: f64,

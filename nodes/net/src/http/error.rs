@@ -9,7 +9,10 @@ use reqwest::{StatusCode, Url, header::HeaderMap};
 /// Formats `url` without the parts that may contain secrets.
 pub fn redacted_url(url: &Url) -> String {
     let port = url.port().map_or_else(String::new, |port| format!(":{port}"));
-    format!("{}://{}{port}{}", url.scheme(), url.host_str().unwrap_or_default(), url.path())
+    let host = url.host_str().unwrap_or_default();
+    // The path of Slack's webhooks is their password.
+    let path = if host == "hooks.slack.com" { "/***" } else { url.path() };
+    format!("{}://{host}{port}{path}", url.scheme())
 }
 
 /// Converts the `error` of a request to `url`. `idempotent` is whether the request is safe to repeat.
@@ -145,4 +148,17 @@ fn is_tls(cause: &str) -> bool {
     ["certificate", "tls", "handshake", "invalidcontenttype", "corrupt message", "unknownca"]
         .iter()
         .any(|keyword| cause.contains(keyword))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn webhook_of_a_chat_is_shown_without_its_secret() {
+        for (url, shown) in [
+            ("https://hooks.slack.com/services/T1/B2/s3cret", "https://hooks.slack.com/***"),
+            ("https://teams.example/invoke?sig=s3cret", "https://teams.example/invoke"),
+        ] {
+            assert_eq!(super::redacted_url(&url.parse().unwrap()), shown);
+        }
+    }
 }

@@ -12,6 +12,8 @@ pub mod exchange;
 mod executor;
 mod form;
 mod graphql;
+#[cfg(feature = "site")]
+mod influx;
 mod input_auth;
 mod oauth;
 mod origin;
@@ -62,5 +64,7 @@ pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<RestClient>()?;
     registry.register::<RateLimitedApi>()?;
     registry.register::<GraphQl>()?;
+    #[cfg(feature = "site")]
+    registry.register_replaceable::<influx::InfluxDbWriter>()?;
     registry.register::<WebSocket>()
 }

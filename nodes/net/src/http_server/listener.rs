@@ -24,6 +24,7 @@ use super::{
     HttpRequests, REPLY_TO,
     pending::PendingRequests,
     routes::{ListenerState, QueuedRequest, REPLY_PATH_PREFIX, routes},
+    signature::SignatureCheck,
 };
 use crate::gateway::{
     task::OwnedTask,
@@ -58,7 +59,12 @@ impl RequestListener {
     /// # Errors
     /// As [`RequestGuard::new`] and [`server::bind`].
     pub(super) async fn open(config: &Arc<HttpRequests>) -> Result<Self> {
-        let guard = RequestGuard::new(config.token.clone()).await?;
+        let mut guard = RequestGuard::new(config.token.clone()).await?;
+        let signature = match &config.signature {
+            Some(signature) => Some(SignatureCheck::new(signature).await?),
+            None => None,
+        };
+        guard.accepts_any_host = signature.is_some();
         let (address, listener) = server::bind(config.listen)?;
         tracing::info!(
             target: "kailash_nodes::http_server::listener",
@@ -73,6 +79,7 @@ impl RequestListener {
             config: Arc::clone(config),
             response_timeout: seconds(config.timeout_s)?,
             pending: Arc::clone(&pending),
+            signature,
             queue: sender,
             shutdown: shutdown.clone(),
         };

@@ -14,6 +14,7 @@ mod pending;
 mod reply;
 mod requests;
 mod routes;
+mod signature;
 #[cfg(test)]
 mod tests;
 

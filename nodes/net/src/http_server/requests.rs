@@ -15,7 +15,7 @@ use kailash_nodes_kit::{seconds::check_seconds, secret::SecretRef};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::listener::RequestListener;
+use super::{listener::RequestListener, signature::SignatureConfig};
 use crate::gateway::web::guard::{check_address, check_policy};
 
 /// Receives HTTP requests. An `HTTPReply` node downstream responds to them.
@@ -28,8 +28,10 @@ pub struct HttpRequests {
     /// The address to listen on. Port 0 selects a free port, which is logged.
     pub(super) listen: SocketAddr,
     /// The token that every request must present, as `env:NAME` or `file:PATH`. Required unless `listen` is a loopback
-    /// address (127.0.0.1).
+    /// address (127.0.0.1), or `signature` is set.
     pub(super) token: Option<SecretRef>,
+    /// The signature that every request must have, as the webhooks of GitHub or Stripe make it.
+    pub(super) signature: Option<SignatureConfig>,
     /// The path to serve, including all paths below it. Other paths get status 404.
     pub(super) path: String,
     /// The timeout for a response in seconds, including the upload of the request body. After it, the caller gets
@@ -47,6 +49,7 @@ impl Default for HttpRequests {
         Self {
             listen: SocketAddr::from(([127, 0, 0, 1], 8091)),
             token: None,
+            signature: None,
             path: "/".into(),
             timeout_s: 30.0,
             max_waiting: 1000,
@@ -63,7 +66,8 @@ impl NodeType for HttpRequests {
                 "requests",
                 Kind::List,
                 "Maps of method, path, query (a map) and body: parsed JSON for a JSON media type, a map for a \
-                 form, else text, else bytes; null if it is empty.",
+                 form, else text, else bytes; null if it is empty. With `signature`, also event: the header \
+                 X-GitHub-Event, which is not signed.",
             )
             .streaming()])
             .effect(Effect::Idempotent)
@@ -71,7 +75,8 @@ impl NodeType for HttpRequests {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        check_address(setup, self.listen, self.token.as_ref());
+        let secret = self.signature.as_ref().map(|signature| &signature.secret);
+        check_address(setup, self.listen, self.token.as_ref().or(secret));
         check_seconds(setup, "timeout_s", self.timeout_s);
         if !self.path.starts_with('/') {
             let issue = Issue::error("requests.path", format!("`{}` does not start with `/`", self.path));
@@ -89,6 +94,7 @@ impl NodeType for HttpRequests {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         check_policy(cx, self.listen, self.token.as_ref())?;
+        check_policy(cx, self.listen, self.signature.as_ref().map(|signature| &signature.secret))?;
         let config = Arc::new(self.clone());
         Ok(Body::source(move |_: Inputs, _: &Context| {
             Ok(Box::new(RequestSource { config: Arc::clone(&config), listener: None }) as Box<dyn Source>)

@@ -13,12 +13,19 @@ use axum::{
     response::{IntoResponse, Response},
     routing::post,
 };
-use kailash_core::{Error, ErrorKind, Map, Result, Value};
+use kailash_core::{
+    Error, ErrorKind, Map, Result, Value,
+    exec::{Clock, SystemClock},
+};
 use serde::Deserialize;
 use tokio::{sync::mpsc::Sender, time::timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{HttpRequests, content, pending::PendingRequests};
+use super::{
+    HttpRequests, content,
+    pending::PendingRequests,
+    signature::{SignatureCheck, SignatureClaim},
+};
 use crate::gateway::web::{
     guard::{self, RequestGuard},
     problem::HttpProblem,
@@ -44,6 +51,7 @@ pub(super) struct ListenerState {
     /// How long a caller waits for its response.
     pub(super) response_timeout: Duration,
     pub(super) pending: Arc<PendingRequests>,
+    pub(super) signature: Option<Arc<SignatureCheck>>,
     /// The queue into the flow. It is closed when the flow stops.
     pub(super) queue: Sender<QueuedRequest>,
     /// Cancelled when the server stops.
@@ -84,8 +92,14 @@ impl ListenerState {
         if self.queue.is_closed() {
             return Err(stopped().into());
         }
+        let (request, mut claim) = self.check_signature(request).await?;
+        let event =
+            request.headers().get("x-github-event").and_then(|event| event.to_str().ok()).map(Value::from);
         let mut slot = self.pending.admit()?;
         let mut request = content::parse_request(request, self.config.max_bytes).await?;
+        if claim.is_some() {
+            request.insert("event", event);
+        }
         if self.config.token.is_some()
             && let Some(Value::Map(query)) = request.get_mut("query")
         {
@@ -93,7 +107,25 @@ impl ListenerState {
             Arc::make_mut(query).remove("token");
         }
         self.queue.send(QueuedRequest { id: slot.id, request }).await.map_err(|_| stopped())?;
-        slot.response().await.ok_or_else(|| stopped().into())
+        // The flow works on the item even if its caller has gone, or has got 504.
+        claim.iter_mut().for_each(|claim| claim.is_kept = true);
+        let response = slot.response().await;
+        let is_accepted = response.as_ref().is_some_and(|response| response.status().is_success());
+        claim.iter_mut().for_each(|claim| claim.is_kept = is_accepted);
+        Ok(response.ok_or_else(stopped)?)
+    }
+
+    /// Returns `request` again if it is signed as the config demands. No parser sees its body before that.
+    async fn check_signature(
+        &self,
+        request: Request,
+    ) -> Result<(Request, Option<SignatureClaim>), HttpProblem> {
+        let Some(check) = &self.signature else { return Ok((request, None)) };
+        let (parts, body) = request.into_parts();
+        let header = check.header(&parts.headers)?;
+        let body = content::read_body(Request::new(body), self.config.max_bytes).await?;
+        let claim = check.verify(header, &body, SystemClock::default().now())?;
+        Ok((Request::from_parts(parts, body.into()), Some(claim)))
     }
 }
 

@@ -105,6 +105,25 @@ async fn caller_receives_the_item_derived_from_its_request() {
 }
 
 #[tokio::test]
+async fn signed_request_reaches_the_flow_once_even_without_a_response() {
+    // The example in GitHub's guide "Validating webhook deliveries".
+    const SIGNATURE: &str = "sha256=757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, "It's a Secret to Everybody").unwrap();
+    let signature = value!({"style": "github", "secret": (format!("file:{}", secret.path().display()))});
+    let config = kailash_core::from_value(&value!({"signature": signature, "timeout_s": 1})).unwrap();
+    let mut flow = TestFlow::new(config).await;
+    let address = flow.listener.address;
+    let signed = |body| post(address, "/", body).header("X-Hub-Signature-256", SIGNATURE);
+    assert_eq!(status(post(address, "/", "Hello, World!")).await, 401);
+    assert_eq!(status(signed("Hello, World?")).await, 401);
+    let unanswered = spawn_request(signed("Hello, World!"));
+    flow.receive(1).await;
+    assert_eq!(unanswered.await.unwrap().status(), 504);
+    assert_eq!(status(signed("Hello, World!")).await, 409);
+}
+
+#[tokio::test]
 async fn concurrent_callers_receive_their_own_responses() {
     let mut flow = TestFlow::new(HttpRequests::default()).await;
     let callers = ["a", "b", "c"].map(|name| (name, spawn_request(post(flow.listener.address, "/", name))));

@@ -13,7 +13,7 @@ use crate::charset;
 /// How the content of a message is decoded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum PayloadFormat {
+pub enum PayloadFormat {
     /// A value parsed from JSON. Empty content, `nan` and `Infinity` become null.
     Json,
     /// Text, without closing zero bytes.
@@ -28,7 +28,7 @@ pub(crate) enum PayloadFormat {
 /// The character set of content that is not UTF-8.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) struct PayloadEncoding(&'static Encoding);
+pub struct PayloadEncoding(&'static Encoding);
 
 impl TryFrom<String> for PayloadEncoding {
     type Error = String;
@@ -46,7 +46,7 @@ impl PayloadFormat {
     ///
     /// # Errors
     /// Kind `Invalid`, with the code `code`.
-    pub(crate) fn decode(
+    pub fn decode(
         self,
         content: Bytes,
         encoding: Option<PayloadEncoding>,

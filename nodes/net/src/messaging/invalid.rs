@@ -3,7 +3,7 @@
 use kailash_core::{Error, Value};
 
 /// Returns `bytes` as text if they are valid UTF-8, otherwise as bytes.
-pub(crate) fn text_or_bytes(bytes: &[u8]) -> Value {
+pub fn text_or_bytes(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => Value::from(text),
         Err(_) => Value::bytes(bytes.to_vec()),

@@ -23,7 +23,9 @@ pub(crate) trait MessagePublisher: Send + Sync + 'static {
     const ERROR_CODE: &str;
 
     /// Builds a message from `content` and the defaults.
-    fn from_content(defaults: &Self::Defaults, content: Value) -> Result<Self::Message>;
+    fn from_content(defaults: &Self::Defaults, content: Value) -> Result<Self::Message> {
+        Self::from_value(defaults, &content)
+    }
 
     /// Builds the message that `item` describes.
     fn from_value(defaults: &Self::Defaults, item: &Value) -> Result<Self::Message>;

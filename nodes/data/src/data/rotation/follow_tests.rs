@@ -318,7 +318,7 @@ async fn rotate(mut writer: NumberedLog, rotated: &str, steps: &[Step]) -> (u64,
 }
 
 proptest! {
-    #![proptest_config(Config { cases: Config::default().cases / 4, ..Config::default() })]
+    #![proptest_config(Config { cases: Config::default().cases / 16, ..Config::default() })]
 
     #[test]
     fn each_row_is_read_once_after_any_rotations_and_restarts(

@@ -1,4 +1,4 @@
-//! Parses the frames of EdgeFlow. All numbers are big-endian.
+//! Parses and writes the frames of EdgeFlow. All numbers are big-endian.
 //!
 //! ```text
 //! id: u32 | timestamp: f64, Unix seconds | length of the metadata: u32 | metadata: JSON | payload, to the end
@@ -63,6 +63,21 @@ impl TopicFrame {
             item: Item { value: Value::bytes(frame), origin: None, meta: Some(Arc::new(meta)) },
         })
     }
+}
+
+/// Returns the frame of `item`, whose value is `payload`. The id and the time are those in its metadata, or else its own.
+#[cfg(feature = "site")]
+pub(crate) fn encode_frame(item: &Item, payload: &[u8]) -> Result<Bytes> {
+    let meta = item.meta.clone().map_or_else(|| Map::new().into(), Value::Map);
+    let id = meta.get("frame").and_then(Value::as_u64).or(item.origin.map(|origin| origin.id));
+    let created = item.origin.map(|origin| origin.at.unix_micros() as f64 / 1e6);
+    let timestamp = meta.get("timestamp").and_then(Value::as_f64).or(created);
+    let json = meta.to_json()?;
+    let id = (id.unwrap_or(0) as u32).to_be_bytes();
+    let meta_bytes = (json.len() as u32).to_be_bytes();
+    Ok([&id[..], &timestamp.unwrap_or(0.0).to_be_bytes(), &meta_bytes, json.as_bytes(), payload]
+        .concat()
+        .into())
 }
 
 /// Python writes `NaN` and `Infinity`, which become null.

@@ -5,7 +5,7 @@
 //! ```
 //! The protocol has no authentication and no acknowledgement. While the queue is full, senders wait.
 
-pub(super) mod frame;
+pub(crate) mod frame;
 mod listener;
 mod settings;
 

@@ -2,11 +2,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use ipnet::IpNet;
-use kailash_core::{node::Setup, validate::Issue};
+use kailash_core::{Result, node::Setup, validate::Issue};
 use kailash_nodes_kit::seconds::check_seconds;
 use schemars::JsonSchema;
 use serde::Deserialize;
+
+use crate::senders::Senders;
 
 /// Below the length that the first bytes of an HTTP request spell, so that a web page cannot send frames.
 const MAX_FRAME_BYTES: usize = 256 << 20;
@@ -63,42 +64,17 @@ impl TcpFrames {
                 setup.issues.push(issue.at(format!("config.tcp.{name}")));
             }
         }
-        let message = match self.senders.iter().find(|sender| parse_network(sender).is_none()) {
-            Some(sender) => format!("`{sender}` is neither an IP address nor a network"),
-            None if self.senders.is_empty() && !self.listen.ip().is_loopback() => {
-                format!("{} is not a loopback address, and no senders are listed", self.listen)
-            }
-            None => return,
-        };
-        let issue = Issue::error("gateway.senders", message).at("config.tcp.senders");
-        setup.issues.push(issue.hint("list who may send, such as `senders: [10.0.0.7, 10.0.1.0/24]`"));
+        if let Err(error) = self.senders() {
+            setup.issues.push(Issue::from_error(&error).at("config.tcp.senders"));
+        }
+    }
+
+    fn senders(&self) -> Result<Senders> {
+        Senders::new(&self.senders, self.listen, "gateway.senders")
     }
 
     /// Returns whether `peer` may connect.
     pub(super) fn admits(&self, peer: IpAddr) -> bool {
-        // A listener on `[::]` sees IPv4 peers as mapped addresses.
-        let peer = peer.to_canonical();
-        if self.senders.is_empty() {
-            return self.listen.ip().is_loopback();
-        }
-        self.senders.iter().filter_map(|sender| parse_network(sender)).any(|network| network.contains(&peer))
-    }
-}
-
-fn parse_network(text: &str) -> Option<IpNet> {
-    text.parse().ok().or_else(|| Some(text.parse::<IpAddr>().ok()?.into()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn senders_are_addresses_or_networks() {
-        let senders = ["192.0.2.7", "198.51.100.0/24", "2001:db8::/32"].map(String::from).into();
-        let settings = TcpFrames { senders, ..TcpFrames::default() };
-        let admits = |peer: &str| settings.admits(peer.parse().unwrap());
-        assert!(["192.0.2.7", "::ffff:192.0.2.7", "198.51.100.9", "2001:db8::1"].into_iter().all(admits));
-        assert!(!["192.0.2.8", "127.0.0.1", "2001:db9::1"].into_iter().any(admits));
+        self.senders().is_ok_and(|senders| senders.admits(peer))
     }
 }

@@ -52,6 +52,8 @@ pub(crate) fn check_policy(
 pub(crate) struct RequestGuard {
     /// The hash of the token. Comparing hashes takes constant time.
     token: Option<Hash>,
+    /// Whether requests are authenticated, so that their `Host` and `Origin` do not matter.
+    pub(crate) accepts_any_host: bool,
 }
 
 /// The query parameter that can carry the token.
@@ -66,14 +68,18 @@ impl RequestGuard {
     /// # Errors
     /// As [`SecretRef::read_blocking`].
     pub(crate) async fn new(token: Option<SecretRef>) -> Result<Self> {
-        let Some(token) = token else { return Ok(Self { token: None }) };
+        let Some(token) = token else { return Ok(Self { token: None, accepts_any_host: false }) };
         let token = blocking(move || token.read_blocking("gateway.token")).await?;
-        Ok(Self { token: Some(blake3::hash(token.as_bytes())) })
+        Ok(Self { token: Some(blake3::hash(token.as_bytes())), accepts_any_host: true })
     }
 
     fn admit(&self, request: &Request) -> Result<(), HttpProblem> {
         let Some(token) = self.token else {
-            return check_host_and_origin(request.headers()).map_err(HttpProblem::from);
+            return if self.accepts_any_host {
+                Ok(())
+            } else {
+                Ok(check_host_and_origin(request.headers())?)
+            };
         };
         if request_token(request).is_some_and(|sent| blake3::hash(sent.as_bytes()) == token) {
             return Ok(());

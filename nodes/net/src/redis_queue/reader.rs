@@ -1,0 +1,223 @@
+//! `RedisReader`: a source of the entries of a stream or a list.
+//!
+//! Each pull first acknowledges the entries of the one before, once they are on disk. Their ids are part of the same
+//! checkpoint, so a restart acknowledges them instead of emitting them again.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use kailash_core::{
+    Error, Kind, Map, Result, Value,
+    node::{
+        Backpressure, Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Output, Progress,
+        Setup, Source, Spec, StageState,
+    },
+    value,
+};
+use kailash_nodes_kit::{
+    policy::FileAccess,
+    seconds::{SECOND, Seconds},
+};
+use redis::pipe;
+
+use super::{
+    DATA_FIELD, FRAME_ID_FIELD, QueueKind,
+    connection::{RedisConnections, RedisServers},
+    frame_key,
+    queue::{QueueConsumer, QueueEntry},
+    redis_config,
+};
+use crate::{
+    gateway::tcp::frame::TopicFrame,
+    messaging::{PayloadFormat, text_or_bytes},
+};
+
+const ERROR_CODE: &str = "redis.entry";
+/// The most entries in one pull. Frames are large.
+const MAX_ENTRIES: usize = 256;
+const MAX_FRAMES: usize = 16;
+
+redis_config! {
+    /// Receives the entries of a Redis stream as a member of a consumer group, or the elements of a list. Needs Redis 6.2.
+    pub(super) struct RedisReader {
+        /// The consumer group, which is created if it is missing. Its members share the entries [default: kailash].
+        group: Option<String>,
+        /// The name of this member. It must stay the same across restarts, and differ from the others [default: the id of
+        /// the node].
+        consumer: Option<String>,
+        /// Whether a new group skips the entries that the stream already has.
+        #[serde(default)]
+        only_new: bool,
+        /// The time after which the node takes over the entries that another member has not acknowledged [default: 5m].
+        claim_after: Option<Seconds>,
+        /// How each value is decoded [default: text].
+        #[serde(default)]
+        format: PayloadFormat,
+        /// The number of entries after which the node ends.
+        max_messages: Option<u64>,
+    }
+}
+
+impl NodeType for RedisReader {
+    fn spec() -> Spec {
+        let doc = "Maps of `id` and `payload`, which has the fields of the entry. An element of a list is the payload \
+                   itself, and has no id.";
+        Spec::new("RedisReader", "messaging", "Receives the entries of a Redis stream or list.")
+            .outputs([Output::new("messages", Kind::List, doc).streaming()])
+            .effect(Effect::Effectful)
+    }
+
+    fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
+        self.claim_after.map(|time| time.positive("claim_after")).transpose()?;
+        self.servers(&FileAccess::default()).map(drop)
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let servers = self.servers(&FileAccess::of(cx))?;
+        let consumer = QueueConsumer {
+            kind: self.kind,
+            key: self.key.clone(),
+            group: self.group.clone().unwrap_or_else(|| "kailash".to_owned()),
+            name: self.consumer.clone().unwrap_or_else(|| cx.node.to_string()),
+            start: if self.only_new { "$" } else { "0" },
+            claim_after: self.claim_after.unwrap_or(Seconds(300 * SECOND)).duration(),
+            has_backlog: true,
+            claimed_at: None,
+        };
+        let format = (!self.edgeflow).then_some(self.format);
+        let remaining = self.max_messages.unwrap_or(u64::MAX);
+        Ok(Body::source(move |_: Inputs, cx: &Context| {
+            // A run stores nothing before its node ends, so a failure would lose the acknowledged entries.
+            if cx.flow_start().is_none() {
+                let error = Error::invalid("redis.flow", "the node must be a source of a flow");
+                return Err(error.with_hint("use `kailash flow run`"));
+            }
+            Ok(Box::new(QueueSource {
+                servers: servers.clone(),
+                connections: None,
+                consumer: consumer.clone(),
+                format,
+                remaining,
+                unacknowledged: 0,
+                state: StageState::default(),
+            }) as Box<dyn Source>)
+        }))
+    }
+}
+
+struct QueueSource {
+    servers: RedisServers,
+    connections: Option<RedisConnections>,
+    consumer: QueueConsumer,
+    /// `None` for frames of EdgeFlow.
+    format: Option<PayloadFormat>,
+    remaining: u64,
+    /// The number of entries in the last pull.
+    unacknowledged: usize,
+    /// The ids of those of a stream, under the name of their key and group.
+    state: StageState,
+}
+
+#[async_trait]
+impl Source for QueueSource {
+    async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
+        let redis = match &mut self.connections {
+            Some(connections) => connections,
+            unconnected => {
+                let connections = unconnected.insert(self.servers.connect(cx).await?);
+                self.consumer.join(&mut connections.queue).await?;
+                connections
+            }
+        };
+        let state_key = format!("unacknowledged:{}:{}", self.consumer.key, self.consumer.group);
+        let stored = self.state.remove(&state_key).unwrap_or_default();
+        let ids: Vec<&str> = stored.as_list().into_iter().flatten().filter_map(Value::as_str).collect();
+        if !ids.is_empty() || self.unacknowledged > 0 {
+            out.flush().await?;
+            redis
+                .queue
+                .query::<()>(&self.consumer.acknowledgement(&ids, std::mem::take(&mut self.unacknowledged)))
+                .await?;
+        }
+        if self.remaining == 0 {
+            return Ok(Progress::End);
+        }
+        let max = if self.format.is_some() { MAX_ENTRIES } else { MAX_FRAMES };
+        let limit = out.room().min(max).min(self.remaining.try_into().unwrap_or(usize::MAX));
+        let entries = self.consumer.take(&mut redis.queue, limit).await?;
+        let mut items = Vec::with_capacity(entries.len());
+        for entry in &entries {
+            let item = match self.format {
+                Some(format) => decode(entry, format),
+                None => fetch_frame(entry, &self.consumer.key, redis).await?,
+            };
+            match item {
+                Ok(item) => items.push(item),
+                Err(error) => out.leave_out(undecoded(entry), error).await?,
+            }
+        }
+        out.emit(0, items).await?;
+        self.unacknowledged = entries.len();
+        self.remaining = self.remaining.saturating_sub(entries.len() as u64);
+        if self.consumer.kind == QueueKind::Stream && !entries.is_empty() {
+            self.state.set(
+                state_key,
+                entries.iter().filter_map(QueueEntry::id).map(Value::from).collect::<Value>(),
+            );
+        }
+        Ok(Progress::More)
+    }
+
+    /// Lets a flow without durable links reopen the source, which then repeats at most one pull.
+    fn pressure(&self) -> Backpressure {
+        Backpressure::Lossy
+    }
+
+    fn state(&mut self) -> Option<&mut StageState> {
+        Some(&mut self.state)
+    }
+}
+
+/// Returns the item of `entry`, with each value converted by `convert`.
+fn item_of(entry: &QueueEntry, convert: impl Fn(&[u8]) -> Result<Value>) -> Result<Item> {
+    let payload = match entry {
+        QueueEntry::List(element) => convert(element)?,
+        QueueEntry::Stream { fields, .. } => {
+            let pairs = fields
+                .as_ref()
+                .ok_or_else(|| lost_error("the entry was trimmed before it was acknowledged"))?;
+            let field = |[name, value]: &[Vec<u8>; 2]| {
+                Ok((String::from_utf8_lossy(name).as_ref().into(), convert(value)?))
+            };
+            pairs.as_chunks().0.iter().map(field).collect::<Result<Map>>()?.into()
+        }
+    };
+    Ok(value!({"id": (entry.id()), "payload": payload}).into())
+}
+
+fn decode(entry: &QueueEntry, format: PayloadFormat) -> Result<Item> {
+    item_of(entry, |value| format.decode(Bytes::copy_from_slice(value), None, ERROR_CODE))
+}
+
+fn undecoded(entry: &QueueEntry) -> Item {
+    item_of(entry, |value| Ok(text_or_bytes(value))).unwrap_or_else(|_| value!({"id": (entry.id())}).into())
+}
+
+fn lost_error(message: &str) -> Error {
+    Error::missing(ERROR_CODE, message)
+        .with_hint("read faster, or let the writer keep its entries for longer")
+}
+
+/// Returns the frame of EdgeFlow that `entry` holds or names. The inner error concerns only this entry.
+async fn fetch_frame(entry: &QueueEntry, key: &str, redis: &mut RedisConnections) -> Result<Result<Item>> {
+    let field = if redis.frames.is_some() { FRAME_ID_FIELD } else { DATA_FIELD };
+    let Some(content) = entry.content(field) else {
+        let error = Error::invalid(ERROR_CODE, format!("the entry has no field `{field}`"));
+        return Ok(Err(error.with_hint("set `data_url` for a dual broker, and only for that")));
+    };
+    let (frame,): (Option<Vec<u8>>,) = match &mut redis.frames {
+        Some(frames) => frames.query(pipe().get(frame_key(key, content))).await?,
+        None => (Some(content.to_vec()),),
+    };
+    let frame = frame.ok_or_else(|| lost_error("the frame has expired on the second server"));
+    Ok(frame.and_then(|frame| TopicFrame::parse(frame.into())).map(|frame| frame.item))
+}

@@ -1,0 +1,140 @@
+//! Tests both nodes against Redis, with restarts of either side.
+
+mod needs_redis {
+    use base64::{Engine, prelude::BASE64_STANDARD};
+    use kailash_core::{
+        Map, Registry, Services, Value,
+        node::{Source, StageState},
+        testing::NodeTest,
+        value,
+    };
+    use kailash_nodes_kit::testing::{FlowOutput, flow_context};
+    use kailash_test_support::redis::RedisServer;
+
+    fn node(type_name: &str, redis: &RedisServer, config: &Value) -> NodeTest {
+        let mut registry = Registry::new();
+        crate::redis_queue::register(&mut registry).unwrap();
+        let mut config: Map = config.as_map().unwrap().clone();
+        config.extend([("url".into(), redis.url().into()), ("key".into(), "camera".into())]);
+        NodeTest::from_registry(&registry, type_name, config.into(), &Services::default(), &[]).unwrap()
+    }
+
+    /// Opens a reader at a checkpoint.
+    fn open(reader: &NodeTest, state: &StageState) -> Box<dyn Source> {
+        let mut source = reader.source(&flow_context()).unwrap();
+        *source.state().unwrap() = state.clone();
+        source
+    }
+
+    /// Pulls until `count` entries have come, or four times.
+    async fn pull(source: &mut dyn Source, count: usize) -> FlowOutput {
+        let mut out = FlowOutput::default();
+        for _ in 0..4 {
+            if out.items.len() + out.failed.len() < count {
+                source.pull(&flow_context(), &mut out).await.unwrap();
+            }
+        }
+        out
+    }
+
+    fn payloads(out: &FlowOutput) -> Value {
+        out.items.iter().map(|item| item.get("payload").unwrap().clone()).collect()
+    }
+
+    #[tokio::test]
+    async fn entry_comes_again_until_its_checkpoint_is_stored() {
+        let redis = RedisServer::on_tcp("");
+        let write =
+            async |data| node("RedisWriter", &redis, &value!({})).run(value!({"data": data})).await.unwrap();
+        write(value!([{"n": 1, "text": "a"}, "b"])).await;
+        let reader = node("RedisReader", &redis, &value!({"format": "auto"}));
+        let mut state = StageState::default();
+        for _ in 0..2 {
+            let mut source = open(&reader, &StageState::default());
+            assert_eq!(
+                payloads(&pull(&mut *source, 2).await),
+                value!([{"n": 1, "text": "a"}, {"data": "b"}])
+            );
+            state = source.state().unwrap().clone();
+        }
+        write(value!([{"n": 3}])).await;
+        assert_eq!(payloads(&pull(&mut *open(&reader, &state), 1).await), value!([{"n": 3}]));
+        let pending: (u64, redis::Value, redis::Value, redis::Value) = redis.query("XPENDING camera kailash");
+        assert_eq!(pending.0, 1, "only the last entry is not acknowledged");
+    }
+
+    #[tokio::test]
+    async fn entries_of_a_dead_member_are_taken_over_and_a_bad_one_fails_alone() {
+        let redis = RedisServer::on_tcp("");
+        for command in [
+            "XADD camera 1-1 v trimmed",
+            "XADD camera * v {bad",
+            "XADD camera * v 2",
+            "XGROUP CREATE camera kailash 0",
+            "XREADGROUP GROUP kailash dead STREAMS camera >",
+            "XDEL camera 1-1",
+        ] {
+            redis.query::<redis::Value>(command);
+        }
+        let reader = node("RedisReader", &redis, &value!({"format": "json", "claim_after": 0.01}));
+        let out = pull(&mut *open(&reader, &StageState::default()), 3).await;
+        assert_eq!((payloads(&out), out.failed.len()), (value!([{"v": 2}]), 2));
+    }
+
+    #[tokio::test]
+    async fn element_of_a_list_survives_a_crash_of_the_reader_and_of_redis() {
+        let mut redis = RedisServer::on_tcp("--appendonly yes --appendfsync always");
+        let list = value!({"kind": "list"});
+        node("RedisWriter", &redis, &value!({"kind": "list", "max_length": 2}))
+            .run(value!({"data": ["a", "b", "c"]}))
+            .await
+            .unwrap();
+        let reader = node("RedisReader", &redis, &list);
+        let mut source = open(&reader, &StageState::default());
+        assert_eq!(payloads(&pull(&mut *source, 2).await), value!(["b", "c"]));
+        redis.kill();
+        let lost = source.pull(&flow_context(), &mut FlowOutput::default()).await.unwrap_err();
+        assert_eq!(lost.code(), "server.unreachable");
+        redis.restart(true);
+        redis.query::<u64>("RPUSH camera d");
+        assert_eq!(
+            payloads(&pull(&mut *open(&reader, &StageState::default()), 3).await),
+            value!(["b", "c", "d"])
+        );
+        let as_stream = node("RedisWriter", &redis, &value!({}));
+        redis.query::<u64>("RPUSH camera e");
+        assert_eq!(as_stream.run(value!({"data": [1]})).await.unwrap_err().code(), "redis.kind");
+    }
+
+    #[tokio::test]
+    async fn frames_pass_in_all_four_layouts_of_edgeflow() {
+        // The id 1, a time, `{"n": 0}`, and `payload 0`.
+        let frame = BASE64_STANDARD.decode("AAAAAUHaUkgAAAAAAAAACHsibiI6IDB9cGF5bG9hZCAw").unwrap();
+        let control = RedisServer::on_tcp("");
+        let data = RedisServer::on_tcp("");
+        for (kind, is_dual) in [("stream", false), ("stream", true), ("list", false), ("list", true)] {
+            control.query::<()>("FLUSHALL");
+            let content: &[u8] = if is_dual { b"1" } else { &frame };
+            let push = match kind {
+                "stream" => redis::cmd("XADD")
+                    .arg(&["camera", "*", if is_dual { "frame_id" } else { "data" }])
+                    .arg(content)
+                    .clone(),
+                _ => redis::cmd("RPUSH").arg("camera").arg(content).clone(),
+            };
+            push.exec(&mut control.connection()).unwrap();
+            redis::cmd("SET").arg("camera:data:1").arg(&frame).exec(&mut data.connection()).unwrap();
+            let config = value!({"kind": kind, "edgeflow": true, "data_url": (is_dual.then(|| data.url()))});
+            let jpeg = Value::bytes(b"\xff\xd8".to_vec());
+            node("RedisWriter", &control, &config).run(value!({"data": [(jpeg.clone())]})).await.unwrap();
+            let out =
+                pull(&mut *open(&node("RedisReader", &control, &config), &StageState::default()), 2).await;
+            assert_eq!(out.items, [Value::bytes(b"payload 0".to_vec()), jpeg], "{kind} {is_dual}");
+        }
+        let config = value!({"kind": "list", "edgeflow": true, "data_url": (data.url()), "consumer": "late"});
+        control.query::<u64>("RPUSH camera 7");
+        let expired =
+            pull(&mut *open(&node("RedisReader", &control, &config), &StageState::default()), 1).await;
+        assert_eq!(expired.failed[0].1, "redis.entry");
+    }
+}

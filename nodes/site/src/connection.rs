@@ -1,0 +1,183 @@
+//! Connects to a machine, over TCP or a serial line.
+
+use std::{
+    fmt::Display,
+    io,
+    pin::Pin,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use kailash_core::{Error, ErrorKind, Result};
+use kailash_nodes_kit::policy::{MachineAddress, NodePolicy};
+use rustix::net::sockopt;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpStream,
+    time::timeout,
+};
+
+use crate::serial_port::{PortUse, SerialPort, SerialSettings};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A peer that has lost its power or its cable is noticed after four of these.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
+/// A peer that keeps sending must not hold up a request.
+const MAX_DISCARDED_READS: usize = 256;
+
+pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin + std::fmt::Debug {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin + std::fmt::Debug> ByteStream for T {}
+
+/// A machine that a node may connect to.
+#[derive(Clone, Debug)]
+pub(crate) struct Peer {
+    pub(crate) address: MachineAddress,
+    pub(crate) serial: SerialSettings,
+    pub(crate) policy: NodePolicy,
+}
+
+impl Peer {
+    /// # Errors
+    /// Kind `Unavailable`, unless the policy forbids the connection.
+    pub(crate) async fn connect(&self, port_use: PortUse) -> Result<Box<dyn ByteStream>> {
+        match &self.address {
+            MachineAddress::Device(path) => {
+                self.policy.check_device(path)?;
+                let port = SerialPort::open(path, self.serial, port_use).map_err(|error| {
+                    let hint = match error.kind() {
+                        io::ErrorKind::PermissionDenied => {
+                            "add the user to the group of the device, usually `dialout`"
+                        }
+                        _ => "`kailash probe serial` lists the ports",
+                    };
+                    self.unreachable(&error).with_hint(hint)
+                })?;
+                Ok(Box::new(port))
+            }
+            MachineAddress::Host(host, port) => {
+                let connect = async {
+                    let addresses = self.policy.resolve(host, *port).await?;
+                    TcpStream::connect(&addresses[..])
+                        .await
+                        .and_then(tune)
+                        .map_err(|error| self.unreachable(&error))
+                };
+                let stream = timeout(CONNECT_TIMEOUT, connect).await;
+                Ok(Box::new(stream.unwrap_or_else(|_| Err(self.unreachable(&"no answer")))?))
+            }
+        }
+    }
+
+    pub(crate) fn unreachable(&self, cause: &dyn Display) -> Error {
+        Error::new(
+            ErrorKind::Unavailable,
+            "machine.unreachable",
+            format!("cannot reach {}: {cause}", self.address),
+        )
+    }
+}
+
+/// Sends small messages at once, and probes a silent peer.
+pub(crate) fn tune(stream: TcpStream) -> io::Result<TcpStream> {
+    stream.set_nodelay(true)?;
+    sockopt::set_socket_keepalive(&stream, true)?;
+    sockopt::set_tcp_keepidle(&stream, KEEPALIVE_INTERVAL)?;
+    sockopt::set_tcp_keepintvl(&stream, KEEPALIVE_INTERVAL)?;
+    sockopt::set_tcp_keepcnt(&stream, 3)?;
+    sockopt::set_tcp_user_timeout(&stream, 4 * 1000 * KEEPALIVE_INTERVAL.as_secs() as u32)?;
+    Ok(stream)
+}
+
+/// A stream for requests. Before each one, it discards what has arrived unasked, such as a late answer.
+///
+/// If that shows the connection to be closed, the write fails with an error that [`is_unsent`].
+#[derive(Debug)]
+pub(crate) struct RequestStream {
+    stream: Box<dyn ByteStream>,
+    /// Whether the line returns each written byte, as some RS-485 adapters do.
+    has_echo: bool,
+    echo_bytes: usize,
+    /// Whether a request is written, but not flushed.
+    is_within_request: bool,
+}
+
+/// Returns whether a request has failed before any of it was written.
+pub(crate) fn is_unsent(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<ClosedConnection>())
+}
+
+#[derive(Debug)]
+struct ClosedConnection;
+
+impl Display for ClosedConnection {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the connection was closed")
+    }
+}
+
+impl std::error::Error for ClosedConnection {}
+
+impl RequestStream {
+    pub(crate) fn new(stream: Box<dyn ByteStream>, has_echo: bool) -> Self {
+        Self { stream, has_echo, echo_bytes: 0, is_within_request: false }
+    }
+
+    /// Reads and drops up to `limit` bytes, and returns their number.
+    fn poll_skip(&mut self, cx: &mut Context<'_>, limit: usize) -> Poll<io::Result<usize>> {
+        let mut bytes = [0; 256];
+        let mut buffer = ReadBuf::new(&mut bytes[..limit.min(256)]);
+        ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
+        Poll::Ready(Some(buffer.filled().len()).filter(|count| *count > 0).ok_or_else(closed_error))
+    }
+}
+
+fn closed_error() -> io::Error {
+    io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed")
+}
+
+impl AsyncRead for RequestStream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        while let limit @ 1.. = self.echo_bytes {
+            self.echo_bytes -= ready!(self.poll_skip(cx, limit))?;
+        }
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+        // tokio-modbus would report an end as the last error of the thread.
+        Poll::Ready(if buffer.filled().len() == before { Err(closed_error()) } else { Ok(()) })
+    }
+}
+
+impl AsyncWrite for RequestStream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if !self.is_within_request {
+            self.echo_bytes = 0;
+            for _ in 0..MAX_DISCARDED_READS {
+                match self.poll_skip(cx, usize::MAX) {
+                    Poll::Pending => break,
+                    Poll::Ready(Ok(_)) => {}
+                    Poll::Ready(Err(error)) => {
+                        return Poll::Ready(Err(io::Error::new(error.kind(), ClosedConnection)));
+                    }
+                }
+            }
+        }
+        let count = ready!(Pin::new(&mut self.stream).poll_write(cx, bytes))?;
+        self.is_within_request = true;
+        self.echo_bytes += if self.has_echo { count } else { 0 };
+        Poll::Ready(Ok(count))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.is_within_request = false;
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

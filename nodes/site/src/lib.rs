@@ -1,0 +1,39 @@
+//! Node types for the machines of a site: Modbus, serial lines, TCP and UDP.
+//!
+//! ```text
+//! modbus ──┬── connection ── serial port, or TCP
+//! frames ──┘
+//! ```
+//! Bytes from a machine are untrusted. Every write goes through [`machine_write`].
+
+mod connection;
+mod frames;
+mod machine_write;
+mod modbus;
+mod reading;
+mod serial_port;
+#[cfg(test)]
+mod testing;
+
+use kailash_core::{Registry, Result, ServicesBuilder};
+
+/// Registers the node types of this family.
+///
+/// # Errors
+/// Fails if a type name is already registered.
+pub fn register(registry: &mut Registry) -> Result<()> {
+    registry.register_replaceable::<modbus::ModbusRead>()?;
+    registry.register_replaceable::<modbus::ModbusWrite>()?;
+    registry.register_replaceable::<frames::SerialReader>()?;
+    registry.register_replaceable::<frames::SerialWriter>()?;
+    registry.register_replaceable::<frames::SocketReader>()?;
+    registry.register_replaceable::<frames::SocketWriter>()
+}
+
+/// Adds the services that the node types of this family need. Starts nothing.
+///
+/// # Errors
+/// Fails if `services` already has one of them.
+pub fn add_services(services: ServicesBuilder) -> Result<ServicesBuilder> {
+    services.with(modbus::ModbusLines::default())
+}

@@ -1,0 +1,59 @@
+//! Machines and servers of other authors: pymodbus, aiosmtpd, and a serial cable of socat.
+
+use std::{path::Path, process::Command};
+
+use crate::{
+    process::ChildProcess,
+    wait::{Wait, block_until},
+};
+
+/// Starts a script of `tests/site`, and blocks until it is ready. Its first lines say what it offers.
+pub fn python_server(script: &str, arguments: &[&str]) -> ChildProcess {
+    let program = std::env::current_exe().unwrap();
+    let python =
+        program.ancestors().map(|folder| folder.join("site/bin/python")).find(|python| python.exists());
+    let mut command = Command::new(python.expect("pymodbus and aiosmtpd are needed: run `tests/slow tools`"));
+    command.arg(format!("{}/../site/{script}_server.py", env!("CARGO_MANIFEST_DIR"))).args(arguments);
+    let mut server = ChildProcess::start(&mut command);
+    server.expect_line("ready");
+    server
+}
+
+/// Calls `send` five times a second, as a machine would, until `work` returns.
+pub fn repeat_during<T: Send>(send: impl Fn(), work: impl FnOnce() -> T + Send) -> T {
+    std::thread::scope(|scope| {
+        let work = scope.spawn(work);
+        Wait::new("the reader ends").every_ms(200).blocking(|| {
+            send();
+            work.is_finished().then_some(())
+        });
+        work.join().unwrap()
+    })
+}
+
+/// Two pseudo-terminals, each of which receives what the other sends. Dropping this unplugs both.
+pub struct SerialCable {
+    /// The port for the node.
+    pub near: String,
+    /// The port for the machine.
+    pub far: String,
+    _socat: ChildProcess,
+}
+
+impl SerialCable {
+    /// Creates the ports `near` and `far` in `folder`.
+    pub fn plug_in(folder: &Path) -> Self {
+        let [near, far] = ["near", "far"].map(|name| folder.join(name).display().to_string());
+        let ends = [&near, &far].map(|link| format!("pty,raw,echo=0,link={link}"));
+        let socat = ChildProcess::start(Command::new("socat").args(ends));
+        block_until("socat has made its ports", || Path::new(&far).exists());
+        Self { near, far, _socat: socat }
+    }
+}
+
+impl Drop for SerialCable {
+    /// Another test may get the terminals that the links lead to.
+    fn drop(&mut self) {
+        [&self.near, &self.far].into_iter().for_each(|link| drop(std::fs::remove_file(link)));
+    }
+}
