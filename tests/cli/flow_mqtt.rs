@@ -14,7 +14,7 @@ const SUBACK: &[u8] = &[0x90, 4, 0, 1, 0, 0];
 
 /// Starts a fake broker and returns its address. It accepts one connection for each list of payloads, sends them to the
 /// subscriber, and closes all connections but the last.
-fn broker(connections: &'static [&[&str]]) -> String {
+pub(super) fn broker(connections: &'static [&[&str]]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("mqtt://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {

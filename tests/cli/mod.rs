@@ -35,6 +35,7 @@ mod inputs;
 mod invalid_documents;
 mod journal;
 mod logs;
+mod machines;
 #[cfg(feature = "mcp")]
 mod mcp;
 pub(crate) mod mcp_client;

@@ -19,7 +19,13 @@ fn each_recipe_is_short_and_valid_and_has_its_page() {
         let path = entry.unwrap().path();
         let text = fs::read_to_string(&path).unwrap();
         let is_short = text.lines().count() <= 30 && text.lines().all(|line| line.len() <= 120);
-        assert!(is_short && text.matches("type: ").count() <= 5, "{}", path.display());
+        let nodes = text
+            .split_once("\nnodes:")
+            .unwrap()
+            .1
+            .split("\n  ")
+            .filter(|line| line.starts_with(char::is_alphabetic));
+        assert!(is_short && nodes.count() <= 5, "{}", path.display());
         kailash(&["validate", "--flow"], &path);
         let page = examples().join("../guides/recipes").join(path.with_extension("md").file_name().unwrap());
         assert!(
