@@ -59,7 +59,7 @@ impl<F: Borrow<File>> PartFile<F> {
 
 /// A file with a lock, which also binds other processes.
 #[derive(Debug)]
-pub struct LockedFile(pub(super) File);
+pub struct LockedFile(pub(crate) File);
 
 impl LockedFile {
     fn open(path: &Path) -> io::Result<File> {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::Runner;
-use crate::{Error, ErrorKind as Kind, Result, Retry, folders::sync_folder};
+use crate::{Error, ErrorKind as Kind, Result, Retry, artifact::LockedFile, folders::sync_folder};
 
 /// The empty file that marks a folder as restored from a backup. Its logs may lack acknowledged records.
 pub const RESTORED_MARK: &str = "restored";
@@ -118,7 +118,7 @@ pub trait DiskFile: Send + Sync {
 /// because journals contain workflow data.
 pub struct Folder {
     path: PathBuf,
-    _lock: File,
+    _lock: LockedFile,
 }
 
 impl Folder {
@@ -139,7 +139,7 @@ impl Folder {
             .open(path.join("lock"))
             .map_err(open_error)?;
         match lock.try_lock() {
-            Ok(()) => Ok(Self { path, _lock: lock }),
+            Ok(()) => Ok(Self { path, _lock: LockedFile(lock) }),
             Err(TryLockError::WouldBlock) => Err(locked_error(&path)),
             Err(TryLockError::Error(error)) => Err(open_error(error)),
         }
@@ -239,5 +239,21 @@ pub fn disk_error(error: &io::Error, operation: &str) -> Error {
             Error::new(Kind::Denied, "log.denied", message).with_retry(Retry::Never)
         }
         _ => Error::new(Kind::Unavailable, "log.io", message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn closed_folder_is_free_while_a_starting_child_process_has_its_descriptor() {
+        let path = std::env::temp_dir().join(format!("kailash-lock-{}", std::process::id()));
+        let Folder { _lock: lock, .. } = Folder::open(&path).unwrap();
+        let _inherited = lock.0.try_clone().unwrap();
+        drop(lock);
+        let reopened = Folder::open(&path).map(drop);
+        fs::remove_dir_all(path).unwrap();
+        reopened.unwrap();
     }
 }

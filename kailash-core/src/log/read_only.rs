@@ -10,13 +10,13 @@ use super::{
     disk::{Disk, DiskFile, disk_error, locked_error},
     segment,
 };
-use crate::Result;
+use crate::{Result, artifact::LockedFile};
 
 /// A folder of the file system, opened read-only. No process can write a log in it while it is open.
 pub struct ReadOnlyFolder {
     path: PathBuf,
     /// `None` if no log was ever opened in the folder.
-    _lock: Option<File>,
+    _lock: Option<LockedFile>,
 }
 
 impl ReadOnlyFolder {
@@ -34,7 +34,7 @@ impl ReadOnlyFolder {
             other => Some(other.map_err(open_error)?),
         };
         match lock.as_ref().map_or(Ok(()), File::try_lock_shared) {
-            Ok(()) => Ok(Self { path, _lock: lock }),
+            Ok(()) => Ok(Self { path, _lock: lock.map(LockedFile) }),
             Err(TryLockError::WouldBlock) => Err(locked_error(&path)),
             Err(TryLockError::Error(error)) => Err(open_error(error)),
         }

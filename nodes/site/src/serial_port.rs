@@ -123,6 +123,13 @@ impl SerialPort {
     }
 }
 
+impl Drop for SerialPort {
+    /// Closing is not enough: a child process shares the lock between its fork and its exec.
+    fn drop(&mut self) {
+        drop(self.0.get_ref().unlock());
+    }
+}
+
 impl AsyncRead for SerialPort {
     fn poll_read(
         self: Pin<&mut Self>,

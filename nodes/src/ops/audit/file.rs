@@ -46,6 +46,13 @@ pub(super) struct AppendResult {
     pub(super) repeated: bool,
 }
 
+impl Drop for AuditFile {
+    /// Closing is not enough: a child process shares the lock between its fork and its exec.
+    fn drop(&mut self) {
+        drop(self.file.unlock());
+    }
+}
+
 impl AuditFile {
     /// Opens or creates the file at `path`, verifies its chain and truncates an incomplete last line.
     ///
