@@ -31,6 +31,7 @@ PUBLIC_TEST_SUPPORT = ("kailash-core/src/testing/node.rs", "src/testing/")
 # Every dotted string literal counts as a code unless it matches one of these patterns.
 # A literal that is passed to a constructor of errors, issues or findings always counts.
 NOT_CODES = {
+    "hosts": "hooks.slack.com",
     "files": """*.css *.jpg *.js *.svg *.xml addresses.json audit.jsonl catalog.json clock.json credentials.json cursor.json
         app.py function.toml function.wasm function.wat hub.db unfinished.tmp formats.json index.html keys.json
         kailash.toml models.sqlite tokenizer.json sensors.csv source.yaml today.jsonl workflow.test.yaml workflow.yaml cpu.cfs_* memory.current memory.max memory.stat

@@ -4,7 +4,7 @@ use std::{process::Stdio, sync::mpsc};
 
 use axum::{Router, extract::Path, routing::post};
 use kailash_test_support::process::ChildProcess;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{append, recipe};
 
@@ -40,7 +40,7 @@ mod needs_aiosmtpd {
     use kailash_test_support::{free_address, site::python_server};
 
     use super::{
-        super::{start, wait_for},
+        super::{Folder, start, wait_for},
         *,
     };
 
@@ -55,5 +55,22 @@ mod needs_aiosmtpd {
         let mail = python_server("smtp", &[&server]).expect_line("mail ");
         let mail: Value = serde_json::from_str(&mail).unwrap();
         assert_eq!(mail["headers"]["Subject"], "Low voltage in hall 2");
+    }
+
+    #[test]
+    fn item_is_no_recipient() {
+        let address = free_address();
+        let mut server = python_server("smtp", &[&address]);
+        let config = json!({
+            "server": format!("smtp://{address}"), "from": "a@plant.example", "to": "b@plant.example", "subject": "s",
+            "text": "{{ item }}", "attachments": ["lines.txt"],
+        });
+        let read = json!({"type": "TextReader", "config": {"file_path": "lines.txt", "follow": true}});
+        let nodes = json!({"read": read, "mail": {"type": "SendEmail", "from": "read", "config": config}});
+        let folder = Folder::with("flow.yaml", json!({"format": "2.0", "nodes": nodes}).to_string());
+        folder.write("lines.txt", "stranger@else.example\n");
+        let _flow = start(&folder, &[]);
+        let mail: Value = serde_json::from_str(&server.expect_line("mail ")).unwrap();
+        assert_eq!(mail["recipients"], json!(["b@plant.example"]));
     }
 }

@@ -81,7 +81,8 @@ impl NodeType for SendEmail {
                 Input::required("to", Kind::Any, "An address, or a list of them."),
                 Input::required("subject", Kind::Text, "The subject. Line breaks become spaces."),
                 Input::required("text", Kind::Text, "The message, as plain text."),
-                Input::optional("cc", Kind::Any, "Further addresses, as `to`."),
+                // With the kind `Any`, `from` would feed the item into it.
+                Input::optional("cc", Kind::List, "Further addresses."),
                 Input::optional("attachments", Kind::List, attachments),
             ])
             .outputs([Output::new(

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Text, Value,
     exec::Timestamp,
-    node::{Backpressure, Body, Context, Emit, Inputs, Item, Progress, Source},
+    node::{Backpressure, Body, Context, Emit, Inputs, Item, Outcome, Outputs, Progress, Source},
     value,
 };
 use kailash_nodes_kit::policy::MachineAddress;
@@ -78,11 +78,15 @@ pub(super) struct SourceSettings {
 
 impl SourceSettings {
     pub(super) fn into_body(self) -> Body {
-        Body::source(move |_: Inputs, _: &Context| {
-            let ends_at = self.duration.map(|duration| Instant::now() + duration);
-            let source = FrameSource { settings: self.clone(), ends_at, emitted: 0, open: None };
-            Ok(Box::new(source) as Box<dyn Source>)
-        })
+        let settings = self.clone();
+        let collect = move |_: Inputs, cx: Context| settings.source().collect(cx);
+        Body::future(collect)
+            .with_source(move |_: Inputs, _: &Context| Ok(Box::new(self.source()) as Box<dyn Source>))
+    }
+
+    fn source(&self) -> FrameSource {
+        let ends_at = self.duration.map(|duration| Instant::now() + duration);
+        FrameSource { settings: self.clone(), ends_at, emitted: 0, open: None }
     }
 
     async fn open(&self, cx: &Context) -> Result<OpenOrigin> {
@@ -150,6 +154,37 @@ struct FrameSource {
     ends_at: Option<Instant>,
     emitted: u64,
     open: Option<OpenOrigin>,
+}
+
+impl FrameSource {
+    /// Returns all messages as a list, for a run.
+    async fn collect(mut self, cx: Context) -> Result<Outcome> {
+        if self.ends_at.is_none() && self.settings.max_messages.is_none() {
+            return Err(Error::invalid("config.invalid", "the node never ends")
+                .with_hint("use `kailash flow run`, or set `max_messages` or `duration`"));
+        }
+        let mut list = MessageList { messages: Vec::new(), cx: &cx };
+        while self.pull(&cx, &mut list).await? == Progress::More {}
+        Ok(Outputs::one(list.messages).into())
+    }
+}
+
+struct MessageList<'c> {
+    messages: Vec<Value>,
+    cx: &'c Context,
+}
+
+#[async_trait]
+impl Emit for MessageList<'_> {
+    async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
+        self.messages.extend(Item::values(items));
+        Ok(())
+    }
+
+    async fn leave_out(&mut self, _: Item, error: Error) -> Result<()> {
+        self.cx.warn(error.code(), 1, || error.clone());
+        Ok(())
+    }
 }
 
 #[async_trait]
