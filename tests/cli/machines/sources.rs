@@ -47,7 +47,7 @@ mod needs_socat {
             let cable = SerialCable::plug_in(ports.path());
             let send = || std::fs::write(&cable.far, format!("{weight}\r\n")).unwrap();
             repeat_during(send, || {
-                wait_for(&flow, "the scale is read", || payloads(&folder).contains(&weight.into()))
+                wait_for(&flow, "the scale is read", || payloads(&folder).contains(&weight.into()));
             });
         }
     }
