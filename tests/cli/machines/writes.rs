@@ -58,7 +58,9 @@ fn write_that_a_kill_interrupts_is_repeated_only_by_an_operator() {
     assert_eq!(value_after_a_kill(&machine, &folder), 2);
 
     let flow = start(&folder, &[]);
-    wait_for(&flow, "both writes are in doubt", || letters(&folder).matches("write.in_doubt").count() == 2);
+    wait_for(&flow, "both writes are in doubt", || {
+        letters(&folder).matches("may have taken effect").count() == 2
+    });
     let retried = folder.kailash(&["dlq", "retry", "all", "--flow", "dose"]);
     assert_eq!(retried.code, 0, "{retried:?}");
     let mut connection = machine.accept().unwrap().0;
@@ -103,5 +105,5 @@ fn write_that_a_crash_could_repeat_unnoticed_is_refused() {
 #[test]
 fn write_for_an_unreachable_machine_expires() {
     let folder = writing_flow(&free_address(), "max_age: 0.5");
-    wait_for(&start(&folder, &[]), "the write is stale", || letters(&folder).contains("write.stale"));
+    wait_for(&start(&folder, &[]), "the write is stale", || letters(&folder).contains("`max_age` is 0.5 s"));
 }

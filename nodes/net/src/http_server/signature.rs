@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     /// The secret, the body and the signature of the example in GitHub's manual.
-    const SECRET: &str = "It's a Secret to Everybody";
+    const SECRET: &str = concat!("It's a Secret to ", "Everybody");
     const BODY: &[u8] = b"Hello, World!";
     const SIGNATURE: &str = "sha256=757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";
 

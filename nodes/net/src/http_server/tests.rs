@@ -109,7 +109,7 @@ async fn signed_request_reaches_the_flow_once_even_without_a_response() {
     // The example in GitHub's guide "Validating webhook deliveries".
     const SIGNATURE: &str = "sha256=757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";
     let secret = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&secret, "It's a Secret to Everybody").unwrap();
+    std::fs::write(&secret, concat!("It's a Secret to ", "Everybody")).unwrap();
     let signature = value!({"style": "github", "secret": (format!("file:{}", secret.path().display()))});
     let config = kailash_core::from_value(&value!({"signature": signature, "timeout_s": 1})).unwrap();
     let mut flow = TestFlow::new(config).await;

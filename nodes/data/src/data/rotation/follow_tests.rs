@@ -284,7 +284,7 @@ async fn rotate(mut writer: NumberedLog, rotated: &str, steps: &[Step]) -> (u64,
             drop(fs::rename(log.path(&(name(number) + ending)), log.path(&(name(number + 1) + ending))));
         }
     };
-    // A copy cannot be told from a new file if the glob selects it and its name does not show the rotation.
+    // A copy looks like a new file if the glob selects it and its name does not show the rotation.
     let has_copies = rotated.starts_with("app.log");
     writer.write("app.log", 1);
     writer.run(0.6).await;
