@@ -197,6 +197,7 @@ guides! {
         files_works_as_written: "files.md";
         fleets_works_as_written: "fleets.md";
         flows_works_as_written: "flows.md";
+        following_works_as_written: "following.md";
         formats_works_as_written: "formats.md";
         functions_library_works_as_written: "functions-library.md";
         functions_works_as_written: "functions.md";
@@ -214,8 +215,10 @@ guides! {
         mcp_works_as_written: "mcp.md";
         metrics_and_traces_works_as_written: "metrics-and-traces.md";
         migration_works_as_written: "migration.md";
+        modbus_works_as_written: "modbus.md";
         monitoring_works_as_written: "monitoring.md";
         node_catalog_works_as_written: "node-catalog.md";
+        notifying_works_as_written: "notifying.md";
         offline_first_works_as_written: "offline-first.md";
         operating_works_as_written: "operating.md";
         outputs_works_as_written: "outputs.md";
@@ -233,6 +236,7 @@ guides! {
         schedules_works_as_written: "schedules.md";
         sdk_nodes_works_as_written: "sdk-nodes.md";
         security_works_as_written: "security.md";
+        serial_and_sockets_works_as_written: "serial-and-sockets.md";
         short_form_works_as_written: "short-form.md";
         state_works_as_written: "state.md";
         tables_works_as_written: "tables.md";
