@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Result,
-    node::{Backpressure, Emit, Item, Outputs, Progress, Source, SourceFactory, StageState},
+    node::{Backpressure, Emit, Item, Outputs, Progress, Source, SourceFactory},
 };
 use tokio::task::coop::consume_budget;
 
@@ -97,8 +97,6 @@ impl NodeTask {
             if let Some(checkpoints) = &mut self.checkpoints {
                 checkpoints.record_changes(source.state());
                 self.checkpoint().await?;
-            } else {
-                source.state().into_iter().for_each(StageState::forget_changes);
             }
             if progress == Progress::End {
                 return Ok(PullExit::Exhausted);

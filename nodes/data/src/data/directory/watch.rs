@@ -136,6 +136,8 @@ impl WatchSource {
 #[async_trait]
 impl Source for WatchSource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
+        // A checkpoint has the last changes by now, and a flow without checkpoints would collect them for ever.
+        self.state.forget_changes();
         if !std::mem::replace(&mut self.is_started, true) {
             fingerprint::adopt_state(&mut self.state)?;
         }

@@ -57,6 +57,8 @@ impl<R: RowReader> FollowingSource<R> {
 #[async_trait]
 impl<R: RowReader> Source for FollowingSource<R> {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
+        // A checkpoint has the last changes by now, and a flow without checkpoints would collect them for ever.
+        self.state.forget_changes();
         if let Some(pattern) = self.pattern.take() {
             self.files = BlockingHandle::Ready(FollowedSet::restore(
                 pattern,
