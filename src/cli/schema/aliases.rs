@@ -11,6 +11,7 @@ use super::subschemas::{append, visit_all};
 type AliasRow = (&'static [&'static str], &'static str, &'static [&'static str]);
 
 const HTTP_CLIENTS: &[&str] = &["GraphQL", "HTTPRequest", "RESTClient", "RateLimitedAPI"];
+const MODBUS: &[&str] = &["ModbusRead", "ModbusWrite"];
 
 /// Aliases of keys, at any depth of a config.
 const KEYS: &[AliasRow] = &[
@@ -42,6 +43,16 @@ const VALUES: &[AliasRow] = &[
     (&["CSVReader"], "number", &["float", "decimal"]),
     (&["CSVReader"], "boolean", &["bool"]),
     (&["CSVReader"], "time", &["date", "datetime", "timestamp"]),
+    (MODBUS, "bool", &["boolean"]),
+    (MODBUS, "int16", &["i16", "s16"]),
+    (MODBUS, "uint16", &["u16", "word"]),
+    (MODBUS, "int32", &["i32", "s32", "dint"]),
+    (MODBUS, "uint32", &["u32", "dword"]),
+    (MODBUS, "int64", &["i64", "s64"]),
+    (MODBUS, "uint64", &["u64"]),
+    (MODBUS, "float32", &["f32", "float", "real"]),
+    (MODBUS, "float64", &["f64", "double"]),
+    (MODBUS, "string", &["text"]),
 ];
 
 /// The inputs that `auth_type` adds to an HTTP client. A config may set them, although secrets belong in `auth`.

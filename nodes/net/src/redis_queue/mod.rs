@@ -26,7 +26,9 @@ fn frame_key(key: &str, frame_id: &[u8]) -> Vec<u8> {
 }
 
 /// The data type of a key.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 enum QueueKind {
     #[default]
@@ -52,7 +54,7 @@ macro_rules! redis_config {
             ca_file: Option<String>,
             /// The key of the stream or list.
             key: String,
-            /// The data type of the key [default: stream].
+            /// The data type of the key.
             #[serde(default)]
             kind: super::QueueKind,
             /// Whether the entries are frames of EdgeFlow. An item is then the bytes of a frame, with its metadata.

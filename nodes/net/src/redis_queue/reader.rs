@@ -49,7 +49,7 @@ redis_config! {
         only_new: bool,
         /// The time after which the node takes over the entries that another member has not acknowledged [default: 5m].
         claim_after: Option<Seconds>,
-        /// How each value is decoded [default: text].
+        /// How each value is decoded.
         #[serde(default)]
         format: PayloadFormat,
         /// The number of entries after which the node ends.

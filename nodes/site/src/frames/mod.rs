@@ -24,7 +24,9 @@ pub(crate) use self::{
 };
 
 /// The protocol of a socket.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 enum SocketProtocol {
     #[default]

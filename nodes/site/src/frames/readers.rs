@@ -35,7 +35,7 @@ macro_rules! reader_config {
             $($fields)*
             /// Where a message ends [default: lines; over UDP, with its datagram].
             framing: Option<Framing>,
-            /// How a message is decoded [default: text]. `syslog` also sets the default `framing`.
+            /// How a message is decoded. `syslog` also sets the default `framing`.
             #[serde(default)]
             format: FrameFormat,
             /// The character set of messages that are not UTF-8, such as `latin-1`.
@@ -131,7 +131,7 @@ reader_config! {
         /// loopback address.
         #[serde(default)]
         senders: Vec<String>,
-        /// The protocol to listen with [default: tcp].
+        /// The protocol to listen with.
         #[serde(default)]
         protocol: SocketProtocol,
         /// In place of `listen`, the `HOST:PORT` of a machine that sends once a client has connected over TCP.

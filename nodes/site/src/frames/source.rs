@@ -19,7 +19,7 @@ use kailash_core::{
 use kailash_nodes_kit::policy::MachineAddress;
 use kailash_nodes_net::messaging::{PayloadEncoding, PayloadFormat, text_or_bytes};
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tokio::{
     sync::mpsc::{self, Receiver},
     task::JoinSet,
@@ -44,7 +44,7 @@ const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
 const MAX_KEPT_BYTES: usize = 1024;
 
 /// How the content of a frame is decoded.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum FrameFormat {
     /// Text.

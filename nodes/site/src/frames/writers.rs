@@ -57,7 +57,7 @@ pub(crate) struct SerialWriter {
 pub(crate) struct SocketWriter {
     /// The receiver, as `HOST:PORT`.
     address: String,
-    /// The protocol [default: tcp].
+    /// The protocol.
     #[serde(default)]
     protocol: SocketProtocol,
     /// How the end of a message is marked [default: lines; over UDP, not at all].

@@ -43,7 +43,7 @@ macro_rules! modbus_config {
             /// The address of the first register in the machine's manual: 0, 1, or 40001 if the first digit names the
             /// table [default: 0].
             numbering: Option<u32>,
-            /// The order of the bytes of a value, where A is the most significant [default: ABCD].
+            /// The order of the bytes of a value, where A is the most significant.
             #[serde(default)]
             order: super::value_format::ByteOrder,
             /// The id of the unit, also called slave id [default: 1].

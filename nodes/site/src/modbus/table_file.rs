@@ -52,7 +52,8 @@ pub(super) fn read_registers(path: &Path, defaults: RegisterDefaults) -> Result<
 fn field(name: &str, text: &str) -> Value {
     match name {
         "name" | "address" | "invalid" => text.into(),
-        "table" | "type" | "order" => text.to_lowercase().into(),
+        "table" | "type" => text.to_lowercase().into(),
+        "order" => text.to_uppercase().into(),
         // `0,001` is a usual factor. `1,000` could be one or a thousand, so it stays text and is refused.
         _ if text.split_once(',').is_some_and(|(whole, rest)| {
             rest.len() == 3 && !whole.trim_start_matches('-').starts_with('0')

@@ -5,30 +5,40 @@ use kailash_core::{
     comparison::{as_number, display_value},
 };
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// How a value is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum DataType {
+    /// A bit, or a register that is not zero.
     #[serde(alias = "boolean")]
     Bool,
+    /// A signed integer in one register.
     #[serde(alias = "i16", alias = "s16")]
     Int16,
+    /// An unsigned integer in one register.
     #[serde(alias = "u16", alias = "word")]
     Uint16,
+    /// A signed integer in two registers.
     #[serde(alias = "i32", alias = "s32", alias = "dint")]
     Int32,
+    /// An unsigned integer in two registers.
     #[serde(alias = "u32", alias = "dword")]
     Uint32,
+    /// A signed integer in four registers.
     #[serde(alias = "i64", alias = "s64")]
     Int64,
+    /// An unsigned integer in four registers.
     #[serde(alias = "u64")]
     Uint64,
+    /// An IEEE 754 number in two registers.
     #[serde(alias = "f32", alias = "float", alias = "real")]
     Float32,
+    /// An IEEE 754 number in four registers.
     #[serde(alias = "f64", alias = "double")]
     Float64,
+    /// Text in `length` registers.
     #[serde(alias = "text")]
     String,
 }
@@ -50,17 +60,13 @@ impl DataType {
 }
 
 /// The order in which the bytes of a value arrive, where A is the most significant.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "UPPERCASE")]
 pub(super) enum ByteOrder {
     #[default]
-    #[serde(alias = "abcd")]
     Abcd,
-    #[serde(alias = "cdab")]
     Cdab,
-    #[serde(alias = "badc")]
     Badc,
-    #[serde(alias = "dcba")]
     Dcba,
 }
 
