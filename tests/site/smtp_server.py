@@ -1,4 +1,4 @@
-"""A mail server of aiosmtpd. Prints `ready`, and then `mail` with the JSON of each message, as Python's parser reads it.
+"""A mail server of aiosmtpd. Prints `ready`, and then `mail` with each message, parsed, as JSON.
 
 smtp_server.py HOST:PORT [starttls|tls CERTIFICATE KEY]
 
