@@ -4,7 +4,7 @@
 //! modbus ──┬── connection ── serial port, or TCP
 //! frames ──┘
 //! ```
-//! Bytes from a machine are untrusted. Every write goes through [`machine_write`].
+//! Bytes from a machine are untrusted. Every write goes through `machine_write`.
 
 mod connection;
 mod frames;
