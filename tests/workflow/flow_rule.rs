@@ -16,6 +16,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("HTTPRequests", "only a source"),
     ("MJPEGCamera", "only a source"),
     ("ONNXModel", "within the rule, but each check would load its model"),
+    ("RedisReader", "only a source"),
     ("Timer", "only a source"),
     ("VideoReader", "only a source"),
     ("SignalWait", "a signal is sent to a run, which StartRun starts for an item"),
