@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""Measures following a log, and polling Modbus machines, each beside a floor in plain Python.
+"""Measures following a log and polling Modbus machines, each beside a floor in plain Python, and OPC UA.
 
     benches/site/run.py target/release/kailash [LINES]
 
 The flow runs on one core. It follows 2,000,000 lines of 60 bytes by default, and filters them. Then it polls 1,000
 registers on each of 50 machines every second, and filters the readings, while one more machine never answers.
+Last, it logs the changes of 1,000 variables, as fast as asyncua makes them. That needs `tests/slow tools`.
 """
 
 import asyncio
@@ -27,6 +28,7 @@ from typing import Any
 MACHINES = 50
 REGISTERS = 1000
 POLL_SECONDS = 20
+ROOT = Path(__file__).parents[2]
 
 
 @contextlib.contextmanager
@@ -125,6 +127,32 @@ def poll(program: Path, listeners: list[socket.socket], links: str) -> str:
     )
 
 
+def subscribe(program: Path, links: str) -> str:
+    with socket.create_server(("127.0.0.1", 0)) as unused:
+        address = f"127.0.0.1:{unused.getsockname()[1]}"
+    variables = {f"c{index}": f"ns=2;i={index + 1}" for index in range(REGISTERS)}
+    config = {"address": address, "security": "none", "variables": variables, "every": "100ms"}
+    sources = {"oven": {"type": "OPCUARead", "config": config}}
+    script = [f"{ROOT}/target/site/bin/python", f"{ROOT}/tests/site/opcua_server.py"]
+    command = [*script, address, "--counters", str(REGISTERS)]
+    with subprocess.Popen(command, stderr=subprocess.PIPE) as server, tempfile.TemporaryDirectory() as name:
+        try:
+            assert server.stderr and server.stderr.readline() == b"ready\n"
+            with flow(program, Path(name), sources, "quality == 'good'", links) as process:
+                started = time.perf_counter()
+                time.sleep(POLL_SECONDS)
+                seconds = time.perf_counter() - started
+                cpu = cpu_seconds(process)
+        finally:
+            server.kill()
+        readings = logged(Path(name))
+    counts: dict[str, list[int]] = {}
+    for reading in readings:
+        counts.setdefault(reading["name"], []).append(reading["value"])
+    lost = sum(later - earlier - 1 for values in counts.values() for earlier, later in pairwise(values))
+    return f"{len(readings) / seconds:,.0f} changes/s, {lost} lost; {len(readings) / cpu:,.0f} in a second of CPU"
+
+
 def main() -> None:
     program = Path(sys.argv[1]).resolve()
     lines = int(sys.argv[2]) if sys.argv[2:] else 2_000_000
@@ -133,6 +161,7 @@ def main() -> None:
     for links in ("reliable", "durable"):
         print(f"follow, {links} links: {follow(program, lines, links)}", flush=True)
         print(f"Modbus, {links} links: {poll(program, listeners, links)}", flush=True)
+        print(f"OPC UA, {links} links: {subscribe(program, links)}", flush=True)
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 //! This crate has the node types for logic, text, operations and WebAssembly. Each other family is a crate:
 //!
 //! ```text
-//! kit ─┬─ data ──┬────── site
+//! kit ─┬─ data ──┬────── site ─ opcua
 //!      ├─ net ───┴─ ai ─ pipeline
 //!      ├─ sql ────┬───── edge
 //!      └─ python ─┘
@@ -77,6 +77,8 @@ pub fn register_all(registry: &mut Registry) -> Result<()> {
     kailash_nodes_net::register(registry)?;
     #[cfg(feature = "site")]
     kailash_nodes_site::register(registry)?;
+    #[cfg(feature = "opcua")]
+    kailash_nodes_opcua::register(registry)?;
     #[cfg(feature = "sql")]
     kailash_nodes_sql::register(registry)?;
     #[cfg(feature = "http")]

@@ -47,7 +47,8 @@ pub(super) fn init(verbose: u8) {
         Some(filter) if verbose == 1 && filter == INFO_FILTER => format!("{filter},{RUN_SPANS_FILTER}"),
         filter => filter.unwrap_or_else(|| DEFAULT_FILTER.to_owned()),
     };
-    let logs = tracing_subscriber::fmt().with_env_filter(EnvFilter::builder().parse_lossy(filter));
+    let logs =
+        tracing_subscriber::fmt().with_env_filter(EnvFilter::builder().parse_lossy(without_noise(&filter)));
     let logs = logs.fmt_fields(TerminalFields).with_span_events(FmtSpan::CLOSE);
     logs.with_writer(err).with_ansi(TermPainter::stderr().is_enabled()).init();
 }
@@ -61,6 +62,11 @@ fn requested_filter(verbose: u8) -> Option<String> {
         (_, 2) => Some(DEBUG_FILTER.to_owned()),
         _ => Some(TRACE_FILTER.to_owned()),
     }
+}
+
+/// Silences async-opcua, unless `filter` names it. It logs several errors for each one that its node reports.
+fn without_noise(filter: &str) -> String {
+    format!("opcua=off,{filter}")
 }
 
 /// Reads the level `warning` as `warn`.
@@ -97,7 +103,7 @@ pub(super) fn check_filter(section: &TelemetrySection) -> Result<()> {
 /// # Errors
 /// Kind `Invalid`, code `config.log`, for an invalid filter.
 fn filter(section: &TelemetrySection) -> Result<EnvFilter> {
-    EnvFilter::builder().parse(with_level_aliases(&section.log)).map_err(|error| {
+    EnvFilter::builder().parse(without_noise(&with_level_aliases(&section.log))).map_err(|error| {
         Error::invalid("config.log", format!("`{}` is not a valid log filter: {error}", section.log))
             .at("telemetry.log")
             .with_hint("use a level such as `info` or `warn`, or levels per target: `warn,kailash=debug`")
@@ -119,7 +125,7 @@ impl TelemetryGuard {
     /// Same as [`filter`].
     pub(super) fn init(section: &TelemetrySection, verbose: u8) -> Result<Self> {
         let filter = match requested_filter(verbose) {
-            Some(filter) => EnvFilter::builder().parse_lossy(filter),
+            Some(filter) => EnvFilter::builder().parse_lossy(without_noise(&filter)),
             None => filter(section)?,
         };
         // A span that passes the filter is also logged as a line when it closes.

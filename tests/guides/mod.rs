@@ -220,6 +220,7 @@ guides! {
         node_catalog_works_as_written: "node-catalog.md";
         notifying_works_as_written: "notifying.md";
         offline_first_works_as_written: "offline-first.md";
+        opcua_works_as_written: "opcua.md";
         operating_works_as_written: "operating.md";
         outputs_works_as_written: "outputs.md";
         performance_works_as_written: "performance.md";

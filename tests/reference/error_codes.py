@@ -35,7 +35,7 @@ NOT_CODES = {
     "files": """*.css *.jpg *.js *.svg *.xml addresses.json audit.jsonl catalog.json clock.json credentials.json cursor.json
         app.py function.toml function.wasm function.wat hub.db unfinished.tmp formats.json index.html keys.json
         kailash.toml models.sqlite tokenizer.json sensors.csv source.yaml today.jsonl workflow.test.yaml workflow.yaml cpu.cfs_* memory.current memory.max memory.stat
-        compose.*yaml host.toml kubernetes.yaml requirements.txt upgrades.json""",
+        compose.*yaml host.toml kubernetes.yaml own.der own.key requirements.txt upgrades.json""",
     "settings": """*.tls.* audit.max_bytes columns.field columns.limit devices.ke*_days devices.max_* host.data host.drain_s host.folder http.*_timeout_s
         http.listen http.max_body_bytes http.max_connections http.max_requests http.max_streams_per_client http.rate_per_s
         journal.cluster_bytes journal.keep_runs nodes.machine_writes nodes.python runs.max_* runs.slow_start_s runs.timeout_s

@@ -55,27 +55,30 @@ impl Peer {
                 })?;
                 Ok(Box::new(port))
             }
-            MachineAddress::Host(host, port) => {
-                let connect = async {
-                    let addresses = self.policy.resolve(host, *port).await?;
-                    TcpStream::connect(&addresses[..])
-                        .await
-                        .and_then(tune)
-                        .map_err(|error| self.unreachable(&error))
-                };
-                let stream = timeout(CONNECT_TIMEOUT, connect).await;
-                Ok(Box::new(stream.unwrap_or_else(|_| Err(self.unreachable(&"no answer")))?))
-            }
+            MachineAddress::Host(host, port) => Ok(Box::new(connect_tcp(&self.policy, host, *port).await?)),
         }
     }
 
     pub(crate) fn unreachable(&self, cause: &dyn Display) -> Error {
-        Error::new(
-            ErrorKind::Unavailable,
-            "machine.unreachable",
-            format!("cannot reach {}: {cause}", self.address),
-        )
+        unreachable(&self.address, cause)
     }
+}
+
+/// Connects to the first address of `host` that `policy` allows and that answers.
+///
+/// # Errors
+/// Kind `Unavailable`, unless the policy forbids the connection.
+pub async fn connect_tcp(policy: &NodePolicy, host: &str, port: u16) -> Result<TcpStream> {
+    let failure = |cause: &dyn Display| unreachable(&MachineAddress::Host(host.to_owned(), port), cause);
+    let connect = async {
+        let addresses = policy.resolve(host, port).await?;
+        TcpStream::connect(&addresses[..]).await.and_then(tune).map_err(|error| failure(&error))
+    };
+    timeout(CONNECT_TIMEOUT, connect).await.unwrap_or_else(|_| Err(failure(&"no answer")))
+}
+
+fn unreachable(address: &MachineAddress, cause: &dyn Display) -> Error {
+    Error::new(ErrorKind::Unavailable, "machine.unreachable", format!("cannot reach {address}: {cause}"))
 }
 
 /// Sends small messages at once, and probes a silent peer.

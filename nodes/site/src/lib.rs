@@ -6,11 +6,11 @@
 //! ```
 //! Bytes from a machine are untrusted. Every write goes through `machine_write`.
 
-mod connection;
+pub mod connection;
 mod frames;
-mod machine_write;
+pub mod machine_write;
 mod modbus;
-mod reading;
+pub mod reading;
 mod serial_port;
 #[cfg(test)]
 mod testing;

@@ -40,6 +40,8 @@ const EXAMPLES: &[&[(&str, &str)]] = &[
     embed! { KafkaConsumer StreamPublisher },
     #[cfg(feature = "mqtt")]
     embed! { MQTTPublish MQTTSubscribe },
+    #[cfg(feature = "opcua")]
+    embed! { OPCUABrowse OPCUARead OPCUAWrite },
     #[cfg(feature = "pipelines")]
     embed! { PipelineControl PipelineLoop PipelineStage },
     #[cfg(feature = "site")]

@@ -4,6 +4,7 @@
 
 mod modbus;
 mod mqtt;
+mod opcua;
 mod serial;
 
 use std::{io::Write, process::ExitCode};
@@ -23,6 +24,7 @@ const EXAMPLES: &str = "\
 Examples:
   kailash probe modbus 10.0.0.5 --table input --start 0 --count 20
   kailash probe modbus /dev/ttyUSB0 --serial '19200 8E1' --unit 3
+  kailash probe opcua 10.0.0.7 --security none
   kailash probe serial /dev/ttyUSB0
   kailash probe mqtt mqtt://10.0.0.2 > node.yaml
 
@@ -41,6 +43,8 @@ pub(super) struct Args {
 enum ProbeCommand {
     /// Read registers, and show each in every byte order
     Modbus(modbus::Args),
+    /// List the variables of an OPC UA server, each with its value
+    Opcua(opcua::Args),
     /// List the serial ports, or show what one receives
     Serial(serial::Args),
     /// Show the topics of a broker, each with its last message
@@ -58,6 +62,7 @@ struct Findings {
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let findings = match &args.command {
         ProbeCommand::Modbus(args) => modbus::probe(args)?,
+        ProbeCommand::Opcua(args) => opcua::probe(args)?,
         ProbeCommand::Serial(args) => serial::probe(args)?,
         ProbeCommand::Mqtt(args) => mqtt::probe(args)?,
     };

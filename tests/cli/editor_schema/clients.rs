@@ -11,7 +11,6 @@ use axum::{
     http::StatusCode,
     routing::{get, post},
 };
-use kailash_core::testing::reserve_address;
 use kailash_test_support::{
     free_address,
     site::{python_server, repeat_during},
@@ -111,6 +110,18 @@ mod needs_pymodbus {
     }
 }
 
+#[cfg(feature = "opcua")]
+mod needs_asyncua {
+    use super::*;
+
+    #[test]
+    fn opcua_reader_example_sees_the_value_of_the_writer_example() {
+        let address = free_address();
+        let _oven = python_server("opcua", &[&address]);
+        check_results("opcua", &[("127.0.0.1:4840", &address)]);
+    }
+}
+
 mod needs_aiosmtpd {
     use super::*;
 
@@ -150,30 +161,7 @@ mod needs_mosquitto {
 
     #[test]
     fn mqtt_subscriber_example_receives_the_reading_of_the_publisher_example() {
-        use std::{fs::File, process::Command};
-
-        use crate::cli::support::Folder;
-        use kailash_test_support::{process::KillOnDrop, wait::block_until};
-
-        let path = format!("{}:/usr/sbin:/usr/local/sbin", std::env::var("PATH").unwrap());
-        // Mosquitto cannot choose a port, and another test may bind a free one first.
-        for _ in 0..10 {
-            let port = reserve_address().port();
-            let config =
-                format!("listener {port} 127.0.0.1\nuser root\nallow_anonymous true\nlog_dest stderr\n");
-            let folder = Folder::with("mosquitto.conf", config);
-            let mut command = Command::new("mosquitto");
-            command.env("PATH", &path).arg("-c").arg(folder.path("mosquitto.conf"));
-            command.stderr(File::create(folder.path("log")).unwrap());
-            let mut broker =
-                KillOnDrop(command.spawn().expect("the package mosquitto is installed (tests/slow tools)"));
-            let is_running = || folder.read("log").contains("running");
-            block_until("mosquitto runs or exits", || is_running() || broker.0.try_wait().unwrap().is_some());
-            if is_running() {
-                return check_results("mqtt", &[("127.0.0.1:1883", &format!("127.0.0.1:{port}"))]);
-            }
-            assert!(folder.read("log").contains("Address already in use"), "{}", folder.read("log"));
-        }
-        panic!("no port was free");
+        let (_broker, address) = kailash_test_support::site::mosquitto();
+        check_results("mqtt", &[("127.0.0.1:1883", &address)]);
     }
 }

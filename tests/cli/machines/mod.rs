@@ -1,6 +1,8 @@
 //! Flows that talk to the files, machines and servers of a site, while they are killed and cut off.
 
 mod files;
+#[cfg(feature = "opcua")]
+mod needs_asyncua;
 mod notifying;
 mod probe;
 mod sources;

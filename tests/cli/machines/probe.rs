@@ -6,7 +6,7 @@ use super::Folder;
 use crate::cli::support::CommandOutput;
 
 /// Probes, and saves the node as `probed.yaml`.
-fn probe(folder: &Folder, arguments: &[&str]) -> CommandOutput {
+pub(super) fn probe(folder: &Folder, arguments: &[&str]) -> CommandOutput {
     let output = folder.kailash(&[&["probe"], arguments].concat());
     assert_eq!(output.code, 0, "{output:?}");
     folder.write("probed.yaml", format!("format: \"2.0\"\nnodes:\n{}", output.out));

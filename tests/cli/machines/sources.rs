@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{Folder, recipe, start, wait_for};
 
 /// Returns a folder with a flow that logs the items of `source` to `out`.
-fn logging_flow(source: &Value) -> Folder {
+pub(super) fn logging_flow(source: &Value) -> Folder {
     let log = json!({"type": "JSONLinesLog", "from": "source", "config": {"folder": "out"}});
     Folder::with("flow.yaml", json!({"format": "2.0", "nodes": {"source": source, "log": log}}).to_string())
 }

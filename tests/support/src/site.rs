@@ -1,4 +1,4 @@
-//! Machines and servers of other authors: pymodbus, aiosmtpd, and a serial cable of socat.
+//! Machines and servers of other authors: pymodbus, asyncua, aiosmtpd, Mosquitto, and a serial cable of socat.
 
 use std::{path::Path, process::Command};
 
@@ -12,11 +12,27 @@ pub fn python_server(script: &str, arguments: &[&str]) -> ChildProcess {
     let program = std::env::current_exe().unwrap();
     let python =
         program.ancestors().map(|folder| folder.join("site/bin/python")).find(|python| python.exists());
-    let mut command = Command::new(python.expect("pymodbus and aiosmtpd are needed: run `tests/slow tools`"));
+    let mut command = Command::new(python.expect("the servers in Python are needed: run `tests/slow tools`"));
     command.arg(format!("{}/../site/{script}_server.py", env!("CARGO_MANIFEST_DIR"))).args(arguments);
     let mut server = ChildProcess::start(&mut command);
     server.expect_line("ready");
     server
+}
+
+/// Starts Mosquitto, and returns it with its address.
+pub fn mosquitto() -> (ChildProcess, String) {
+    let address = crate::free_address();
+    let (host, port) = address.split_once(':').unwrap();
+    let config = tempfile::NamedTempFile::new().unwrap();
+    let settings = format!("listener {port} {host}\nuser root\nallow_anonymous true\nlog_timestamp false\n");
+    std::fs::write(&config, settings).unwrap();
+    let path = format!("{}:/usr/sbin:/usr/local/sbin", std::env::var("PATH").unwrap());
+    let broker =
+        ChildProcess::start(Command::new("mosquitto").env("PATH", path).arg("-c").arg(config.path()));
+    Wait::new("Mosquitto runs")
+        .logs(|| broker.log())
+        .blocking(|| broker.log().contains("running").then_some(()));
+    (broker, address)
 }
 
 /// Calls `send` five times a second, as a machine would, until `work` returns.

@@ -125,6 +125,12 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
         "HTTPRequests" => &[("listen", Listen), ("token", Secret), ("signature.secret", Secret)],
         "ModbusRead" => &[("address", Machine(Some(502))), ("registers_file", Read)],
         "ModbusWrite" => &[("address", MachineWrite(Some(502))), ("registers_file", Read)],
+        "OPCUARead" | "OPCUABrowse" => {
+            &[("address", Machine(Some(4840))), ("certificates", Write), ("password", Secret)]
+        }
+        "OPCUAWrite" => {
+            &[("address", MachineWrite(Some(4840))), ("certificates", Write), ("password", Secret)]
+        }
         "SerialReader" => &[("device", Machine(None))],
         "SerialWriter" => &[("device", MachineWrite(None))],
         "SocketReader" => &[("connect", Machine(None)), ("listen", Listen)],

@@ -18,7 +18,7 @@ use super::{
     register::{Register, RegisterTable},
     requests::{MergeLimits, merge},
 };
-use crate::reading::reading;
+use crate::reading::{Measured, reading};
 
 /// A silent unit holds its line for a whole timeout, so it is asked less and less often, between these times.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
@@ -106,15 +106,16 @@ impl Poller {
                     result.readings.extend(registers.iter().map(|register| {
                         let own =
                             &words[usize::from(register.address - start)..][..register.format.words.into()];
-                        reading(&register.name, register.format.decode(own), &time)
+                        let measured = register.format.decode(own).map_or(Measured::Bad, Measured::Good);
+                        reading(&register.name, measured, &time)
                     }));
                 }
                 Err(error) => {
                     result.failure.get_or_insert(error);
                     if !was_failing {
-                        result
-                            .readings
-                            .extend(registers.iter().map(|register| reading(&register.name, None, &time)));
+                        result.readings.extend(
+                            registers.iter().map(|register| reading(&register.name, Measured::Bad, &time)),
+                        );
                     }
                 }
             }

@@ -113,8 +113,7 @@ impl ValueFormat {
         let value = match (self.bit, self.data_type) {
             (Some(bit), _) => Value::Bool(raw >> bit & 1 == 1),
             (_, DataType::Bool) => Value::Bool(raw != 0),
-            // Through its shortest text, 230.1 does not become 230.10000610351562.
-            (_, DataType::Float32) => Value::Float(f32::from_bits(raw as u32).to_string().parse().ok()?),
+            (_, DataType::Float32) => Value::Float(crate::reading::widened(f32::from_bits(raw as u32))),
             (_, DataType::Float64) => Value::Float(f64::from_bits(raw)),
             _ if self.data_type.is_signed() => Value::Int((raw << unused).cast_signed() >> unused),
             _ => Value::from(raw),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, Kind, Map, Result, Retry, Value, nearest,
+    Error, Kind, Map, Result, Value, nearest,
     node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
 };
 use kailash_nodes_kit::{
@@ -17,7 +17,7 @@ use super::{
     line::{CallFailure, ModbusLines},
     register::{Register, RegisterTable},
 };
-use crate::machine_write::{WritePolicy, default_max_age};
+use crate::machine_write::{WritePolicy, default_max_age, named_values};
 
 modbus_config! {
     /// Writes values to a machine over Modbus TCP or RTU, one request for each, in their order.
@@ -96,13 +96,9 @@ struct RegisterWrite<'r> {
 }
 
 impl MachineWriter {
-    async fn write(&self, mut values: Map, cx: &Context) -> Result<usize> {
+    async fn write(&self, values: Map, cx: &Context) -> Result<usize> {
         let (line, registers) = self.machine.open(&self.lines, cx).await?;
-        if let (Some(Value::Str(name)), Some(value)) = (values.get("name"), values.get("value"))
-            && registers.iter().all(|register| register.name != "value")
-        {
-            values = Map::from_iter([(name.clone(), value.clone())]);
-        }
+        let values = named_values(values, registers.iter().any(|register| register.name == "value"));
         // No value is written unless all are valid.
         let writes = values.iter().map(|(name, value)| self.prepare(&registers, name, value));
         for (done, write) in writes.collect::<Result<Vec<_>>>()?.into_iter().enumerate() {
@@ -114,18 +110,7 @@ impl MachineWriter {
             };
             let is_in_doubt = may_have_arrived(&failure);
             let error = line.describe(register.unit_id, register, failure);
-            let earlier: Vec<&str> = values.keys().take(done).map(|name| name.as_str()).collect();
-            return Err(match (&earlier[..], is_in_doubt) {
-                ([], false) => error,
-                ([], true) => self.policy.in_doubt(error.message()),
-                _ => {
-                    let message = format!("{} was written, but then {}", earlier.join(", "), error.message());
-                    match is_in_doubt || error.retry() != Retry::Never {
-                        true => self.policy.in_doubt(message),
-                        false => Error::invalid("modbus.refused", message),
-                    }
-                }
-            });
+            return Err(self.policy.interrupted(&values, done, error, is_in_doubt));
         }
         Ok(values.len())
     }

@@ -1,0 +1,203 @@
+//! `OPCUABrowse`: lists the variables of a server.
+
+use std::{collections::HashSet, sync::Arc};
+
+use kailash_core::{
+    Error, ErrorKind, Kind, Result, Value,
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    value,
+};
+use kailash_nodes_kit::{policy::FileAccess, seconds::Seconds};
+use opcua_types::{
+    AttributeId, BrowseDescription, BrowseDirection, BrowseResultMask, DataValue, NodeClass, NodeId,
+    ObjectId, ReadValueId, ReferenceTypeId, Variant, VariantScalarTypeId,
+};
+
+use crate::{
+    config::{Server, opcua_config},
+    session::ServerSession,
+    values::decode,
+    variable::PortableId,
+};
+
+/// The memory for the nodes of one walk, and what each takes besides its names. A server could invent them without end.
+const MAX_BYTES: usize = 64 << 20;
+const NODE_BYTES: usize = 256;
+/// The bit of an access level that allows writing.
+const CURRENT_WRITE: u8 = 2;
+
+opcua_config! {
+    /// Lists the variables below a node of an OPC UA server, without their properties.
+    pub(crate) struct OpcUaBrowse {
+        /// The node id at which to start [default: the folder Objects, without the object Server].
+        start: Option<String>,
+        /// The most variables to list. If there are more, the node warns [default: 1000].
+        max_variables: Option<usize>,
+    }
+}
+
+impl OpcUaBrowse {
+    fn browser(&self, access: &FileAccess) -> Result<Browser> {
+        let start =
+            PortableId::parse(self.start.as_deref().unwrap_or("ns=0;i=85"), self.namespace.as_deref());
+        Ok(Browser {
+            server: self.server(access)?,
+            start: start.map_err(|error| error.at("start"))?,
+            max_variables: self.max_variables.unwrap_or(1000),
+        })
+    }
+}
+
+impl NodeType for OpcUaBrowse {
+    fn spec() -> Spec {
+        let doc = "Maps of name (the path from `start`), node (its id), type, value and writable.";
+        Spec::new("OPCUABrowse", "machines", "Lists the variables of an OPC UA server.")
+            .outputs([Output::new("variables", Kind::List, doc)])
+            .effect(Effect::Idempotent)
+            .host_local()
+    }
+
+    fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
+        self.browser(&FileAccess::default()).map(drop)
+    }
+
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let browser = Arc::new(self.browser(&FileAccess::of(cx))?);
+        browser.server.policy.check_machine(&browser.server.address.machine())?;
+        Ok(Body::future(move |_: Inputs, cx: Context| {
+            let browser = Arc::clone(&browser);
+            async move {
+                let session = ServerSession::open(&browser.server, &cx).await?;
+                let variables = browser.list(&session, &cx).await;
+                session.close().await;
+                Ok(Outputs::one(variables?).into())
+            }
+        }))
+    }
+}
+
+struct Browser {
+    server: Server,
+    start: PortableId,
+    max_variables: usize,
+}
+
+struct FoundNode {
+    id: NodeId,
+    path: String,
+    is_variable: bool,
+}
+
+impl Browser {
+    async fn list(&self, session: &ServerSession, cx: &Context) -> Result<Vec<Value>> {
+        let namespaces = session.namespaces().await?;
+        let variables = self.walk(session, namespaces.resolve(&self.start)?, cx).await?;
+        let attributes = variables.iter().flat_map(|variable| {
+            [AttributeId::Value, AttributeId::UserAccessLevel]
+                .map(|attribute| ReadValueId::new(variable.id.clone(), attribute))
+        });
+        let attributes: Vec<_> = attributes.collect();
+        let known = session.read(&attributes).await?;
+        let entries = variables.into_iter().zip(known.as_chunks::<2>().0).map(|(variable, [current, access])| {
+            let variant = current.value.as_ref().filter(|_| !current.status().is_bad());
+            value!({
+                "name": (variable.path),
+                "node": (namespaces.portable_text(&variable.id)),
+                "type": (type_name(current)),
+                "value": (variant.and_then(|variant| decode(variant).ok())),
+                "writable": (matches!(access.value, Some(Variant::Byte(level)) if level & CURRENT_WRITE != 0)),
+            })
+        });
+        Ok(entries.collect())
+    }
+
+    /// Returns the variables depth first, each under its first path.
+    async fn walk(&self, session: &ServerSession, start: NodeId, cx: &Context) -> Result<Vec<FoundNode>> {
+        let mut seen = HashSet::from([ObjectId::Server.into(), start.clone()]);
+        let mut pending = vec![FoundNode { id: start, path: String::new(), is_variable: false }];
+        let mut variables = Vec::new();
+        let mut bytes = 0;
+        while let Some(node) = pending.pop() {
+            if node.is_variable && variables.len() == self.max_variables {
+                cx.warn("opcua.truncated", 1, || {
+                    too_many(format!("the list ends after {} variables", variables.len()))
+                });
+                break;
+            }
+            match children(session, &node, &mut bytes).await {
+                Ok(children) => {
+                    pending.extend(children.into_iter().rev().filter(|child| seen.insert(child.id.clone())));
+                }
+                Err(error) if error.kind() == ErrorKind::Invalid && !node.path.is_empty() => {
+                    cx.warn(error.code(), 1, || error.clone());
+                }
+                Err(error) => return Err(error),
+            }
+            variables.extend(node.is_variable.then_some(node));
+        }
+        Ok(variables)
+    }
+}
+
+/// Returns the objects and variables directly below `parent`, from all pages of the answer. Adds their size to `bytes`.
+async fn children(session: &ServerSession, parent: &FoundNode, bytes: &mut usize) -> Result<Vec<FoundNode>> {
+    let request = BrowseDescription {
+        node_id: parent.id.clone(),
+        browse_direction: BrowseDirection::Forward,
+        reference_type_id: ReferenceTypeId::HierarchicalReferences.into(),
+        include_subtypes: true,
+        node_class_mask: NodeClass::Object as u32 | NodeClass::Variable as u32,
+        result_mask: BrowseResultMask::All as u32,
+    };
+    let mut spend = |more: usize| {
+        *bytes += NODE_BYTES + more;
+        if *bytes > MAX_BYTES { Err(too_many("the server has too many nodes".to_owned())) } else { Ok(()) }
+    };
+    let separator = if parent.path.is_empty() { "" } else { "." };
+    let mut children = Vec::new();
+    let mut answer = session.client.browse(&[request], 0, None).await;
+    while let Some(page) = answer.map_err(|error| session.failure(error.status()))?.pop() {
+        if page.status_code.is_bad() {
+            let message =
+                format!("cannot browse `{}`: {}", parent.id.to_string().escape_debug(), page.status_code);
+            return Err(Error::invalid("opcua.variable", message));
+        }
+        for reference in page.references.into_iter().flatten() {
+            if reference.node_id.server_index == 0
+                && reference.reference_type_id != ReferenceTypeId::HasProperty
+            {
+                let id = reference.node_id.node_id;
+                let path = format!("{}{separator}{}", parent.path, reference.browse_name.name.as_ref());
+                spend(path.len() + id.to_string().len())?;
+                children.push(FoundNode {
+                    id,
+                    path,
+                    is_variable: reference.node_class == NodeClass::Variable,
+                });
+            }
+        }
+        if page.continuation_point.is_null_or_empty() {
+            break;
+        }
+        spend(0)?;
+        answer = session.client.browse_next(false, &[page.continuation_point]).await;
+    }
+    Ok(children)
+}
+
+fn too_many(message: String) -> Error {
+    Error::new(ErrorKind::Limit, "opcua.truncated", message).with_hint("set `start` to a part of the server")
+}
+
+fn type_name(data: &DataValue) -> Option<String> {
+    let variant = data.value.as_ref()?;
+    let brackets = if variant.is_array() { "[]" } else { "" };
+    Some(match variant.scalar_type_id()? {
+        VariantScalarTypeId::ExtensionObject => format!("Structure{brackets}"),
+        scalar_type => format!("{scalar_type}{brackets}"),
+    })
+}

@@ -1,0 +1,126 @@
+//! The parameters that all node types of OPC UA share.
+
+use std::{fmt::Display, path::PathBuf, time::Duration};
+
+use kailash_core::{Error, ErrorKind, Result};
+use kailash_nodes_kit::{
+    policy::{MachineAddress, NodePolicy},
+    secret::SecretRef,
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+const SCHEME: &str = "opc.tcp://";
+const DEFAULT_PORT: u16 = 4840;
+
+/// The protection of the messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Security {
+    /// Signed and encrypted.
+    #[default]
+    Encrypt,
+    /// Signed, but readable on the network.
+    Sign,
+    /// Neither, and without certificates.
+    None,
+}
+
+/// Declares a config struct that begins with the shared parameters. Serde cannot flatten them in, because configs
+/// refuse unknown fields.
+macro_rules! opcua_config {
+    ($(#[$meta:meta])* $visibility:vis struct $name:ident { $($fields:tt)* }) => {
+        $(#[$meta])*
+        #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
+        #[serde(deny_unknown_fields)]
+        $visibility struct $name {
+            /// The server as `opc.tcp://HOST:PORT/PATH`, or only its host. The default port is 4840.
+            address: String,
+            /// The protection of the messages.
+            #[serde(default)]
+            security: $crate::config::Security,
+            /// The folder with the node's own certificate, which it creates, and with the servers that it trusts
+            /// [default: certificates].
+            certificates: Option<String>,
+            /// The user. Without one, the session is anonymous.
+            username: Option<String>,
+            /// A reference to the password: `env:NAME` or `file:PATH`.
+            password: Option<kailash_nodes_kit::secret::SecretRef>,
+            /// The wait for an answer [default: 10s].
+            timeout: Option<Seconds>,
+            /// The URI of the namespace of each node id that names none.
+            namespace: Option<String>,
+            $($fields)*
+        }
+
+        impl $name {
+            /// Validates the parameters, and returns the server with the rights of `access`.
+            fn server(&self, access: &FileAccess) -> Result<$crate::config::Server> {
+                use $crate::config::{Security, Server, ServerAddress};
+
+                if self.username.is_some() != self.password.is_some() {
+                    let error = kailash_core::Error::invalid("config.invalid", "`username` and `password` need each other");
+                    return Err(error.at("username"));
+                }
+                let timeout = self.timeout.unwrap_or(Seconds(10 * kailash_nodes_kit::seconds::SECOND));
+                timeout.positive("timeout")?;
+                let folder = self.certificates.as_deref().unwrap_or("certificates");
+                Ok(Server {
+                    address: ServerAddress::parse(&self.address).map_err(|error| error.at("address"))?,
+                    security: self.security,
+                    certificates: (self.security != Security::None).then(|| access.writable(folder)).transpose()?,
+                    login: self.username.clone().zip(self.password.clone()),
+                    timeout: timeout.duration(),
+                    policy: access.policy.clone(),
+                })
+            }
+        }
+    };
+}
+
+pub(crate) use opcua_config;
+
+/// A server as a config describes it.
+#[derive(Clone, Debug)]
+pub(crate) struct Server {
+    pub(crate) address: ServerAddress,
+    pub(crate) security: Security,
+    /// The folder, unless the security is `None`.
+    pub(crate) certificates: Option<PathBuf>,
+    pub(crate) login: Option<(String, SecretRef)>,
+    pub(crate) timeout: Duration,
+    pub(crate) policy: NodePolicy,
+}
+
+impl Server {
+    /// Returns a failure that may pass, so that a flow keeps its items meanwhile.
+    pub(crate) fn unavailable(&self, code: &'static str, problem: impl Display) -> Error {
+        Error::new(ErrorKind::Unavailable, code, format!("{} {problem}", self.address.machine()))
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ServerAddress {
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) url: String,
+}
+
+impl ServerAddress {
+    pub(crate) fn parse(text: &str) -> Result<Self> {
+        let text = text.trim();
+        let rest = text.strip_prefix(SCHEME).unwrap_or(text);
+        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        if path.starts_with("//") {
+            return Err(Error::invalid("machine.address", format!("the address must begin with `{SCHEME}`")));
+        }
+        let MachineAddress::Host(host, port) = MachineAddress::parse(authority, Some(DEFAULT_PORT))? else {
+            return Err(Error::internal("an address without a slash is a device file"));
+        };
+        Ok(Self { url: format!("{SCHEME}{host}:{port}{path}"), host, port })
+    }
+
+    pub(crate) fn machine(&self) -> MachineAddress {
+        MachineAddress::Host(self.host.clone(), self.port)
+    }
+}

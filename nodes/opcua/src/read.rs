@@ -1,0 +1,203 @@
+//! `OPCUARead`: reads the variables of a server once, or follows their changes in a flow.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use kailash_core::{
+    Error, Kind, Map, Result, Value,
+    exec::RetryDelays,
+    node::{
+        Backpressure, Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Output, Outputs,
+        Progress, Setup, Source, Spec,
+    },
+};
+use kailash_nodes_kit::{
+    policy::FileAccess,
+    seconds::{SECOND, Seconds},
+};
+use tokio::{
+    sync::mpsc::{Receiver, Sender, channel},
+    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
+};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::{
+    config::{Server, opcua_config},
+    readings::{ReadingBatch, ReadingLog},
+    session::ServerSession,
+    subscription::{Sampling, Subscription},
+    variable::{Variable, parse_variables},
+};
+
+/// The longest wait of one pull, so that the flow can stop.
+const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
+/// The pauses before a new session.
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+
+opcua_config! {
+    /// Reads the variables of an OPC UA server. As the source of a flow, it subscribes to their changes.
+    ///
+    /// A variable that cannot be read gets one reading of the quality `bad`, and the others are still read.
+    pub(crate) struct OpcUaRead {
+        /// The node ids by the names of their readings: `nsu=URI;s=NAME`, `ns=2;i=7`, or `s=NAME` of `namespace`.
+        variables: Map,
+        /// The time between two samples of a flow [default: 1s].
+        every: Option<Seconds>,
+        /// How many changes of each variable the server keeps until they are fetched [default: 100].
+        queue_size: Option<u32>,
+        /// Whether a flow reads all variables each time, changed or not, instead of subscribing.
+        #[serde(default)]
+        poll: bool,
+    }
+}
+
+impl OpcUaRead {
+    fn reader(&self, access: &FileAccess) -> Result<VariableReader> {
+        let every = self.every.unwrap_or(Seconds(SECOND));
+        every.positive("every")?;
+        Ok(VariableReader {
+            server: self.server(access)?,
+            variables: parse_variables(&self.variables, self.namespace.as_deref())?,
+            sampling: Sampling { every: every.duration(), queue_size: self.queue_size.unwrap_or(100) },
+            is_polling: self.poll,
+        })
+    }
+}
+
+impl NodeType for OpcUaRead {
+    fn spec() -> Spec {
+        let doc = "Maps of name, value, time (RFC 3339, by the source's clock) and quality: `good`, `uncertain`, or \
+                   `bad` with the value null.";
+        Spec::new("OPCUARead", "machines", "Reads or subscribes to the variables of an OPC UA server.")
+            .outputs([Output::new("readings", Kind::List, doc).streaming()])
+            .effect(Effect::Idempotent)
+            .host_local()
+    }
+
+    fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
+        self.reader(&FileAccess::default()).map(drop)
+    }
+
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let reader = Arc::new(self.reader(&FileAccess::of(cx))?);
+        reader.server.policy.check_machine(&reader.server.address.machine())?;
+        let source_reader = Arc::clone(&reader);
+        let source = move |_: Inputs, _: &Context| {
+            Ok(Box::new(ReadingSource { reader: Arc::clone(&source_reader), watch: None }) as Box<dyn Source>)
+        };
+        let read_once = move |_: Inputs, cx: Context| {
+            let reader = Arc::clone(&reader);
+            async move { Ok(Outputs::one(reader.read_once(&cx).await?).into()) }
+        };
+        Ok(Body::future(read_once).with_source(source))
+    }
+}
+
+struct VariableReader {
+    server: Server,
+    variables: Arc<[Variable]>,
+    sampling: Sampling,
+    is_polling: bool,
+}
+
+impl VariableReader {
+    /// Fails if no variable can be read, and warns if some cannot.
+    async fn read_once(&self, cx: &Context) -> Result<Vec<Value>> {
+        let mut log = ReadingLog::new(Arc::clone(&self.variables), cx.clone());
+        let session = ServerSession::open(&self.server, cx).await?;
+        let read = log.read_all(&session).await;
+        session.close().await;
+        read?;
+        let mut batch = log.take_batch();
+        match batch.failures.pop() {
+            Some(error) if log.has_only_faults() => return Err(error),
+            Some(error) => cx.warn(error.code(), 1, || error.clone()),
+            None => {}
+        }
+        Ok(batch.readings)
+    }
+
+    /// Sends readings, through one session after another, until the source is dropped.
+    async fn watch(self: Arc<Self>, batches: Sender<ReadingBatch>, cx: Context) {
+        let mut log = ReadingLog::new(Arc::clone(&self.variables), cx.clone());
+        let mut pauses = RetryDelays::new(FIRST_PAUSE, LONGEST_PAUSE);
+        loop {
+            let started = Instant::now();
+            let Err(cause) = self.watch_session(&mut log, &batches, &cx).await;
+            log.record_outage(&cause);
+            if batches.send(log.take_batch()).await.is_err() {
+                return;
+            }
+            if started.elapsed() > LONGEST_PAUSE {
+                pauses = RetryDelays::new(FIRST_PAUSE, LONGEST_PAUSE);
+            }
+            sleep(pauses.next_delay()).await;
+        }
+    }
+
+    async fn watch_session(
+        &self,
+        log: &mut ReadingLog,
+        batches: &Sender<ReadingBatch>,
+        cx: &Context,
+    ) -> Result<Infallible> {
+        let session = ServerSession::open(&self.server, cx).await?;
+        let mut subscription = match self.is_polling {
+            true => None,
+            false => Some(Subscription::create(&session, self.sampling).await?),
+        };
+        let mut polls = interval(self.sampling.every);
+        polls.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        loop {
+            match &mut subscription {
+                Some(subscription) => subscription.receive(log).await?,
+                None => {
+                    polls.tick().await;
+                    log.read_all(&session).await?;
+                }
+            }
+            batches.send(log.take_batch()).await.map_err(|_| Error::internal("the source was dropped"))?;
+        }
+    }
+}
+
+struct ReadingSource {
+    reader: Arc<VariableReader>,
+    /// Started by the first pull.
+    watch: Option<(Receiver<ReadingBatch>, AbortOnDropHandle<()>)>,
+}
+
+#[async_trait]
+impl Source for ReadingSource {
+    async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
+        if cx.flow_start().is_none() {
+            out.emit(0, Item::all(self.reader.read_once(cx).await?)).await?;
+            return Ok(Progress::End);
+        }
+        let (batches, _) = self.watch.get_or_insert_with(|| {
+            let (sender, batches) = channel(1);
+            (
+                batches,
+                AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self.reader).watch(sender, cx.clone()))),
+            )
+        });
+        if let Ok(batch) = timeout(MAX_PULL_WAIT, batches.recv()).await {
+            let batch = batch.ok_or_else(|| Error::internal("the task that receives readings has ended"))?;
+            out.emit(0, Item::all(batch.readings)).await?;
+            // Reported last, so that the node shows as failing until all variables are back.
+            for error in batch.failures {
+                out.leave_out(Item::default(), error).await?;
+            }
+        }
+        Ok(Progress::More)
+    }
+
+    fn pressure(&self) -> Backpressure {
+        Backpressure::Lossy
+    }
+}

@@ -1,0 +1,103 @@
+//! Converts between the values of OPC UA and those of a workflow.
+
+use kailash_core::{Value, exec::Timestamp};
+use kailash_nodes_site::reading::widened;
+use opcua_types::{Array, DateTime, Variant, VariantScalarTypeId as ScalarType};
+
+/// More dimensions would nest lists deeper than other nodes accept.
+const MAX_DIMENSIONS: usize = 8;
+
+/// Returns `None` for the earliest time, which stands for none.
+pub(crate) fn timestamp(time: DateTime) -> Option<Timestamp> {
+    let time = time.min(DateTime::endtimes());
+    (time > DateTime::epoch()).then(|| Timestamp::from_unix_micros(time.as_chrono().timestamp_micros()))
+}
+
+/// Returns the value, or what `variant` is instead.
+pub(crate) fn decode(variant: &Variant) -> Result<Value, &'static str> {
+    let finite =
+        |number: f64| number.is_finite().then_some(Value::Float(number)).ok_or("is not a finite number");
+    Ok(match variant {
+        Variant::Empty => Value::Null,
+        Variant::Boolean(flag) => Value::Bool(*flag),
+        Variant::SByte(number) => Value::Int((*number).into()),
+        Variant::Byte(number) => Value::Int((*number).into()),
+        Variant::Int16(number) => Value::Int((*number).into()),
+        Variant::UInt16(number) => Value::Int((*number).into()),
+        Variant::Int32(number) => Value::Int((*number).into()),
+        Variant::UInt32(number) => Value::Int((*number).into()),
+        Variant::Int64(number) => Value::Int(*number),
+        Variant::UInt64(number) => Value::from(*number),
+        Variant::Float(number) => finite(widened(*number))?,
+        Variant::Double(number) => finite(*number)?,
+        Variant::String(text) => text.as_ref().into(),
+        Variant::LocalizedText(text) => text.text.as_ref().into(),
+        Variant::QualifiedName(name) => name.name.as_ref().into(),
+        Variant::DateTime(time) => timestamp(**time).map(|time| time.to_string()).into(),
+        Variant::ByteString(bytes) => Value::bytes(bytes.as_ref().to_vec()),
+        Variant::Guid(id) => id.to_string().into(),
+        Variant::NodeId(id) => id.to_string().into(),
+        Variant::ExpandedNodeId(id) => id.to_string().into(),
+        Variant::StatusCode(status) => status.to_string().into(),
+        Variant::XmlElement(xml) => xml.to_string().into(),
+        Variant::Variant(inner) => decode(inner)?,
+        Variant::Array(array) => decode_array(array)?,
+        Variant::ExtensionObject(_) | Variant::DataValue(_) | Variant::DiagnosticInfo(_) => {
+            return Err("is a structure; list its members instead");
+        }
+    })
+}
+
+/// Returns a list, or lists of lists. An element that is not a finite number is null.
+fn decode_array(array: &Array) -> Result<Value, &'static str> {
+    let element = |variant: &Variant| {
+        decode(variant).or_else(|problem| variant.is_numeric().then_some(Value::Null).ok_or(problem))
+    };
+    let mut values = array.values.iter().map(element).collect::<Result<Vec<_>, _>>()?;
+    let dimensions = array.dimensions.as_deref().unwrap_or_default();
+    if dimensions.len() > MAX_DIMENSIONS {
+        return Err("has too many dimensions");
+    }
+    for &length in dimensions.iter().skip(1).rev() {
+        values = values.chunks(length.max(1) as usize).map(|row| row.iter().cloned().collect()).collect();
+    }
+    Ok(values.into())
+}
+
+/// Returns `value` as a `scalar_type`, or as an array of them. Only a float may be rounded.
+pub(crate) fn encode(value: &Value, scalar_type: ScalarType) -> Option<Variant> {
+    let Some(list) = value.as_list() else { return encode_scalar(value, scalar_type) };
+    let elements =
+        list.iter().map(|element| encode_scalar(element, scalar_type)).collect::<Option<Vec<_>>>()?;
+    Some(Array::new(scalar_type, elements).ok()?.into())
+}
+
+fn encode_scalar(value: &Value, scalar_type: ScalarType) -> Option<Variant> {
+    let whole = match *value {
+        Value::Int(number) => Some(i128::from(number)),
+        Value::UInt(number) => Some(i128::from(number)),
+        Value::Float(number) if number.fract() == 0.0 => Some(number as i128),
+        _ => None,
+    };
+    Some(match scalar_type {
+        ScalarType::Boolean => {
+            value.as_bool().or_else(|| whole.filter(|bit| matches!(bit, 0 | 1)).map(|bit| bit == 1))?.into()
+        }
+        ScalarType::SByte => i8::try_from(whole?).ok()?.into(),
+        ScalarType::Byte => u8::try_from(whole?).ok()?.into(),
+        ScalarType::Int16 => i16::try_from(whole?).ok()?.into(),
+        ScalarType::UInt16 => u16::try_from(whole?).ok()?.into(),
+        ScalarType::Int32 => i32::try_from(whole?).ok()?.into(),
+        ScalarType::UInt32 => u32::try_from(whole?).ok()?.into(),
+        ScalarType::Int64 => i64::try_from(whole?).ok()?.into(),
+        ScalarType::UInt64 => u64::try_from(whole?).ok()?.into(),
+        ScalarType::Float => Some(value.as_f64()? as f32).filter(|number| number.is_finite())?.into(),
+        ScalarType::Double => value.as_f64().filter(|number| number.is_finite())?.into(),
+        ScalarType::String => value.as_str()?.into(),
+        ScalarType::LocalizedText => Variant::LocalizedText(Box::new(value.as_str()?.into())),
+        ScalarType::DateTime => DateTime::parse_from_rfc3339(value.as_str()?).ok()?.into(),
+        ScalarType::Guid => Variant::Guid(Box::new(value.as_str()?.parse().ok()?)),
+        ScalarType::ByteString => Variant::ByteString(value.as_bytes()?.to_vec().into()),
+        _ => return None,
+    })
+}
