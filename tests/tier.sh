@@ -82,6 +82,22 @@ run_steps() { # STEP...
   done
 }
 
+background=()
+# Runs steps at the lowest priority, in a process group of their own, and adds that to `background`.
+in_background() { # STEP...
+  set -m
+  { renice -n 19 -p "$BASHPID" > /dev/null; run_steps "$@"; } > "$reports/background-$1.log" 2>&1 < /dev/null &
+  set +m
+  background+=("-$!")
+  trap 'kill -- "${background[@]}"' EXIT
+}
+
+wait_for_background() {
+  wait
+  trap - EXIT
+  cat "$reports"/background-*.log
+}
+
 # Prints the slowest tests, the steps and the time of the tier. Fails if a step has failed.
 summarize() {
   if [ -s "$reports/tests" ]; then
