@@ -23,6 +23,7 @@ use crate::{
 /// The memory for the nodes of one walk, and what each takes besides its names. A server could invent them without end.
 const MAX_BYTES: usize = 64 << 20;
 const NODE_BYTES: usize = 256;
+const DEFAULT_MAX_VARIABLES: usize = 1000;
 /// The bit of an access level that allows writing.
 const CURRENT_WRITE: u8 = 2;
 
@@ -31,7 +32,7 @@ opcua_config! {
     pub(crate) struct OpcUaBrowse {
         /// The node id at which to start [default: the folder Objects, without the object Server].
         start: Option<String>,
-        /// The most variables to list. If there are more, the node warns [default: 1000].
+        /// The most variables to list. By default 1000, with a warning if there are more.
         max_variables: Option<usize>,
     }
 }
@@ -43,7 +44,7 @@ impl OpcUaBrowse {
         Ok(Browser {
             server: self.server(access)?,
             start: start.map_err(|error| error.at("start"))?,
-            max_variables: self.max_variables.unwrap_or(1000),
+            max_variables: self.max_variables,
         })
     }
 }
@@ -83,7 +84,7 @@ impl NodeType for OpcUaBrowse {
 struct Browser {
     server: Server,
     start: PortableId,
-    max_variables: usize,
+    max_variables: Option<usize>,
 }
 
 struct FoundNode {
@@ -108,7 +109,7 @@ impl Browser {
                 "name": (variable.path),
                 "node": (namespaces.portable_text(&variable.id)),
                 "type": (type_name(current)),
-                "value": (variant.and_then(|variant| decode(variant).ok())),
+                "value": (variant.and_then(decode)),
                 "writable": (matches!(access.value, Some(Variant::Byte(level)) if level & CURRENT_WRITE != 0)),
             })
         });
@@ -122,10 +123,12 @@ impl Browser {
         let mut variables = Vec::new();
         let mut bytes = 0;
         while let Some(node) = pending.pop() {
-            if node.is_variable && variables.len() == self.max_variables {
-                cx.warn("opcua.truncated", 1, || {
-                    too_many(format!("the list ends after {} variables", variables.len()))
-                });
+            if node.is_variable && variables.len() == self.max_variables.unwrap_or(DEFAULT_MAX_VARIABLES) {
+                if self.max_variables.is_none() {
+                    cx.warn("opcua.truncated", 1, || {
+                        too_many(format!("the list ends after {} variables", variables.len()))
+                    });
+                }
                 break;
             }
             match children(session, &node, &mut bytes).await {

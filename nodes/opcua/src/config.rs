@@ -114,6 +114,10 @@ impl ServerAddress {
         if path.starts_with("//") {
             return Err(Error::invalid("machine.address", format!("the address must begin with `{SCHEME}`")));
         }
+        if authority.contains('@') {
+            return Err(Error::invalid("machine.address", "the address contains a user")
+                .with_hint("set `username` and `password`"));
+        }
         let MachineAddress::Host(host, port) = MachineAddress::parse(authority, Some(DEFAULT_PORT))? else {
             return Err(Error::internal("an address without a slash is a device file"));
         };

@@ -78,11 +78,10 @@ pub(crate) fn choose(server: &Server, offered: &[EndpointDescription]) -> Result
     let secure: Vec<_> = policies.iter().copied().flat_map(with_policy).collect();
     if secure.is_empty() {
         let offers: BTreeSet<String> = offered.iter().map(describe).collect();
-        let problem =
-            format!("lacks the `security` of the node, and offers: {}", Vec::from_iter(offers).join(", "));
+        let problem = format!("lacks that security, and offers: {}", Vec::from_iter(offers).join(", "));
         return Err(server
             .unavailable("opcua.security", problem)
-            .with_hint("set `security` to one that it offers"));
+            .with_hint("choose one with `security`, or with `--security` of the probe"));
     }
     let token = if server.login.is_some() { UserTokenType::UserName } else { UserTokenType::Anonymous };
     let logins = secure.into_iter().flat_map(|endpoint| {

@@ -115,8 +115,8 @@ impl VariableReader {
         read?;
         let mut batch = log.take_batch();
         match batch.failures.pop() {
-            Some(error) if log.has_only_faults() => return Err(error),
-            Some(error) => cx.warn(error.code(), 1, || error.clone()),
+            Some(error) if log.fault_count() == self.variables.len() => return Err(error),
+            Some(error) => cx.warn(error.code(), log.fault_count() as u64, || error.clone()),
             None => {}
         }
         Ok(batch.readings)

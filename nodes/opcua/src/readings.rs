@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Value, exec::Timestamp, node::Context};
 use kailash_nodes_site::reading::{Measured, reading};
-use opcua_types::{DataValue, NodeId, ReadValueId, StatusCode};
+use opcua_types::{DataValue, NodeId, ReadValueId};
 
 use crate::{
     session::ServerSession,
@@ -37,8 +37,8 @@ impl ReadingLog {
         0..self.variables.len()
     }
 
-    pub(crate) fn has_only_faults(&self) -> bool {
-        self.faults.len() == self.variables.len()
+    pub(crate) fn fault_count(&self) -> usize {
+        self.faults.len()
     }
 
     /// Returns the node ids of the variables at `indexes`. Those of an unknown namespace are bad instead.
@@ -69,7 +69,7 @@ impl ReadingLog {
 
     /// Ignores an `index` that no variable has.
     pub(crate) fn record(&mut self, index: usize, data: &DataValue) {
-        let Some(Variable { name, .. }) = self.variables.get(index) else { return };
+        let Some(Variable { name, id }) = self.variables.get(index) else { return };
         let mut times = [data.source_timestamp, data.server_timestamp].into_iter().flatten();
         let time = times.find_map(timestamp).unwrap_or_else(|| self.cx.clock().now());
         let status = data.status();
@@ -85,25 +85,26 @@ impl ReadingLog {
                     .with_hint("raise `queue_size`, or the `capacity` of the node's link"),
             );
         }
-        let value = match status.is_bad() {
-            true => Err(format!("has the status {}", status.sub_code())),
-            false => data.value.as_ref().map_or(Ok(Value::Null), decode).map_err(String::from),
+        let value = data.value.as_ref().map_or(Some(Value::Null), decode);
+        let Some(value) = value.filter(|_| !status.is_bad()) else {
+            let problem = match status.is_bad() {
+                true => format!("has the status {}", status.sub_code()),
+                false => "is a structure, which cannot be read whole".to_owned(),
+            };
+            let error = Error::invalid("opcua.variable", format!("`{name}` ({id}) {problem}"));
+            return self.record_fault(
+                index,
+                error.with_hint("`kailash probe opcua` lists the variables"),
+                time,
+            );
         };
-        match value {
-            Ok(value) => {
-                let measured =
-                    if status.is_good() { Measured::Good(value) } else { Measured::Uncertain(value) };
-                self.readings.push(reading(name, measured, &time.to_string().into()));
-                self.faults.remove(&index);
-            }
-            Err(problem) => {
-                let mut error = Error::invalid("opcua.variable", format!("`{name}` {problem}"));
-                if status == StatusCode::BadNodeIdUnknown {
-                    error = error.with_hint("`kailash probe opcua` lists the node ids");
-                }
-                self.record_fault(index, error, time);
-            }
-        }
+        let measured = match value {
+            Value::Null => Measured::Bad,
+            value if status.is_good() => Measured::Good(value),
+            value => Measured::Uncertain(value),
+        };
+        self.readings.push(reading(name, measured, &time.to_string().into()));
+        self.faults.remove(&index);
     }
 
     /// Makes all variables bad.

@@ -99,9 +99,9 @@ impl ServerSession {
     pub(crate) fn failure(&self, status: StatusCode) -> Error {
         let problem = match status {
             StatusCode::BadTimeout => "does not answer".to_owned(),
-            StatusCode::BadConnectionClosed | StatusCode::BadNotConnected => {
-                "has closed the connection".to_owned()
-            }
+            StatusCode::BadCommunicationError
+            | StatusCode::BadConnectionClosed
+            | StatusCode::BadNotConnected => "has closed the connection".to_owned(),
             _ => format!("has failed a request with {status}"),
         };
         self.server.unavailable("opcua.failed", problem)

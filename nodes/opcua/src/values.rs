@@ -13,11 +13,10 @@ pub(crate) fn timestamp(time: DateTime) -> Option<Timestamp> {
     (time > DateTime::epoch()).then(|| Timestamp::from_unix_micros(time.as_chrono().timestamp_micros()))
 }
 
-/// Returns the value, or what `variant` is instead.
-pub(crate) fn decode(variant: &Variant) -> Result<Value, &'static str> {
-    let finite =
-        |number: f64| number.is_finite().then_some(Value::Float(number)).ok_or("is not a finite number");
-    Ok(match variant {
+/// Returns `None` for a structure. A number that is not finite becomes null.
+pub(crate) fn decode(variant: &Variant) -> Option<Value> {
+    let finite = |number: f64| if number.is_finite() { Value::Float(number) } else { Value::Null };
+    Some(match variant {
         Variant::Empty => Value::Null,
         Variant::Boolean(flag) => Value::Bool(*flag),
         Variant::SByte(number) => Value::Int((*number).into()),
@@ -28,8 +27,8 @@ pub(crate) fn decode(variant: &Variant) -> Result<Value, &'static str> {
         Variant::UInt32(number) => Value::Int((*number).into()),
         Variant::Int64(number) => Value::Int(*number),
         Variant::UInt64(number) => Value::from(*number),
-        Variant::Float(number) => finite(widened(*number))?,
-        Variant::Double(number) => finite(*number)?,
+        Variant::Float(number) => finite(widened(*number)),
+        Variant::Double(number) => finite(*number),
         Variant::String(text) => text.as_ref().into(),
         Variant::LocalizedText(text) => text.text.as_ref().into(),
         Variant::QualifiedName(name) => name.name.as_ref().into(),
@@ -42,26 +41,21 @@ pub(crate) fn decode(variant: &Variant) -> Result<Value, &'static str> {
         Variant::XmlElement(xml) => xml.to_string().into(),
         Variant::Variant(inner) => decode(inner)?,
         Variant::Array(array) => decode_array(array)?,
-        Variant::ExtensionObject(_) | Variant::DataValue(_) | Variant::DiagnosticInfo(_) => {
-            return Err("is a structure; list its members instead");
-        }
+        Variant::ExtensionObject(_) | Variant::DataValue(_) | Variant::DiagnosticInfo(_) => return None,
     })
 }
 
-/// Returns a list, or lists of lists. An element that is not a finite number is null.
-fn decode_array(array: &Array) -> Result<Value, &'static str> {
-    let element = |variant: &Variant| {
-        decode(variant).or_else(|problem| variant.is_numeric().then_some(Value::Null).ok_or(problem))
-    };
-    let mut values = array.values.iter().map(element).collect::<Result<Vec<_>, _>>()?;
+/// Returns a list, or lists of lists.
+fn decode_array(array: &Array) -> Option<Value> {
+    let mut values = array.values.iter().map(decode).collect::<Option<Vec<_>>>()?;
     let dimensions = array.dimensions.as_deref().unwrap_or_default();
     if dimensions.len() > MAX_DIMENSIONS {
-        return Err("has too many dimensions");
+        return None;
     }
     for &length in dimensions.iter().skip(1).rev() {
         values = values.chunks(length.max(1) as usize).map(|row| row.iter().cloned().collect()).collect();
     }
-    Ok(values.into())
+    Some(values.into())
 }
 
 /// Returns `value` as a `scalar_type`, or as an array of them. Only a float may be rounded.

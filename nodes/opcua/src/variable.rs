@@ -1,6 +1,6 @@
 //! The variables of a node, and their node ids.
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
 use kailash_core::{Error, Map, Result, Text};
 use opcua_types::NodeId;
@@ -26,6 +26,15 @@ impl PortableId {
                 .with_hint("write `nsu=URI;s=NAME` or `ns=2;i=7`; `kailash probe opcua` lists them")
         })?;
         Ok(Self { uri, id })
+    }
+}
+
+impl fmt::Display for PortableId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.uri {
+            Some(uri) => write!(f, "nsu={uri};{}", self.id.identifier),
+            None => write!(f, "ns={};{}", self.id.namespace, self.id.identifier),
+        }
     }
 }
 

@@ -202,7 +202,7 @@ async fn prepare(session: &ServerSession, values: &Map, ids: &[&PortableId]) -> 
 
 fn typed(value: &Value, current: &DataValue, data_type: &DataValue) -> Result<Variant, String> {
     let Some(Variant::NodeId(declared)) = &data_type.value else {
-        return Err(format!("its node has no type, but the status {}", data_type.status()));
+        return Err(format!("the server has no such variable ({})", data_type.status()));
     };
     // The current value also tells the type behind an enumeration, or behind a type of the vendor.
     let current = current.value.as_ref().filter(|current| !current.is_empty());
@@ -210,7 +210,8 @@ fn typed(value: &Value, current: &DataValue, data_type: &DataValue) -> Result<Va
     let scalar_type = scalar_type.ok_or_else(|| format!("its type {declared} is not supported"))?;
     let is_array = current.map_or(value.as_list().is_some(), Variant::is_array);
     encode(value, scalar_type).filter(|variant| variant.is_array() == is_array).ok_or_else(|| {
-        format!("the value does not fit the type {scalar_type}{}", if is_array { "[]" } else { "" })
+        let shown: String = value.to_json().unwrap_or_default().chars().take(40).collect();
+        format!("{shown} does not fit the type {scalar_type}{}", if is_array { "[]" } else { "" })
     })
 }
 

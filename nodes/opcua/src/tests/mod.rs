@@ -87,11 +87,11 @@ fn value_is_written_only_if_its_type_holds_it() {
 
 #[test]
 fn extreme_values_of_a_server_are_not_misread() {
-    assert_eq!(decode(&DateTime::null().into()), Ok(Value::Null));
+    assert_eq!(decode(&DateTime::null().into()), Some(Value::Null));
     let latest = decode(&DateTime::from(i64::MAX - 1).into()).unwrap();
     assert!(latest.as_str().unwrap().starts_with("9999-"), "{latest:?}");
-    assert!(decode(&Variant::Float(f32::NAN)).is_err());
-    assert_eq!(decode(&vec![1.5, f64::INFINITY].into()), Ok(value!([1.5, (Value::Null)])));
+    assert_eq!(decode(&Variant::Float(f32::NAN)), Some(Value::Null));
+    assert_eq!(decode(&vec![1.5, f64::INFINITY].into()), Some(value!([1.5, (Value::Null)])));
 }
 
 #[test]

@@ -90,7 +90,11 @@ async fn variables_are_browsed_and_read_with_their_quality_and_source_time() {
         fields(&readings[..4], &["value"]),
         value!([230.1, 1.5, [[1, 2, 3], [4, 5, 6]], (Value::Null)])
     );
-    assert_eq!(node.warnings()[0].1.message(), "`Humidity` has the status BadSensorFailure");
+    let (count, warning) = &node.warnings()[0];
+    assert_eq!(
+        (*count, warning.message()),
+        (3, "`Humidity` (nsu=urn:example:oven;s=Humidity) has the status BadSensorFailure")
+    );
 
     let elsewhere = oven.node("OPCUARead", &["Fan"], value!({"namespace": "urn:example:stove"}));
     assert!(elsewhere.run(value!({})).await.unwrap_err().hint().unwrap().contains("urn:example:oven"));
@@ -108,7 +112,6 @@ async fn variables_are_browsed_and_read_with_their_quality_and_source_time() {
         fields(outputs.get("variables").unwrap().as_list().unwrap(), &["name"]),
         value!(["Temperature"])
     );
-    assert_eq!(limited.warnings()[0].1.code(), "opcua.truncated");
 }
 
 #[tokio::test(flavor = "multi_thread")]
