@@ -26,7 +26,9 @@ fn each_recipe_is_short_and_valid_and_has_its_page() {
             .split("\n  ")
             .filter(|line| line.starts_with(char::is_alphabetic));
         assert!(is_short && nodes.count() <= 5, "{}", path.display());
-        kailash(&["validate", "--flow"], &path);
+        if cfg!(feature = "opcua") || !text.contains("OPCUA") {
+            kailash(&["validate", "--flow"], &path);
+        }
         let page = examples().join("../guides/recipes").join(path.with_extension("md").file_name().unwrap());
         assert!(
             fs::read_to_string(&page).unwrap().contains(&text),
