@@ -130,7 +130,7 @@ def poll(program: Path, listeners: list[socket.socket], links: str) -> str:
 def subscribe(program: Path, links: str) -> str:
     with socket.create_server(("127.0.0.1", 0)) as unused:
         address = f"127.0.0.1:{unused.getsockname()[1]}"
-    variables = {f"c{index}": f"ns=2;i={index + 1}" for index in range(REGISTERS)}
+    variables = {f"c{index}": f"ns=2;s=c{index}" for index in range(REGISTERS)}
     config = {"address": address, "security": "none", "variables": variables, "every": "100ms"}
     sources = {"oven": {"type": "OPCUARead", "config": config}}
     script = [f"{ROOT}/target/site/bin/python", f"{ROOT}/tests/site/opcua_server.py"]

@@ -133,7 +133,7 @@ async def main(arguments):
     for name in ("Setpoint", "Fan", "Batch", "Reboot"):
         await nodes[name].set_writable()
     server.set_attribute_value_setter(nodes["Reboot"].nodeid, lambda *_: os._exit(0))
-    counters = [await oven.add_variable(ua.NodeId(n + 1, index), f"c{n}", 0) for n in range(arguments.counters)]
+    counters = [await oven.add_variable(ua.NodeId(f"c{n}", index), f"c{n}", 0) for n in range(arguments.counters)]
     limit_requests(server)
     if arguments.wrong_clock:
         renew_often_by_a_wrong_clock(nodes["Renewals"])
