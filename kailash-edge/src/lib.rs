@@ -9,7 +9,7 @@ pub use kailash_cluster::testing;
 pub use kailash_cluster::{
     coordination, data, desired, directory, fleet, lifecycle, orchestration, placement, sync, table,
 };
-pub use kailash_insights::{anomaly, resources, warming};
+pub use kailash_insights::{anomaly, forecast, resources, warming};
 
 #[doc(hidden)]
 pub use crate::deprecated::root::*;

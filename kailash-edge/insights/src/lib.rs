@@ -13,10 +13,13 @@
 //!   because linfa has no priors and would need the whole history.
 //! - `resources` (`Allocation`): point forecasts and a fitted regression, mixed by their past losses; cost ledgers.
 //!
+//! `forecast` predicts any series up to a week ahead from similar days. Its caller stores the history.
+//!
 //! `tests/accuracy` scores the detector, the warming policy and the forecasts on public data.
 
 pub mod anomaly;
 mod deprecated;
+pub mod forecast;
 pub mod monitor;
 pub mod resources;
 mod state_file;

@@ -15,6 +15,7 @@ mod format;
 mod header;
 #[cfg(test)]
 mod header_tests;
+mod holidays;
 mod input;
 mod invalid_rows;
 mod last_row;
@@ -47,6 +48,7 @@ pub(super) use transcoder::Transcoder;
 pub use batch::{Batch, ColumnData};
 pub use column::Column;
 pub use format::TableFormat;
+pub use holidays::read_holidays;
 pub use number::NumberFormat;
 pub use reader::Table;
 pub use repeated_hour::RepeatedHour;
