@@ -14,7 +14,7 @@ const TRIALS: u32 = 200;
 const ROUNDS: u32 = 20;
 
 /// The share of past errors beyond each bound. It is below 10 %, because the weights were fitted to these errors.
-const TAIL: f64 = 0.09;
+const TAIL: f64 = 0.095;
 
 /// The number of usual errors from which a deviation counts as an outlier.
 const OUTLIER_ERRORS: f64 = 4.0;
@@ -57,7 +57,9 @@ impl LeadFit {
         };
         let mut errors: Vec<_> = trials.iter().map(scaled).collect();
         errors.sort_unstable_by(f64::total_cmp);
-        fit.bounds = [quantile(&errors, TAIL).min(0.0), quantile(&errors, 1.0 - TAIL).max(0.0)];
+        // The trials of a long lead overlap, so they show less of what can happen.
+        let tail = TAIL * (1.0 - lead as f64 / series.span() as f64);
+        fit.bounds = [quantile(&errors, tail).min(0.0), quantile(&errors, 1.0 - tail).max(0.0)];
         Some(fit)
     }
 

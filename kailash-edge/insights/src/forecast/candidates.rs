@@ -70,7 +70,8 @@ pub(super) struct CandidateSet {
 /// A row from which forecasts start. They use no later row.
 pub(super) struct ForecastOrigin<'a> {
     series: &'a TrainingSeries<'a>,
-    pub(super) row: &'a TrainingRow,
+    row: &'a TrainingRow,
+    levels: Levels,
     similar: [Vec<Levels>; SEASONS.len()],
     /// Whether the series has left the level of a season's similar times. That is too rare for a backtest to learn.
     is_outdated: [bool; SEASONS.len()],
@@ -79,25 +80,31 @@ pub(super) struct ForecastOrigin<'a> {
 impl<'a> ForecastOrigin<'a> {
     pub(super) fn new(series: &'a TrainingSeries<'a>, row: &'a TrainingRow) -> Self {
         let similar = SEASONS.map(|season| season.similar(series, row.local, row.local - 1));
-        let usual = |times: &[Levels]| median_of(times.len(), |rank| times[rank][DAY_LEVEL]);
-        let [_, days, ..] = &similar;
-        let centre = usual(days);
-        let tolerance = row.range
-            + NEW_LEVEL_DEVIATIONS * median_of(days.len(), |rank| (days[rank][DAY_LEVEL] - centre).abs());
-        let is_ordinary =
-            !series.calendar.is_holiday(row.local) && !series.calendar.is_holiday(row.local - DAY);
-        let differs =
-            |times: &[Levels]| !times.is_empty() && (row.levels[DAY_LEVEL] - usual(times)).abs() > tolerance;
-        // A weekend differs from the days before it, but not from earlier weekends.
-        let [.., weeks] = &similar;
-        let has_moved = is_ordinary && days.len() > 2 && (weeks.is_empty() || differs(weeks));
-        let is_outdated = similar.each_ref().map(|times| has_moved && differs(times));
-        Self { series, row, similar, is_outdated }
+        let mut levels = row.levels;
+        let mut is_outdated = [false; SEASONS.len()];
+        if !series.calendar.is_holiday(row.local) && !series.calendar.is_holiday(row.local - DAY) {
+            is_outdated = outdated_seasons(row, &similar, DAY_LEVEL);
+            // The median of a day shows a step only after twelve hours. Unlike a peak, a step stays flat.
+            let plateau = levels[HOUR_LEVEL];
+            let is_flat = levels[..HOUR_LEVEL]
+                .iter()
+                .all(|level| (level - plateau).abs() < (levels[DAY_LEVEL] - plateau).abs() / 10.0);
+            if is_flat && matches!(outdated_seasons(row, &similar, HOUR_LEVEL), [_, true, true, _]) {
+                levels[HOUR_LEVEL..].fill(plateau);
+                is_outdated.fill(true);
+            }
+        }
+        Self { series, row, levels, similar, is_outdated }
+    }
+
+    /// Returns how far the series moves if a recent step proves temporary, or 0.
+    pub(super) fn step_back(&self) -> f64 {
+        self.row.levels[DAY_LEVEL] - self.levels[DAY_LEVEL]
     }
 
     /// Returns the candidates for a local time.
     pub(super) fn candidates(&self, local: i64) -> CandidateSet {
-        let now = &self.row.levels;
+        let now = &self.levels;
         let mut set = CandidateSet { values: [0.0; CANDIDATES], spread: 0.0 };
         set.values[..LEVELS].copy_from_slice(now);
         let mut values = [now[HOUR_LEVEL]; PER_SEASON];
@@ -126,6 +133,24 @@ impl<'a> ForecastOrigin<'a> {
         }
         set
     }
+}
+
+/// Returns for each season whether `row` has left the `level` of its similar times.
+fn outdated_seasons(
+    row: &TrainingRow,
+    similar: &[Vec<Levels>; SEASONS.len()],
+    level: usize,
+) -> [bool; SEASONS.len()] {
+    let usual = |times: &[Levels]| median_of(times.len(), |rank| times[rank][level]);
+    let [_, days, _, weeks] = similar;
+    let centre = usual(days);
+    let deviation = median_of(days.len(), |rank| (days[rank][level] - centre).abs());
+    let tolerance = row.range + NEW_LEVEL_DEVIATIONS * deviation;
+    let differs =
+        |times: &[Levels]| !times.is_empty() && (row.levels[level] - usual(times)).abs() > tolerance;
+    // A weekend differs from the days before it, but not from earlier weekends.
+    let has_moved = days.len() > 2 && (weeks.is_empty() || differs(weeks));
+    similar.each_ref().map(|times| has_moved && differs(times))
 }
 
 /// Returns what follows `now`, if `end` followed `start`.

@@ -100,7 +100,8 @@ impl SeriesHistory {
             let lead = at - newest.at;
             let [centre, below, above] = interpolate(&fits, lead, &origin.candidates(calendar.local(at)));
             let expected = (centre + series.slope * lead as f64).max(floor);
-            ForecastPoint { at, low: (expected + below).max(floor), expected, high: expected + above }
+            let low = (expected + below.min(origin.step_back())).max(floor);
+            ForecastPoint { at, low, expected, high: expected + above.max(origin.step_back()) }
         });
         Ok(points.collect())
     }

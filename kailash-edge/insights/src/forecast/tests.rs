@@ -117,6 +117,33 @@ fn new_level_stays() {
 }
 
 #[test]
+fn recent_step_is_followed_but_may_end() {
+    let load = |at| noise(at) + if at > START + WEEK - 2 * HOUR { 90.0 } else { 30.0 };
+    let points = week(&sampled(WEEK, 5 * MINUTE, load), &Calendar::default(), HOUR);
+    assert_close(&points, 3.0, load);
+    assert!(points.iter().all(|point| point.low < 32.0));
+}
+
+#[test]
+fn short_jobs_return() {
+    let errors = [
+        (DAY, 10 * MINUTE, 5 * MINUTE, 6),
+        (DAY, 20 * MINUTE, MINUTE, 15),
+        (DAY, HOUR, HOUR, 20),
+        (WEEK, 2 * HOUR, HOUR, 28),
+        (WEEK, 2 * HOUR, 5 * MINUTE, 28),
+    ]
+    .map(|(period, length, step, days)| {
+        let load = |at: i64| if (at - 2 * HOUR) % period < length { 100.0 } else { 10.0 };
+        let history = sampled(days * DAY, step, |at| load(at) + 3.0 * noise(at));
+        let points = week(&history, &Calendar::default(), step.max(5 * MINUTE));
+        let peaks: Vec<_> = points.iter().filter(|point| load(point.at) > 50.0).collect();
+        peaks.iter().map(|point| (point.expected - 100.0).abs()).sum::<f64>() / peaks.len() as f64
+    });
+    assert!(errors.iter().all(|error| *error < 20.0), "{errors:?}");
+}
+
+#[test]
 fn intervals_hold_four_of_five_values() {
     let shares = [(15, MINUTE), (20, 15 * MINUTE), (30, HOUR), (150, DAY)].map(|(days, step)| {
         let mut hits = Vec::new();

@@ -21,7 +21,7 @@ pub(super) struct TrainingRow {
     pub(super) at: i64,
     pub(super) local: i64,
     pub(super) levels: Levels,
-    /// The interquartile range in the longest window.
+    /// Twice the range of the densest half of the longest window, which a step does not widen.
     pub(super) range: f64,
 }
 
@@ -108,7 +108,9 @@ impl<'a> TrainingSeries<'a> {
             }
             row.levels[level] = quantile(&sorted, 0.5);
             if level == DAY_LEVEL {
-                row.range = quantile(&sorted, 0.75) - quantile(&sorted, 0.25);
+                let halves =
+                    [0.0, 0.25, 0.5].map(|start| quantile(&sorted, start + 0.5) - quantile(&sorted, start));
+                row.range = 2.0 * halves.into_iter().fold(f64::MAX, f64::min);
             }
         }
     }

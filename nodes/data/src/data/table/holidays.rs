@@ -143,7 +143,6 @@ mod tests {
             "# plant 2\n2026-05-01 Labour Day\n# 2026-06-01\n2026-12-25  # Christmas\n",
             "# plant 2\ndate,name\n2026-05-01,Labour Day\n2026-12-25,Christmas\n",
             "2026-05-01\n2026-12-25,Christmas\n",
-            "2026-05-01,Labour Day\n2026-12-25",
             "May 1, 2026\nDecember 25, 2026\n",
             "1 May 2026\n25 Dec 2026\n25 Dec 2026\n",
             "20260501\n20261225\n",
@@ -164,6 +163,7 @@ mod tests {
             date(2026, 1, 1).series(1.day()).take(365).map(|day| format!("{day},0\n")).collect();
         for (text, line, cause) in [
             ("", 1, "no date"),
+            ("1.5.2026;May Day\n25.12.20", 2, "ends within a row"),
             ("2026-02-30\n2026-12-25\n", 1, "no valid date"),
             ("date,name\n2026-05-01,May Day\n,Easter\n", 3, "no valid date"),
             ("2026-05-01,May Day\n#REF!,Easter\n", 2, "no valid date"),
