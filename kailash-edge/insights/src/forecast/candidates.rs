@@ -26,6 +26,11 @@ const SEARCH_PERIODS: i64 = 42;
 
 /// The levels by which a season is shifted.
 const SHIFTS: [usize; 4] = [0, HOUR_LEVEL, QUARTER_DAY_LEVEL, DAY_LEVEL];
+
+/// For each level, the candidate of a season with the closest shift.
+const FLAT_SHIFTS: [usize; LEVELS] = [2, 2, 3, 4, 5];
+
+/// A season offers the median of its similar times, the latest of them, and the shifts.
 const PER_SEASON: usize = SHIFTS.len() + 2;
 pub(super) const CANDIDATES: usize = LEVELS + SEASONS.len() * PER_SEASON;
 
@@ -108,6 +113,7 @@ impl<'a> ForecastOrigin<'a> {
         let mut set = CandidateSet { values: [0.0; CANDIDATES], spread: 0.0 };
         set.values[..LEVELS].copy_from_slice(now);
         let mut values = [now[HOUR_LEVEL]; PER_SEASON];
+        let mut days = Vec::new();
         for (index, (season, starts)) in SEASONS.into_iter().zip(&self.similar).enumerate() {
             let ends = season.similar(self.series, local, self.row.local);
             if let Some(latest) = ends.first() {
@@ -130,8 +136,36 @@ impl<'a> ForecastOrigin<'a> {
                 }
             }
             set.values[LEVELS + index * PER_SEASON..][..PER_SEASON].copy_from_slice(&values);
+            let has_peak = match season {
+                Season::MinuteOfHour => false,
+                Season::TimeOfDay => {
+                    days = ends;
+                    false
+                }
+                Season::KindOfDay => self.is_recurring_peak(ends.iter().chain(&days)),
+                Season::Weekday => self.is_recurring_peak(ends.iter()),
+            };
+            // A short job hardly counts in a backtest, so the candidates that cannot know it would outvote it.
+            if has_peak {
+                for (position, value) in set.values[..LEVELS + index * PER_SEASON].iter_mut().enumerate() {
+                    *value = if position < LEVELS {
+                        values[FLAT_SHIFTS[position]]
+                    } else {
+                        values[(position - LEVELS) % PER_SEASON]
+                    };
+                }
+            }
         }
         set
+    }
+
+    /// Returns whether the last three similar times were all far from their day's level, by about as much.
+    fn is_recurring_peak<'l>(&self, times: impl Iterator<Item = &'l Levels>) -> bool {
+        let mut heights = times.map(|levels| levels[0] - levels[DAY_LEVEL]);
+        let Some(first) = heights.next().filter(|height| height.abs() > 3.0 * self.row.range) else {
+            return false;
+        };
+        heights.take(2).filter(|height| (0.5..2.0).contains(&(height / first))).count() == 2
     }
 }
 

@@ -126,14 +126,14 @@ fn recent_step_is_followed_but_may_end() {
 
 #[test]
 fn short_jobs_return() {
-    let errors = [
+    let jobs = [
         (DAY, 10 * MINUTE, 5 * MINUTE, 6),
         (DAY, 20 * MINUTE, MINUTE, 15),
         (DAY, HOUR, HOUR, 20),
         (WEEK, 2 * HOUR, HOUR, 28),
         (WEEK, 2 * HOUR, 5 * MINUTE, 28),
-    ]
-    .map(|(period, length, step, days)| {
+    ];
+    let errors = jobs.map(|(period, length, step, days)| {
         let load = |at: i64| if (at - 2 * HOUR) % period < length { 100.0 } else { 10.0 };
         let history = sampled(days * DAY, step, |at| load(at) + 3.0 * noise(at));
         let points = week(&history, &Calendar::default(), step.max(5 * MINUTE));
