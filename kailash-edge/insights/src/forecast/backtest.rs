@@ -13,8 +13,11 @@ const TRIALS: u32 = 200;
 /// The rounds of gradient descent. Few rounds keep the weight spread over candidates that are about as good.
 const ROUNDS: u32 = 20;
 
-/// The share of past errors beyond each bound. It is below 10 %, because the weights were fitted to these errors.
-const TAIL: f64 = 0.095;
+/// The share of past errors beyond each bound.
+const TAIL: f64 = 0.1;
+
+/// About how many free parameters the weights amount to. They make the errors of few trials look too small.
+const FITTED_PARAMETERS: f64 = 6.0;
 
 /// The number of usual errors from which a deviation counts as an outlier.
 const OUTLIER_ERRORS: f64 = 4.0;
@@ -59,7 +62,8 @@ impl LeadFit {
         errors.sort_unstable_by(f64::total_cmp);
         // The trials of a long lead overlap, so they show less of what can happen.
         let tail = TAIL * (1.0 - lead as f64 / series.span() as f64);
-        fit.bounds = [quantile(&errors, tail).min(0.0), quantile(&errors, 1.0 - tail).max(0.0)];
+        let bounds = [quantile(&errors, tail).min(0.0), quantile(&errors, 1.0 - tail).max(0.0)];
+        fit.bounds = bounds.map(|bound| bound * (1.0 + FITTED_PARAMETERS / trials.len() as f64));
         Some(fit)
     }
 
