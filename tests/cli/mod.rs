@@ -24,6 +24,7 @@ mod flow_documents;
 mod flow_failures;
 mod flow_mqtt;
 mod flow_state;
+mod forecast;
 #[cfg(target_os = "linux")]
 mod fuzz_documents;
 pub(crate) mod gateway;

@@ -198,6 +198,7 @@ guides! {
         fleets_works_as_written: "fleets.md";
         flows_works_as_written: "flows.md";
         following_works_as_written: "following.md";
+        forecasts_works_as_written: "forecasts.md";
         formats_works_as_written: "formats.md";
         functions_library_works_as_written: "functions-library.md";
         functions_works_as_written: "functions.md";
