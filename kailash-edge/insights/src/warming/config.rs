@@ -55,7 +55,7 @@ impl Default for Config {
         Self {
             tick: Duration::from_secs(60),
             keys: 100_000,
-            budget: Budget::Share { keep_alive: Duration::from_secs(600), share: 0.83 },
+            budget: Budget::Share { keep_alive: Duration::from_secs(600), share: 0.8 },
             tuning: Tuning::default(),
         }
     }

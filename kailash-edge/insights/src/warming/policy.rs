@@ -251,12 +251,22 @@ fn price(ledger: &BudgetLedger, tuning: &Tuning) -> f32 {
     tuning.price * ledger.price_factor(tuning.gain, tuning.settling)
 }
 
+/// Returns the extra value of a warm return, for its effect on the cold start rate of the key.
+///
+/// One cold start changes that rate only for a key with few uses. A new key with short idle times soon has many, so
+/// the budget prevents more cold starts elsewhere.
+fn rarity_bonus(history: &KeyHistory, tuning: &Tuning) -> f32 {
+    if history.idles == 0 {
+        return tuning.first_return;
+    }
+    let idles = history.idles as f32;
+    let mean_idle = (history.last - history.first).max(1) as f32 / idles;
+    let falloff = |ratio: f32| 1.0 / (1.0 + ratio * ratio);
+    tuning.rare_return * falloff(idles / tuning.settled) * falloff(tuning.rare_idle / mean_idle)
+}
+
 fn best_window(history: &KeyHistory, trainer: &ModelTrainer, price: f32, tuning: &Tuning) -> LoadWindow {
-    // The cold start rate per key also matters, and the first uses of a key have the most effect on it.
-    let bonus = match history.idles {
-        0 => tuning.first_return,
-        idles => tuning.rare_return / (1.0 + (idles as f32 / tuning.settled).powi(2)),
-    };
+    let bonus = rarity_bonus(history, tuning);
     let Tuning { reload, shortest_unload, .. } = *tuning;
     let mut search =
         WindowSearch::new(WindowCosts { return_value: 1.0 + bonus, price, reload, shortest_unload });

@@ -27,6 +27,27 @@ fn timer_is_unloaded_and_reloaded_just_in_time() {
     assert!(minutes(prewarm + keep_alive) >= 30, "{keep_alive:?}");
 }
 
+/// Returns the decision after the first `uses` of a timer with a period of `minutes`.
+fn new_timer_decision(minutes: i64, uses: i64) -> Decision {
+    let mut policy = policy(1);
+    let decisions: Vec<_> =
+        (0..uses).map(|index| policy.record_use(&0, index * minutes * MINUTE, 1)).collect();
+    *decisions.last().unwrap()
+}
+
+#[test]
+fn frequent_timer_is_unloaded_after_a_few_uses() {
+    let Decision { prewarm, keep_alive } = new_timer_decision(5, 6);
+    assert!(!prewarm.is_zero());
+    assert!((prewarm..=prewarm + keep_alive).contains(&Duration::from_secs(5 * 60)));
+}
+
+#[test]
+fn rare_key_stays_loaded_after_its_first_return() {
+    let Decision { prewarm, keep_alive } = new_timer_decision(40, 2);
+    assert!(prewarm.is_zero() && keep_alive >= Duration::from_secs(40 * 60), "{prewarm:?} {keep_alive:?}");
+}
+
 #[test]
 fn decisions_are_deterministic() {
     assert_eq!(run_timers(&mut policy(100), 6), run_timers(&mut policy(100), 6));

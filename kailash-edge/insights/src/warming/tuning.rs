@@ -55,6 +55,9 @@ pub struct Tuning {
     /// The number of initial idle times of a key that are all used for training. Later ones are subsampled at a falling
     /// rate.
     pub lessons: f32,
+    /// The mean idle time at which a key gets half of `rare_return`, in ticks. Busier keys get less. With 0, every key
+    /// gets all of it.
+    pub rare_idle: f32,
 }
 
 impl Default for Tuning {
@@ -62,7 +65,7 @@ impl Default for Tuning {
         Self {
             first_return: 10.0,
             rare_return: 12.0,
-            price: 0.042,
+            price: 0.03,
             gain: 6.0,
             settled: 6.0,
             settling: 1440.0,
@@ -83,6 +86,7 @@ impl Default for Tuning {
             learns: true,
             learn_strength: 1.0,
             lessons: 5.0,
+            rare_idle: 30.0,
         }
     }
 }
