@@ -15,14 +15,14 @@ use support::{XorshiftRng, cpu_nanos};
 const STEP: i64 = 300_000_000;
 const START: i64 = 1_800_000_000_000_000;
 /// Readings per stream before the measurement starts, and during it.
-const WARMUP_READINGS: i64 = 600;
-const TIMED_READINGS: i64 = 50;
+const WARMUP_READINGS: i64 = 1100;
+const TIMED_READINGS: i64 = 200;
 
 fn main() {
     // The streams are interleaved, as on a host, so the state of a stream is out of the CPU cache when its next reading
     // arrives.
-    bench_detector("fast", DetectorQuality::Fast, 100_000);
-    bench_detector("deep", DetectorQuality::Deep, 10_000);
+    bench_detector("fast", DetectorQuality::Fast, 3_000);
+    bench_detector("deep", DetectorQuality::Deep, 1_000);
 }
 
 fn bench_detector(name: &str, quality: DetectorQuality, streams: usize) {

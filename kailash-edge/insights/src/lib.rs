@@ -5,9 +5,8 @@
 //! The three engines are plain state; the caller passes in the time. Each has a handle that all nodes of a host
 //! share, and a folder on disk.
 //!
-//! - `monitor` (`Monitoring`): series with thresholds and alerts, in a journal. `anomaly` scores each value by
-//!   several views (time of day, hour of the week, bursts, offsets, level shifts), estimates their tails by peaks
-//!   over threshold, and raises its threshold after each alarm.
+//! - `monitor` (`Monitoring`): series with thresholds and alerts, in a journal. `anomaly` scores each value
+//!   against several models, and derives their limits by peaks over threshold.
 //! - `warming` (`Warming`): discrete-time survival analysis: a logistic model of a key's return in each next minute.
 //!   linfa learns the prior from public traces (the example `learn-prior`). Updates use Laplace's approximation,
 //!   because linfa has no priors and would need the whole history.

@@ -3,8 +3,7 @@ use serde::{Deserialize, Serialize};
 
 /// Number of changes that a stream must show before a flatline is significant.
 const MIN_CHANGES: u32 = 100;
-/// A run of equal readings is a flatline at `RUN_FACTOR` times the longest earlier run plus `RUN_MARGIN` readings.
-const RUN_FACTOR: u32 = 3;
+/// A run of equal readings is a flatline at a multiple of the longest earlier run plus this many readings.
 const RUN_MARGIN: u32 = 30;
 
 /// Tracks runs of equal readings.
@@ -18,18 +17,21 @@ pub(super) struct FlatlineDetector {
 
 impl FlatlineDetector {
     /// Adds a reading. Returns the run length once, when the run becomes far longer than every earlier run.
-    pub(super) fn observe(&mut self, value: f64) -> Option<u32> {
+    pub(super) fn observe(&mut self, value: f64, run_factor: u32) -> Option<u32> {
+        let threshold = self.longest.saturating_mul(run_factor).saturating_add(RUN_MARGIN);
         if value == self.last {
             self.run = self.run.saturating_add(1);
         } else {
+            let limit =
+                if self.changes < MIN_CHANGES { u32::MAX } else { threshold.saturating_mul(run_factor) };
             *self = Self {
                 last: value,
                 run: 1,
-                longest: self.longest.max(self.run),
+                // One long fault must not hide the next.
+                longest: self.longest.max(self.run.min(limit)),
                 changes: self.changes.saturating_add(1),
             };
         }
-        let threshold = self.longest.saturating_mul(RUN_FACTOR).saturating_add(RUN_MARGIN);
         (self.changes >= MIN_CHANGES && self.run == threshold).then_some(self.run)
     }
 }

@@ -14,9 +14,6 @@ pub struct Judgement {
 }
 
 impl Judgement {
-    /// The result for an ordinary reading.
-    pub(super) const ORDINARY: Self = Self { score: 0.0, reason: None };
-
     /// Returns whether the score is at least [`ALARM`].
     pub fn is_alarm(&self) -> bool {
         self.score >= ALARM

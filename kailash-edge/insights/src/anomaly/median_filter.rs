@@ -1,21 +1,23 @@
-//! A median filter over the last three readings, which removes single glitches.
+//! A median filter over the last five values, which removes up to two glitches.
 use serde::{Deserialize, Serialize};
 
-/// A timestamp and a value.
-type TimedValue = (i64, f64);
+pub(super) const WINDOW_LEN: usize = 5;
 
-/// Holds the two previous readings.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(super) struct MedianFilter([Option<TimedValue>; 2]);
+pub(super) struct MedianFilter([f64; WINDOW_LEN]);
 
 impl MedianFilter {
-    /// Adds a reading. Returns the two previous readings and the median of all three, or `None` for the first two.
-    pub(super) fn update(&mut self, at: i64, value: f64) -> Option<([TimedValue; 2], f64)> {
-        let [older, newer] = self.0;
-        self.0 = [newer, Some((at, value))];
-        let older = older?;
-        let newer = newer?;
-        let median = older.1.max(newer.1).min(value).max(older.1.min(newer.1));
-        Some(([older, newer], median))
+    /// Adds a value and returns the median. The window starts with zeros.
+    pub(super) fn update(&mut self, value: f64) -> f64 {
+        self.0.copy_within(..WINDOW_LEN - 1, 1);
+        self.0[0] = value;
+        self.median_of(|value| value)
+    }
+
+    /// Returns the median of `measure` over the window.
+    pub(super) fn median_of(&self, measure: impl Fn(f64) -> f64) -> f64 {
+        let mut sorted = self.0.map(measure);
+        sorted.sort_unstable_by(f64::total_cmp);
+        sorted[WINDOW_LEN / 2]
     }
 }

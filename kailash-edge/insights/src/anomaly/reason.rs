@@ -1,5 +1,4 @@
 //! The reason for an alarm, with the values that an operator needs to act on it.
-use super::range::ObservedRange;
 use std::fmt::{Display, Formatter, Result};
 
 /// Why a reading is an alarm. Values are in the unit of the stream unless stated otherwise.
@@ -31,7 +30,7 @@ pub enum Reason {
         /// The expected value at this time.
         usual: f64,
     },
-    /// Many unusual readings close together.
+    /// Many unusual readings close together. The detector reports these as [`Reason::Erratic`].
     Burst {
         /// Number of unusual readings in the window.
         unusual: usize,
@@ -59,20 +58,46 @@ pub enum Reason {
         /// The recent mean.
         to: f64,
     },
-}
-
-impl Reason {
-    /// Classifies a single reading that is far from its expected value.
-    pub(super) fn for_outlier(value: f64, usual: f64, range: &ObservedRange, at_micros: i64) -> Self {
-        let days = range.days(at_micros);
-        if value > range.high {
-            Self::Highest { value, before: range.high, days }
-        } else if value < range.low {
-            Self::Lowest { value, before: range.low, days }
-        } else {
-            Self::UnusualForTime { value, usual }
-        }
-    }
+    /// The reading is within the observed range, but far from what the last readings led to expect.
+    Jump {
+        /// The reading.
+        value: f64,
+        /// The forecast from the last readings.
+        forecast: f64,
+    },
+    /// Several readings in a row are far from their forecasts.
+    Erratic {
+        /// Their mean error.
+        by: f64,
+        /// The forecast for the last one.
+        forecast: f64,
+    },
+    /// The latest readings resemble no earlier stretch.
+    NewShape {
+        /// Their mean distance from the most similar stretch.
+        by: f64,
+    },
+    /// A peak or dip that recurs at this time has not come.
+    PeakMissing {
+        /// The reading.
+        value: f64,
+        /// The value that the peak usually reaches.
+        usual: f64,
+    },
+    /// A recurring peak or dip has another size.
+    PeakChanged {
+        /// The value that it has reached.
+        value: f64,
+        /// The value that it usually reaches.
+        usual: f64,
+    },
+    /// A recurring peak or dip is far longer or shorter than usual.
+    PeakDuration {
+        /// Its duration so far.
+        seconds: f64,
+        /// Its usual duration.
+        usual_seconds: f64,
+    },
 }
 
 impl Display for Reason {
@@ -101,6 +126,20 @@ impl Display for Reason {
             }
             Self::Flat { value, readings } => write!(out, "stuck at {value:.4} for {readings} readings"),
             Self::LevelShift { from, to } => write!(out, "the level went from {from:.4} to {to:.4}"),
+            Self::Jump { value, forecast } => {
+                write!(out, "{value:.4} is far from its forecast of {forecast:.4}")
+            }
+            Self::Erratic { by, .. } => write!(out, "the last readings miss their forecasts by {by:.4}"),
+            Self::NewShape { by } => {
+                write!(out, "the course differs by {by:.4} from the most similar earlier one")
+            }
+            Self::PeakMissing { usual, .. } => write!(out, "the recurring peak of {usual:.4} is missing"),
+            Self::PeakChanged { value, usual } => {
+                write!(out, "the recurring peak reached {value:.4} instead of {usual:.4}")
+            }
+            Self::PeakDuration { seconds, usual_seconds } => {
+                write!(out, "the recurring peak has lasted {seconds:.0} s instead of {usual_seconds:.0} s")
+            }
         }
     }
 }

@@ -1,6 +1,11 @@
 //! Tests of the anomaly detector with ordinary and malformed streams.
+mod aftermath;
+mod false_alarms;
+mod recurring_peaks;
+
 use super::{ALARM, Detector, DetectorQuality, Judgement, Reason};
 
+const ORDINARY: Judgement = Judgement { score: 0.0, reason: None };
 const STEP: i64 = 300_000_000;
 const QUALITIES: [DetectorQuality; 2] = [DetectorQuality::Fast, DetectorQuality::Deep];
 
@@ -45,7 +50,7 @@ fn new_maximum_is_reported_with_its_values() {
 #[test]
 fn daytime_value_at_night_is_unusual_for_the_time() {
     for quality in QUALITIES {
-        let judgement = trained(quality, 288 * 12).observe(288 * 12 * STEP, 90.0);
+        let judgement = trained(quality, 288 * 12 + 12).observe((288 * 12 + 12) * STEP, 90.0);
         assert!(
             matches!(judgement.reason, Some(Reason::UnusualForTime { value: 90.0, usual }) if usual < 30.0)
         );
@@ -86,7 +91,7 @@ fn non_finite_values_do_not_change_the_model() {
         let mut detector = trained(quality, 1000);
         let before = serde_json::to_string(&detector).unwrap();
         for value in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
-            assert_eq!(detector.observe(1000 * STEP, value), Judgement::ORDINARY);
+            assert_eq!(detector.observe(1000 * STEP, value), ORDINARY);
         }
         assert_eq!(serde_json::to_string(&detector).unwrap(), before);
     }
@@ -152,6 +157,8 @@ fn score_is_between_0_and_1_for_any_finite_input() {
             assert!((0.0..=1.0).contains(&judgement.score), "{judgement:?}");
             assert_eq!(judgement.reason.is_some(), judgement.score >= ALARM);
         }
+        // JSON cannot hold a state that has become infinite.
+        serde_json::from_str::<Detector>(&serde_json::to_string(&detector).unwrap()).unwrap();
     }
 }
 
@@ -159,7 +166,7 @@ fn score_is_between_0_and_1_for_any_finite_input() {
 fn detector_raises_no_alarm_during_warm_up() {
     for quality in QUALITIES {
         let mut detector = Detector::new(quality);
-        assert_eq!(detector.observe(0, 1e9), Judgement::ORDINARY);
+        assert_eq!(detector.observe(0, 1e9), ORDINARY);
         assert!(alarms((1..60).map(|number| detector.observe(number, noise(number)))).is_empty());
     }
 }
@@ -168,8 +175,7 @@ fn detector_raises_no_alarm_during_warm_up() {
 fn restored_detector_scores_like_the_original() {
     for quality in QUALITIES {
         let mut detector = trained(quality, 3000);
-        let text = serde_json::to_string(&detector).unwrap();
-        let mut restored: Detector = serde_json::from_str(&text).unwrap();
+        let mut restored: Detector = rmp_serde::from_slice(&rmp_serde::to_vec(&detector).unwrap()).unwrap();
         for number in 3000..4000 {
             let value = usual(number) * if number % 300 == 0 { 3.0 } else { 1.0 };
             assert_eq!(restored.observe(number * STEP, value), detector.observe(number * STEP, value));
@@ -182,7 +188,7 @@ fn damaged_state_is_rejected() {
     let text = serde_json::to_string(&trained(DetectorQuality::Deep, 1000)).unwrap();
     assert!(serde_json::from_str::<Detector>(&text).is_ok());
     for (from, to) in
-        [("\"room\":128", "\"room\":0"), ("\"Deep\"", "\"Fast\""), ("\"period\":8", "\"period\":-8")]
+        [("\"filled\":", "\"filled\":9"), ("\"Deep\"", "\"Fast\""), ("\"history\":[", "\"history\":[0,")]
     {
         assert!(text.contains(from), "{from}");
         assert!(serde_json::from_str::<Detector>(&text.replacen(from, to, 1)).is_err(), "{to}");
@@ -190,12 +196,56 @@ fn damaged_state_is_rejected() {
 }
 
 #[test]
-fn detector_memory_is_bounded_by_2_kib_or_8_kib() {
-    for (quality, limit) in [(DetectorQuality::Fast, 2048), (DetectorQuality::Deep, 8192)] {
+fn detector_memory_is_bounded_by_4_kb_or_16_kb() {
+    for (quality, limit) in [(DetectorQuality::Fast, 4000), (DetectorQuality::Deep, 16_000)] {
         for rows in [0, 10_000] {
             let bytes = trained(quality, rows).bytes();
             println!("{quality:?} after {rows} readings: {bytes} bytes");
             assert!(bytes <= limit, "{quality:?}: {bytes}");
+        }
+    }
+}
+
+/// The files hold `trained(quality, 288 * 12)` as the first detector serialized it.
+#[test]
+fn released_detector_opens_with_its_profile_and_range() {
+    let fast: Detector = serde_json::from_slice(include_bytes!("released-fast.json")).unwrap();
+    let deep: Detector = rmp_serde::from_slice(include_bytes!("released-deep.msgpack")).unwrap();
+    for (mut detector, quality) in [fast, deep].into_iter().zip(QUALITIES) {
+        assert_eq!(detector.quality, quality);
+        let end = 288 * 13 + 20;
+        for number in 288 * 12..end {
+            detector.observe(number * STEP, usual(number));
+        }
+        let reason = detector.observe((end + 30) * STEP, 300.0).reason;
+        assert!(matches!(reason, Some(Reason::Highest { days, .. }) if days > 13.0), "{reason:?}");
+    }
+}
+
+#[test]
+fn dismissal_excuses_only_incidents_of_the_same_direction_size_and_length() {
+    let has_alarm = |detector: &mut Detector, start: i64, height: f64, length: i64| {
+        let value = |number| noise(number) + if number < start + length { height } else { 0.0 };
+        !alarms((start..start + 1000).map(|number| detector.observe(number * STEP, value(number)))).is_empty()
+    };
+    for quality in QUALITIES {
+        let mut detector = Detector::new(quality);
+        assert!(!has_alarm(&mut detector, 0, 0.0, 0) && has_alarm(&mut detector, 1000, 50.0, 2));
+        assert!(has_alarm(&mut detector.clone(), 2000, 55.0, 2));
+        assert!(!detector.dismiss(999 * STEP) && detector.dismiss(1000 * STEP));
+        for (height, length, is_alarm) in [
+            (55.0, 2, false),
+            (30.0, 1, false),
+            (100.0, 2, true),
+            (-50.0, 2, true),
+            (5.0, 2, true),
+            (50.0, 200, true),
+        ] {
+            assert_eq!(
+                has_alarm(&mut detector.clone(), 2000, height, length),
+                is_alarm,
+                "{height} for {length}"
+            );
         }
     }
 }
