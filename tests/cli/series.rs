@@ -102,3 +102,20 @@ fn online_warming_responds_to_each_line_and_predicts_a_timer_after_garbage() {
     let prewarm = output.out.lines().last().unwrap().split(',').next().unwrap();
     assert!((25..=30).contains(&prewarm.parse::<u32>().unwrap()), "{prewarm}");
 }
+
+#[test]
+fn alarm_has_its_expected_range_in_json_csv_and_plot() {
+    let rows: String = (0..400)
+        .map(|row| format!("{},{}\n", row * 300, if row == 399 { 900 } else { row * row % 7 }))
+        .collect();
+    let folder = Folder::with("series.csv", format!("timestamp,value\n{rows}"));
+    let output = folder
+        .kailash(&["detect", "series.csv", "--json", "--out", "scores.csv", "--plot", "plot.svg"])
+        .json();
+    let alarm = &output["alarms"][0];
+    assert!(alarm["high"].as_f64().unwrap() < 100.0 && alarm["rarity"].as_u64().unwrap() > 10_000, "{alarm}");
+    assert!(alarm["explanation"].as_str().unwrap().contains(", but got 900"), "{alarm}");
+    assert!(folder.read("scores.csv").starts_with("timestamp,value,anomaly_score,rarity,low,high\n"));
+    assert!(folder.read("plot.svg").contains("<polygon"));
+    assert_eq!(folder.kailash(&["detect", "series.csv", "--false-alarms-per-week", "0"]).code, 2);
+}

@@ -4,8 +4,8 @@ use std::io::{BufRead, Write, stdin};
 
 use anyhow::Result;
 use jiff::tz::TimeZone;
-use kailash_core::time_text::{DateOrder, ParsedTime, parse_zone};
-use kailash_edge::anomaly::Detector;
+use kailash_core::time_text::{DateOrder, ParsedTime};
+use kailash_edge::anomaly::{Detector, DetectorSettings};
 use kailash_nodes::data::table::DateFormat;
 
 use crate::cli::{
@@ -15,9 +15,12 @@ use crate::cli::{
 
 /// Scores the lines of stdin until it ends. An invalid line is reported on stderr and scores 0, because the caller
 /// waits for one response per line.
-pub(super) fn detect(mut detector: Detector, columns: &SeriesColumns) -> Result<()> {
+pub(super) fn detect(
+    mut detector: Detector,
+    settings: &DetectorSettings,
+    columns: &SeriesColumns,
+) -> Result<()> {
     warn_of_ignored_options(columns, &["timezone"])?;
-    let zone = columns.timezone().map_or(Ok(TimeZone::UTC), parse_zone)?;
     let mut previous = i64::MIN;
     let mut out = out();
     // Read bytes, not text: noise on a serial line must not stop the command.
@@ -25,9 +28,9 @@ pub(super) fn detect(mut detector: Detector, columns: &SeriesColumns) -> Result<
         let line = line?;
         let line = String::from_utf8_lossy(&line);
         let line = line.trim_end();
-        let reading = line
-            .split_once(',')
-            .and_then(|(time, value)| Some((parse_micros(time.trim(), &zone, previous)?, value.trim())));
+        let reading = line.split_once(',').and_then(|(time, value)| {
+            Some((parse_micros(time.trim(), &settings.zone, previous)?, value.trim()))
+        });
         let score = match reading {
             Some((at, value)) => {
                 previous = at;
@@ -35,7 +38,7 @@ pub(super) fn detect(mut detector: Detector, columns: &SeriesColumns) -> Result<
                 if number.is_nan() && !value.is_empty() {
                     writeln!(err(), "`{value}` is not a number, and is treated as missing")?;
                 }
-                detector.observe(at, number).score
+                detector.assess(at, number, settings).score
             }
             None => {
                 writeln!(err(), "`{line}` is not TIME,VALUE")?;
@@ -66,6 +69,8 @@ fn parse_micros(text: &str, zone: &TimeZone, previous: i64) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
+    use kailash_core::time_text::parse_zone;
+
     use super::*;
 
     #[test]

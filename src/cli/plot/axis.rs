@@ -87,6 +87,17 @@ pub(super) fn downsample(points: &[(i64, f64)], columns: usize) -> Vec<(i64, f64
     columns.collect()
 }
 
+/// Reduces a band to its widest extent in each of `columns`.
+pub(super) fn downsample_band(band: &[(i64, f64, f64)], columns: usize) -> Vec<(i64, f64, f64)> {
+    let columns = band.chunks(band.len().div_ceil(columns).max(1));
+    let corners = columns.flat_map(|column| {
+        let low = column.iter().map(|(_, low, _)| *low).fold(f64::MAX, f64::min);
+        let high = column.iter().map(|(.., high)| *high).fold(f64::MIN, f64::max);
+        column.first().into_iter().chain(column[1..].last()).map(move |(at, ..)| (*at, low, high))
+    });
+    corners.collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,7 @@ use plotters::{
 
 use super::{
     PlotPanel,
-    axis::{clamp_value, downsample, format_time, format_value, range, time_ticks},
+    axis::{clamp_value, downsample, downsample_band, format_time, format_value, range, time_ticks},
 };
 
 /// The width of a plot, and the height of a panel of weight 1, in pixels.
@@ -74,8 +74,10 @@ fn draw_panel(area: &SvgArea<'_>, panel: &PlotPanel<'_>, (from, to): (i64, i64))
         .y_label_formatter(&|at| format_value(*at, high - low))
         .draw()?;
     if !panel.band.is_empty() {
-        let upper = panel.band.iter().map(|(at, _, high)| (*at, clamp_value(*high)));
-        let lower = panel.band.iter().rev().map(|(at, low, _)| (*at, clamp_value(*low)));
+        // Wider columns keep the band of a short peak visible behind its line.
+        let band = downsample_band(&panel.band, WIDTH as usize / 3);
+        let upper = band.iter().map(|(at, _, high)| (*at, clamp_value(*high)));
+        let lower = band.iter().rev().map(|(at, low, _)| (*at, clamp_value(*low)));
         let shape: Vec<_> = upper.chain(lower).collect();
         chart.draw_series([Polygon::new(shape, BLUE.mix(0.15))])?;
     }
