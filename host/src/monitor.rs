@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use kailash_core::Result;
 use kailash_edge::{
     data::DataService,
-    monitor::{Detectors, LOCAL, Monitoring, alerts::AlertSettings},
+    monitor::{LOCAL, Monitoring, alerts::AlertSettings},
 };
 use kailash_host_base::{
     config::Config,
@@ -41,7 +41,7 @@ const TICK_INTERVAL: Duration = Duration::from_secs(15);
 /// Another process has locked the folder.
 pub(crate) async fn open(config: &Config, unusable: &UnusableFiles) -> Result<Monitoring> {
     let folder = config.host.data.join("monitor");
-    let detectors = || Some(Detectors::with_deep(config.monitor.deep.clone()));
+    let detectors = || Some(config.monitor.detectors());
     let settings = || {
         let mut settings = config.monitor.settings();
         if config.edge.is_some() {

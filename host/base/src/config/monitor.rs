@@ -2,10 +2,14 @@
 
 use std::path::PathBuf;
 
+use jiff::tz::TimeZone;
 use kailash_core::{Error, Result};
-use kailash_edge::monitor::{
-    MonitorSettings, alerts::AlertSettings, collect::usable_memory, health::HealthSettings,
-    series::StoreSettings,
+use kailash_edge::{
+    anomaly::DetectorSettings,
+    monitor::{
+        Detectors, MonitorSettings, alerts::AlertSettings, collect::usable_memory, health::HealthSettings,
+        series::StoreSettings,
+    },
 };
 use kailash_nodes::SecretRef;
 use serde::{Deserialize, Serialize};
@@ -34,11 +38,15 @@ pub struct MonitorSection {
     /// 256 MiB, or an eighth of the memory that the host may use if that is less.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_memory_bytes: Option<usize>,
-    /// Metrics that get more detailed anomaly detection, which takes about 5 KB per series instead of 2 KB.
+    /// Metrics that get more detailed anomaly detection, which takes 16 KB per series instead of 4 KB.
     ///
     /// The config key is `monitor.detailed`; `monitor.deep` is its former name.
     #[serde(alias = "detailed", skip_serializing_if = "Vec::is_empty")]
     pub deep: Vec<String>,
+    /// Accepted number of false anomaly alerts a week for each series. By default, an ordinary series has less than one
+    /// in 10,000 samples.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub false_alarms_per_week: Option<f64>,
     /// Workflow that the host starts for each alert, with those of the inputs `message`, `host` and `alert` that it declares.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub workflow: Option<String>,
@@ -61,6 +69,7 @@ impl Default for MonitorSection {
             keep_days: 1,
             max_memory_bytes: None,
             deep: Vec::new(),
+            false_alarms_per_week: None,
             workflow: None,
             webhook: None,
             webhook_token: None,
@@ -84,6 +93,11 @@ impl MonitorSection {
                 "max_memory_bytes",
                 "the memory for samples must be at least 1 MiB",
             ),
+            (
+                self.false_alarms_per_week.is_none_or(|alarms| alarms.is_finite() && alarms > 0.0),
+                "false_alarms_per_week",
+                "the number of false alarms must be greater than 0",
+            ),
         ];
         match bounds.into_iter().find(|(is_valid, ..)| !is_valid) {
             Some((_, key, message)) => {
@@ -91,6 +105,13 @@ impl MonitorSection {
             }
             None => Ok(()),
         }
+    }
+
+    /// Returns the anomaly detectors. The nightly jobs of a machine follow its own time zone.
+    #[doc(hidden)]
+    pub fn detectors(&self) -> Detectors {
+        let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
+        Detectors::with_settings(self.deep.clone(), DetectorSettings::new(zone, self.false_alarms_per_week))
     }
 
     /// Converts the section to the settings of the monitor.

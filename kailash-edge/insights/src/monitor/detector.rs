@@ -1,7 +1,9 @@
 //! The interface between the monitor and anomaly detectors.
 
+use std::sync::Arc;
+
 use super::series::SeriesKey;
-use crate::anomaly;
+use crate::anomaly::{self, DetectorSettings};
 
 /// A detector's result for one value.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -19,6 +21,12 @@ pub trait Detector: Send {
 
     /// Returns the lowest score that is an anomaly.
     fn alarm(&self) -> f64;
+
+    /// Returns the built-in model, if the detector has one. The monitor keeps it across restarts.
+    #[doc(hidden)]
+    fn model_mut(&mut self) -> Option<&mut anomaly::Detector> {
+        None
+    }
 }
 
 /// Creates the detector of a series.
@@ -42,14 +50,24 @@ impl Detectors {
     }
 
     /// Uses fast detectors for the first 10,000 series. Series of the metrics in `deep` get more accurate detectors,
-    /// which use about 5 KB instead of 2 KB.
+    /// which use 16 KB instead of 4 KB.
     #[must_use]
     pub fn with_deep(deep: Vec<String>) -> Self {
+        Self::with_settings(deep, DetectorSettings::default())
+    }
+
+    /// Like [`Detectors::with_deep`], with `settings` for all series.
+    #[must_use]
+    pub fn with_settings(deep: Vec<String>, settings: DetectorSettings) -> Self {
+        let settings = Arc::new(settings);
         Self::new(10_000, move |key| {
             let is_deep = deep.iter().any(|metric| metric == key.metric());
             let quality =
                 if is_deep { anomaly::DetectorQuality::Deep } else { anomaly::DetectorQuality::Fast };
-            Box::new(anomaly::Detector::new(quality))
+            Box::new(SeriesDetector {
+                model: anomaly::Detector::new(quality),
+                settings: Arc::clone(&settings),
+            })
         })
     }
 
@@ -65,13 +83,35 @@ impl Default for Detectors {
     }
 }
 
+struct SeriesDetector {
+    model: anomaly::Detector,
+    settings: Arc<DetectorSettings>,
+}
+
+impl Detector for SeriesDetector {
+    fn observe(&mut self, at: i64, value: f64) -> Judgement {
+        explain(self.model.assess(at, value, &self.settings))
+    }
+
+    fn alarm(&self) -> f64 {
+        anomaly::ALARM
+    }
+
+    fn model_mut(&mut self) -> Option<&mut anomaly::Detector> {
+        Some(&mut self.model)
+    }
+}
+
+fn explain(assessment: anomaly::Assessment) -> Judgement {
+    Judgement {
+        score: assessment.score,
+        reason: assessment.alarm.map(|alarm| alarm.explanation).unwrap_or_default(),
+    }
+}
+
 impl Detector for anomaly::Detector {
     fn observe(&mut self, at: i64, value: f64) -> Judgement {
-        let judgement = self.observe(at, value);
-        Judgement {
-            score: judgement.score,
-            reason: judgement.reason.map(|reason| reason.to_string()).unwrap_or_default(),
-        }
+        explain(self.assess(at, value, &DetectorSettings::default()))
     }
 
     fn alarm(&self) -> f64 {

@@ -25,6 +25,7 @@ use super::{
     collect::Collector,
     journal::{JournalStorage, MIN_VALID_CLOCK, RestoredMonitor},
     queries::read_batched,
+    saved_detectors::SavedDetectors,
 };
 
 /// The edge name of the host's own machine when the caller gives none.
@@ -36,6 +37,9 @@ const MAX_WATCHES: usize = 16;
 /// Time to wait for collector threads to stop. A thread that reads an unresponsive disk may never stop.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The time between two saves of the detectors, in microseconds.
+const DETECTOR_SAVE_INTERVAL: u64 = 3_600_000_000;
+
 /// A handle to the monitor of a host.
 #[derive(Clone)]
 pub struct Monitoring(Arc<SyncBox<Inner>>);
@@ -46,7 +50,9 @@ struct Inner {
     clock_offset: i64,
     monitor: Mutex<Monitor>,
     /// The journal, if the monitor is persistent. The lock serializes writes.
-    storage: tokio::sync::Mutex<Option<JournalHandle>>,
+    storage: Arc<tokio::sync::Mutex<Option<JournalHandle>>>,
+    /// When the detectors were saved; `i64::MIN` if the next write must save them.
+    detectors_saved: Mutex<i64>,
     /// Collector threads by edge name.
     watches: Mutex<BTreeMap<String, CollectorThread>>,
 }
@@ -165,7 +171,10 @@ impl Monitoring {
             clock: Arc::new(SystemClock::default()),
             clock_offset,
             monitor: Mutex::new(monitor),
-            storage: tokio::sync::Mutex::new(storage),
+            storage: Arc::new(tokio::sync::Mutex::new(storage)),
+            detectors_saved: Mutex::new(
+                SystemClock::default().now().unix_micros().saturating_add(clock_offset),
+            ),
             watches: Mutex::default(),
         })))
     }
@@ -238,9 +247,12 @@ impl Monitoring {
         self.stop_where(|name, watch| !watch.is_permanent && edge.is_none_or(|edge| edge == name))
     }
 
-    /// Stops all watches. Returns whether any was stopped. Blocks for at most one second.
+    /// Stops all watches, and makes the next [`write`](Self::write) save the detectors. Returns whether any watch was
+    /// stopped. Blocks for at most one second.
     pub fn end(&self) -> bool {
-        self.stop_where(|_, _| true)
+        let any_stopped = self.stop_where(|_, _| true);
+        *self.0.detectors_saved.locked() = i64::MIN;
+        any_stopped
     }
 
     fn stop_where(&self, predicate: impl Fn(&str, &CollectorThread) -> bool) -> bool {
@@ -275,8 +287,8 @@ impl Inner {
     }
 
     async fn write(&self) -> Result<()> {
-        let mut storage = self.storage.lock().await;
-        let Some(storage) = &mut *storage else { return Ok(()) };
+        let mut guard = Arc::clone(&self.storage).lock_owned().await;
+        let Some(storage) = &mut *guard else { return Ok(()) };
         let journal = storage.ensure_open().await?;
         let flush = self.monitor.locked().flush(self.now());
         let flush =
@@ -285,7 +297,19 @@ impl Inner {
         if written.is_err() {
             self.monitor.locked().flush_failed();
         }
-        written
+        written?;
+        if self.now().abs_diff(*self.detectors_saved.locked()) < DETECTOR_SAVE_INTERVAL {
+            return Ok(());
+        }
+        *self.detectors_saved.locked() = self.now();
+        let detectors = SavedDetectors::copy_from(&mut self.monitor.locked());
+        let folder = storage.folder.clone();
+        // The job holds the lock, so that no second write starts if this one is cancelled.
+        let saved = tokio::task::spawn_blocking(move || {
+            let _guard = guard;
+            detectors.write(&folder)
+        });
+        saved.await.map_err(|error| Error::internal(error.to_string()))?
     }
 
     fn record(&self, edge_node: &str, collector: &mut Collector) {

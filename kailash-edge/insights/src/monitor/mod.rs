@@ -26,6 +26,7 @@ pub mod limits;
 mod metric;
 mod overrides;
 mod queries;
+mod saved_detectors;
 pub mod series;
 mod series_state;
 pub mod sketch;

@@ -10,7 +10,10 @@ use kailash_core::{
     log::{Folder, LogSettings, SegmentLog, disk_error},
 };
 
-use super::{super::Monitor, Flush, Replay};
+use super::{
+    super::{Monitor, saved_detectors},
+    Flush, Replay,
+};
 
 /// The on-disk log of a monitor's journal.
 pub struct JournalStorage {
@@ -71,6 +74,7 @@ impl JournalStorage {
         }
         let now = replay.time(now);
         let mut monitor = replay.finish(now);
+        let damage = damage.or(saved_detectors::restore(&mut monitor, folder).err());
         monitor.keep_journal();
         Ok(RestoredMonitor { monitor, kept: Self { log, round_start: None }, damage, now })
     }
