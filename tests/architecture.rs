@@ -28,7 +28,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("kailash-insights", &["kailash-core"]),
     ("kailash-edge", &["kailash-cluster", "kailash-functions", "kailash-insights"]),
     ("kailash-nodes-kit", &["kailash-core"]),
-    ("kailash-nodes-data", &["kailash-nodes-kit"]),
+    ("kailash-nodes-data", &["kailash-insights", "kailash-nodes-kit"]),
     ("kailash-nodes-net", &["kailash-nodes-kit"]),
     ("kailash-nodes-python", &["kailash-nodes-kit"]),
     ("kailash-nodes-sql", &["kailash-nodes-kit"]),

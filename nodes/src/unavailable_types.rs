@@ -19,6 +19,7 @@ const BY_FEATURE: &[(&str, &[&str])] = &[
             "ResourceOptimizer",
         ],
     ),
+    ("edge", &["Detect", "Forecast"]),
     ("edge,sql", &["EdgeModel"]),
     ("gateway", &["Gateway"]),
     ("gateway,http", &["HTTPRequests", "HTTPReply"]),

@@ -4,6 +4,8 @@
 
 pub mod data;
 mod keyed;
+#[cfg(feature = "series")]
+mod series;
 pub mod stream;
 
 use kailash_core::{Registry, Result};
@@ -14,5 +16,7 @@ use kailash_core::{Registry, Result};
 /// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     data::register(registry)?;
+    #[cfg(feature = "series")]
+    series::register(registry)?;
     stream::register(registry)
 }

@@ -25,8 +25,8 @@ const EXAMPLES: &[&[(&str, &str)]] = &[
     },
     #[cfg(feature = "edge")]
     embed! {
-        EdgeAffinity EdgeCoordination EdgeData EdgeMigration EdgeMonitoring EdgeStateMachine EdgeWarming
-        ResourceAnalyzer ResourceOptimizer ResourceScaler
+        Detect EdgeAffinity EdgeCoordination EdgeData EdgeMigration EdgeMonitoring EdgeStateMachine EdgeWarming
+        Forecast ResourceAnalyzer ResourceOptimizer ResourceScaler
     },
     #[cfg(all(feature = "edge", feature = "sql"))]
     embed! { EdgeModel },

@@ -34,6 +34,9 @@ pub(crate) struct Event<'e> {
 pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
     type State: Send;
 
+    /// The number of timers after which their items are emitted, and other tasks get their turn.
+    const TIMER_BATCH: usize = 1024;
+
     /// Returns what must be the same for stored states to mean the same.
     fn settings(&self) -> Value;
 
@@ -53,6 +56,11 @@ pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
     /// Returns the states of the keys that exist before their first item.
     fn initial(&self, _now: Micros) -> Vec<(Key, Self::State)> {
         Vec::new()
+    }
+
+    /// Called once, before any state exists. An error fails the node instead of its items.
+    fn start(&mut self, _cx: &Context) -> Result<()> {
+        Ok(())
     }
 
     /// Called before each batch and each wake.
@@ -76,7 +84,19 @@ pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
 
     fn encode(&self, state: &Self::State) -> Result<Value>;
 
-    fn decode(&self, stored: &Value) -> Option<Self::State>;
+    /// Reads a state that has no snapshot.
+    fn decode(&self, _stored: &Value) -> Option<Self::State> {
+        None
+    }
+
+    /// Returns a large part of `state` that [`KeyedLogic::encode`] leaves out, whenever it must be stored again.
+    fn take_snapshot(&self, _state: &mut Self::State) -> Result<Option<Value>> {
+        Ok(None)
+    }
+
+    fn decode_with_snapshot(&self, _stored: &Value, _snapshot: &Value) -> Result<Option<Self::State>> {
+        Ok(None)
+    }
 }
 
 /// [`KeyedLogic::encode`] for a state that serde can write.

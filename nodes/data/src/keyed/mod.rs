@@ -29,6 +29,12 @@ pub(crate) use self::{
 /// configs refuse unknown fields.
 macro_rules! keyed_config {
     ($(#[$meta:meta])* $visibility:vis struct $name:ident { $($fields:tt)* }) => {
+        keyed_config! {
+            $(#[$meta])* $visibility struct $name { $($fields)* }
+            max_keys = "crate::keyed::default_max_keys"
+        }
+    };
+    ($(#[$meta:meta])* $visibility:vis struct $name:ident { $($fields:tt)* } max_keys = $max_keys:tt) => {
         $(#[$meta])*
         #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
         #[serde(deny_unknown_fields)]
@@ -49,7 +55,7 @@ macro_rules! keyed_config {
             #[serde(default)]
             expire: Option<$crate::keyed::Seconds>,
             /// The maximum number of keys. An item with a further key fails.
-            #[serde(default = "crate::keyed::default_max_keys")]
+            #[serde(default = $max_keys)]
             max_keys: usize,
         }
 

@@ -27,8 +27,6 @@ const SETTINGS_KEY: &str = "settings";
 const PROGRESS_KEY: &str = "progress";
 /// How long timers wait after a restart, so that items which have waited in links and brokers can still cancel them.
 const RESTART_GRACE: Micros = 2_000_000;
-/// The number of timers after which their items are emitted.
-const BATCH_SIZE: usize = 1024;
 
 /// The parameters that all keyed nodes have.
 #[derive(Clone, Debug)]
@@ -81,6 +79,7 @@ impl KeyedSettings {
         let on_list = move |mut inputs: Inputs, cx: Context| {
             let mut stage = list_factory.stage();
             async move {
+                stage.table.logic.start(&cx)?;
                 stage.table.logic.prepare(&cx).await?;
                 if !stage.has_event_time() && stage.table.logic.needs_time() {
                     let error = Error::invalid(
@@ -110,8 +109,10 @@ impl<L: KeyedLogic> KeyedFactory<L> {
 }
 
 impl<L: KeyedLogic> StageFactory for KeyedFactory<L> {
-    fn open(&self, _: Inputs, _: &Context) -> Result<Box<dyn Stage>> {
-        Ok(self.stage())
+    fn open(&self, _: Inputs, cx: &Context) -> Result<Box<dyn Stage>> {
+        let mut stage = self.stage();
+        stage.table.logic.start(cx)?;
+        Ok(stage)
     }
 
     fn is_keyed(&self) -> bool {
@@ -210,10 +211,10 @@ impl<L: KeyedLogic> KeyedStage<L> {
         Ok((key, time))
     }
 
-    /// Fires up to [`BATCH_SIZE`] due timers. Returns whether there may be more.
+    /// Fires up to [`KeyedLogic::TIMER_BATCH`] due timers. Returns whether there may be more.
     fn fire_batch(&mut self) -> bool {
         let watermark = self.timeline.watermark;
-        (0..BATCH_SIZE).all(|_| self.table.fire_next(watermark, &mut self.emitted))
+        (0..L::TIMER_BATCH).all(|_| self.table.fire_next(watermark, &mut self.emitted))
     }
 
     /// Adds the items of `batch`, each after the timers that it makes due. Returns false if it has stopped after many
@@ -308,6 +309,7 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
             self.add_items(&mut batch, now, is_live)
         }) {
             self.emit(cx, out).await?;
+            tokio::task::yield_now().await;
         }
         for (item, error) in batch.failed {
             out.leave_out(item, error).await?;
@@ -326,7 +328,9 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
         self.table.logic.prepare(cx).await?;
         let now = self.read_clock(cx);
         self.timeline.advance(now);
-        reporting(cx, || self.fire_batch());
+        if reporting(cx, || self.fire_batch()) {
+            tokio::task::yield_now().await;
+        }
         self.save(cx)?;
         self.emit(cx, out).await
     }
@@ -340,11 +344,12 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
         let mut keys = self.table.take_all().peekable();
         while keys.peek().is_some() {
             reporting(cx, || {
-                for (key, state) in keys.by_ref().take(BATCH_SIZE) {
+                for (key, state) in keys.by_ref().take(L::TIMER_BATCH) {
                     self.table.logic.on_end(state, &key, &mut self.emitted);
                 }
             });
             self.emit(cx, out).await?;
+            tokio::task::yield_now().await;
         }
         Ok(Outputs::default())
     }

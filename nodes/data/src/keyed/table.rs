@@ -10,8 +10,9 @@ use kailash_core::{
 
 use super::{Emitted, Event, Key, KeyedLogic, Micros};
 
-/// The prefix of the state keys. The JSON of a key follows it.
+/// The prefixes of the state keys. The JSON of a key follows them.
 const KEY_PREFIX: &str = "key/";
+const SNAPSHOT_PREFIX: &str = "snapshot/";
 const NEVER: Micros = Micros::MAX;
 
 struct KeyEntry<S> {
@@ -130,11 +131,18 @@ impl<L: KeyedLogic> KeyTable<L> {
             return Ok(false);
         };
         for key in changed.drain() {
-            let name = format!("{KEY_PREFIX}{}", key.to_value().to_json()?);
-            match self.entries.get(&key).and_then(|entry| Some((entry.seen, entry.state.as_ref()?))) {
-                Some((seen, own)) => state.set(name, Value::list(vec![seen.into(), self.logic.encode(own)?])),
-                None => drop(state.remove(&name)),
+            let json = key.to_value().to_json()?;
+            let name = format!("{KEY_PREFIX}{json}");
+            let snapshot_name = || format!("{SNAPSHOT_PREFIX}{json}");
+            let Some(KeyEntry { state: Some(own), seen, .. }) = self.entries.get_mut(&key) else {
+                state.remove(&name);
+                state.remove(&snapshot_name());
+                continue;
+            };
+            if let Some(snapshot) = self.logic.take_snapshot(own)? {
+                state.set(snapshot_name(), snapshot);
             }
+            state.set(name, Value::list(vec![(*seen).into(), self.logic.encode(own)?]));
         }
         Ok(true)
     }
@@ -147,8 +155,11 @@ impl<L: KeyedLogic> KeyTable<L> {
     pub(super) fn restore(&mut self, state: &StageState) -> Result<()> {
         for (name, stored) in state.iter() {
             let Some(key) = name.strip_prefix(KEY_PREFIX) else { continue };
-            let entry = match stored.as_list() {
-                Some([seen, own]) => seen.as_i64().zip(self.logic.decode(own)),
+            let entry = match (stored.as_list(), state.get(&format!("{SNAPSHOT_PREFIX}{key}"))) {
+                (Some([seen, own]), None) => seen.as_i64().zip(self.logic.decode(own)),
+                (Some([seen, own]), Some(snapshot)) => {
+                    seen.as_i64().zip(self.logic.decode_with_snapshot(own, snapshot)?)
+                }
                 _ => None,
             };
             let (seen, own) =

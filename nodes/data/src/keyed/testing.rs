@@ -118,13 +118,16 @@ impl DrivenStage {
         self.checkpoint();
     }
 
-    pub(crate) fn checkpoint(&mut self) {
-        for (key, value) in self.stage.state().map(|state| state.take_changes()).unwrap_or_default() {
+    /// Returns the values that it has written.
+    pub(crate) fn checkpoint(&mut self) -> Vec<Value> {
+        let changes = self.stage.state().map(|state| state.take_changes()).unwrap_or_default();
+        for (key, value) in changes.clone() {
             match value {
                 Some(value) => self.saved.insert(key, value),
                 None => self.saved.remove(&key),
             };
         }
+        changes.into_iter().filter_map(|(_, value)| value).collect()
     }
 
     /// Processes a batch without a checkpoint.

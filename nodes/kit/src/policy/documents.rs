@@ -58,6 +58,7 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
             &[("file_path", Write)]
         }
         "JSONLinesLog" => &[("folder", Write)],
+        "Forecast" => &[("holidays", Read)],
         "MoveFile" => &[("file", Write), ("to", Write)],
         "CopyFile" => &[("file", Read), ("to", Write)],
         "DeleteFile" => &[("file", Write)],

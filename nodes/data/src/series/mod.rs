@@ -1,0 +1,43 @@
+//! Nodes that learn a time series for each key: `Detect` and `Forecast`.
+
+mod detect;
+mod forecast;
+mod logged_model;
+#[cfg(test)]
+mod tests;
+
+use kailash_core::{
+    Registry, Result,
+    comparison::{as_number, not_a_number},
+    expr::Expr,
+};
+use kailash_nodes_kit::field::ITEM;
+
+use crate::keyed::{Event, KeyedSettings, TimeBase};
+
+pub(crate) fn register(registry: &mut Registry) -> Result<()> {
+    registry.register_replaceable::<detect::Detect>()?;
+    registry.register_replaceable::<forecast::Forecast>()
+}
+
+/// A model takes a thousand times the memory of other states.
+fn default_max_keys() -> usize {
+    10_000
+}
+
+/// Daily patterns follow the wall clock, also after it was set.
+fn on_wall_clock(mut settings: KeyedSettings) -> KeyedSettings {
+    if matches!(settings.time, TimeBase::Steady) {
+        settings.time = TimeBase::Wall;
+    }
+    settings
+}
+
+/// Returns the number that `expression` reads from an item, or NaN for null and for an empty cell.
+fn read_number(expression: &Expr, event: Event<'_>) -> Result<f64> {
+    let value = expression.eval_item(ITEM, &event.item.value)?;
+    if value.is_null() || value.as_str().is_some_and(|text| text.trim().is_empty()) {
+        return Ok(f64::NAN);
+    }
+    as_number(&value).and_then(|number| number.as_f64()).ok_or_else(|| not_a_number("state.value", &value))
+}
