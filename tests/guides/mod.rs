@@ -171,6 +171,7 @@ macro_rules! guides {
 
 guides! {
     mod pages {
+        anomalies_works_as_written: "anomalies.md";
         apply_works_as_written: "apply.md";
         architecture_works_as_written: "architecture.md";
         artifacts_works_as_written: "artifacts.md";
