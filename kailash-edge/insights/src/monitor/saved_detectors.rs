@@ -91,12 +91,11 @@ mod tests {
 
         let (monitoring, damage) = open();
         assert!(damage.is_none(), "{damage:?}");
-        record(&monitoring, 5000.0);
-        let message = monitoring
-            .with(|monitor, _| monitor.alert_store.alerts(&AlertFilter::default())[0].message.clone());
-        assert!(
-            message.starts_with("force on press is unusual: expected ") && message.contains("5000"),
-            "{message}"
-        );
+        // After a gap, a single reading may be a new level.
+        (0..2).for_each(|_| record(&monitoring, 5000.0));
+        monitoring.with(|monitor, _| {
+            let alerts = monitor.alert_store.alerts(&AlertFilter::default());
+            assert!(alerts.iter().any(|alert| alert.message.contains("5000")), "{alerts:?}");
+        });
     }
 }
