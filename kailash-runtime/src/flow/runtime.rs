@@ -135,6 +135,13 @@ impl FlowRuntime {
         Self { clock, test_hooks: Some((bodies, observer)), ..Self::new(services) }
     }
 
+    /// Replaces the clock. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_clock(self, clock: Arc<dyn Clock>) -> Self {
+        Self { clock, ..self }
+    }
+
     /// Turns the runtime of a test into that of a replay. The bodies of `stand_ins` are sources, whatever leads to them,
     /// and each start sends the gates of its links to `gates`. Not a stable interface.
     #[doc(hidden)]

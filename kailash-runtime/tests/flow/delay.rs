@@ -1,9 +1,9 @@
 //! Suspending nodes such as `Delay` hold their items until they are due.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use kailash_core::{
-    exec::FlowOptions,
+    exec::{Clock, FlowOptions, Monotonic, Timestamp},
     node::{Context, Inputs, Outcome, Wake},
     workflow::{CycleDraft, Params, Qos},
 };
@@ -14,7 +14,7 @@ use kailash_runtime::{
 use kailash_test_support::wait::wait_until;
 
 use super::{
-    bodies::{ItemLog, count, record_items, run},
+    bodies::{ItemLog, count, record_items},
     durable::steps,
 };
 
@@ -31,6 +31,26 @@ fn delay(millis: fn(u64) -> u64) -> TestNode {
     TestNode::inline(body).required(&["x"]).suspending()
 }
 
+/// Follows the paused executor. Beside that, the system's clock would seem to drift by the time that a test computes.
+struct PausedClock(tokio::time::Instant);
+
+impl Clock for PausedClock {
+    fn now(&self) -> Timestamp {
+        Timestamp::from_unix_millis(0).after(self.0.elapsed())
+    }
+
+    fn monotonic(&self) -> Monotonic {
+        Monotonic::default().after(self.0.elapsed())
+    }
+}
+
+async fn run(flow: &TestWorkflow) {
+    let runtime =
+        FlowRuntime::new(flow.services()).with_clock(Arc::new(PausedClock(tokio::time::Instant::now())));
+    let started = runtime.start(&flow.workflow(), &Params::new()).expect("it starts");
+    tokio::time::timeout(Duration::from_secs(60), started.wait()).await.expect("it ends").expect("it runs");
+}
+
 async fn run_through(node: TestNode, items: i64) -> Vec<i64> {
     let seen = ItemLog::default();
     let mut flow = TestWorkflow::new();
@@ -38,7 +58,7 @@ async fn run_through(node: TestNode, items: i64) -> Vec<i64> {
         .node("delay", node)
         .node("see", record_items(&seen, Duration::ZERO));
     flow.stream("count.out", "delay.x").stream("delay.out", "see.items");
-    run(&flow).await.expect("it runs");
+    run(&flow).await;
     seen.numbers()
 }
 
@@ -46,7 +66,7 @@ async fn run_through(node: TestNode, items: i64) -> Vec<i64> {
 async fn items_wait_concurrently_and_keep_their_order() {
     let started = tokio::time::Instant::now();
     assert_eq!(run_through(delay(|_| 10_000), 5000).await, (1..=5000).collect::<Vec<_>>());
-    assert!((9..20).contains(&started.elapsed().as_secs()), "{:?}", started.elapsed());
+    assert_eq!(started.elapsed().as_secs(), 10);
 }
 
 #[tokio::test(start_paused = true)]
@@ -70,7 +90,7 @@ async fn a_cycle_does_not_end_while_items_wait_on_it() {
     flow.node("delay", delay(|_| 1000)).node("see", record_items(&seen, Duration::ZERO));
     flow.stream("count.out", "halve.x").stream("halve.odd", "see.items").stream("halve.even", "delay.x");
     flow.back("delay.out", "halve.x", CycleDraft::default());
-    run(&flow).await.expect("it runs");
+    run(&flow).await;
     assert_eq!(seen.numbers(), [1, 3, 5, 7, 1, 3, 1, 1]);
 }
 
@@ -102,5 +122,5 @@ async fn a_node_that_waits_for_a_signal_fails_the_flow() {
     let waits = TestNode::inline(|_, _| Ok(Outcome::Suspend(Wake::Signal("go".into()))));
     flow.node("count", count(3, Duration::ZERO)).node("waits", waits.required(&["x"]).suspending());
     flow.stream("count.out", "waits.x");
-    assert_eq!(run(&flow).await.expect_err("a flow receives no signals").code(), "flow.stage");
+    assert_eq!(super::bodies::run(&flow).await.expect_err("a flow receives no signals").code(), "flow.stage");
 }

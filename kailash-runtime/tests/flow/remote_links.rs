@@ -266,13 +266,15 @@ async fn node_waits_for_its_upstream_node_to_restart() {
     let see = start_standalone(&flow, "see", folder.path());
     let first = start_standalone(&flow, "count", folder.path());
     wait_for_items(&see, 100).await;
+    let control = first.control();
     stop(first).await;
-    let before = seen.numbers();
-    assert!(before.iter().copied().eq(1..=before.len() as i64), "the items in flight arrived");
+    // The last of them may still wait in the link of `see`.
+    let emitted = control.stats()[0].given.cast_signed();
+    drop(control);
     let second = start_standalone(&flow, "count", folder.path());
     let ended =
         tokio::time::timeout(Duration::from_secs(60), async { tokio::join!(second.wait(), see.wait()) });
     let (second, see) = ended.await.expect("they end");
     second.and(see).expect("they end without an error");
-    assert_eq!(seen.numbers()[before.len()..], (1..=1000).collect::<Vec<_>>());
+    assert_eq!(seen.numbers(), (1..=emitted).chain(1..=1000).collect::<Vec<_>>());
 }
