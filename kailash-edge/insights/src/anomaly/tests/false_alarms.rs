@@ -25,19 +25,30 @@ fn alarm_rows(assessments: impl Iterator<Item = Assessment>) -> Vec<usize> {
     assessments.enumerate().filter_map(|(row, assessment)| assessment.alarm.map(|_| row)).collect()
 }
 
+/// Checks every `step`th kind.
+fn assert_one_alarm_in_10_000_at_most(quality: DetectorQuality, step: usize) {
+    for (name, _) in KINDS.into_iter().step_by(step) {
+        // The first steps of each size look like any level shift.
+        let learning = if name == "steps" { 10_000 } else { 0 };
+        let count = |sampling| {
+            alarm_rows(assess(quality, None, series(name, sampling, 1000)).skip(learning).take(30_000)).len()
+        };
+        let counts = SAMPLING_SECONDS.map(count);
+        assert!(counts.iter().sum::<usize>() <= 3 * counts.len(), "{quality:?}, {name}: {counts:?}");
+    }
+}
+
 #[test]
-fn each_ordinary_kind_has_at_most_one_alarm_in_10_000_values() {
-    for quality in QUALITIES {
-        for (name, _) in KINDS {
-            // The first steps of each size look like any level shift.
-            let learning = if name == "steps" { 10_000 } else { 0 };
-            let count = |sampling| {
-                alarm_rows(assess(quality, None, series(name, sampling, 1000)).skip(learning).take(30_000))
-                    .len()
-            };
-            let counts = SAMPLING_SECONDS.map(count);
-            assert!(counts.iter().sum::<usize>() <= 3 * counts.len(), "{quality:?}, {name}: {counts:?}");
-        }
+fn ordinary_kinds_have_at_most_one_alarm_in_10_000_values() {
+    assert_one_alarm_in_10_000_at_most(DetectorQuality::Fast, 1);
+    assert_one_alarm_in_10_000_at_most(DetectorQuality::Deep, 7);
+}
+
+mod soak {
+    #[test]
+    #[ignore = "takes minutes in a development build"]
+    fn each_ordinary_kind_has_at_most_one_deep_alarm_in_10_000_values() {
+        super::assert_one_alarm_in_10_000_at_most(super::DetectorQuality::Deep, 1);
     }
 }
 
