@@ -18,6 +18,7 @@ use serde_json::Value;
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("base2histogram", &[]),
     ("first-run", &["kailash"]),
+    ("kailash-benches", &["kailash", "kailash-core", "kailash-functions", "kailash-sync"]),
     ("kailash-core", &[]),
     ("kailash-derive", &[]),
     ("kailash-test-support", &["kailash-core"]),

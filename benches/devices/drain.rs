@@ -6,18 +6,17 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use kailash_benches::report;
 use serde_json::json;
 
 use crate::{
     counters::cpu_seconds,
-    median,
     nats::{self, NatsServer},
     process::HostProcess,
     workload::{FILL_CONCURRENCY, cache_pipeline, execute_all, max_running, result_record},
 };
 
 const RESULTS: usize = 50_000;
-const ROUNDS: usize = 3;
 
 /// A round of the peer ends after this time, because it syncs each message separately.
 const PEER_ROUND_LIMIT: Duration = Duration::from_secs(3);
@@ -33,6 +32,10 @@ impl DrainRound {
         let results = results as f64;
         Self { results_per_second: results / elapsed.as_secs_f64(), cpu_us: cpu_seconds * 1e6 / results }
     }
+
+    fn report(&self, row: &str) {
+        report(row, &[("results/s", self.results_per_second), ("CPU µs of the server", self.cpu_us)]);
+    }
 }
 
 pub(crate) async fn measure() -> Result<()> {
@@ -41,40 +44,18 @@ pub(crate) async fn measure() -> Result<()> {
         anyhow::Ok((record.id.to_string(), record.encode()?))
     };
     let messages: Vec<_> = (0..RESULTS).map(message).collect::<Result<_>>()?;
-    let size = messages.iter().map(|(_, payload)| payload.len()).sum::<usize>() / RESULTS;
-    let peer = nats::version();
-
-    println!("\nDraining {RESULTS} results of {size} bytes; medians of {ROUNDS} rounds\n");
-    println!(
-        "| server | syncs before it acknowledges | results/s | server CPU for each |\n|---|---|---|---|"
-    );
-    for syncs in [true, false] {
-        let mut ours = Vec::new();
-        let mut theirs = Vec::new();
-        for _ in 0..ROUNDS {
-            ours.push(drain_to_hub(syncs).await?);
-            if peer.is_ok() {
-                theirs.push(publish_to_peer(syncs, &messages)?);
+    for (syncs, durability) in [(true, "synced"), (false, "not synced")] {
+        drain_to_hub(syncs).await?.report(&format!("a hub, {durability}"));
+        match nats::version(syncs) {
+            Ok(version) => publish_to_peer(syncs, &messages)?
+                .report(&format!("NATS JetStream, {durability} ({version})")),
+            Err(reason) => {
+                eprintln!("{reason}");
+                println!("NATS JetStream, {durability}\tskipped");
             }
         }
-        let rate = print_row("hub", syncs, &ours);
-        if let Ok(version) = &peer {
-            let peer_rate = print_row(&format!("NATS JetStream {version}"), syncs, &theirs);
-            println!("| hub / JetStream | | {:.2} | |", rate / peer_rate);
-        }
-    }
-    if let Err(reason) = peer {
-        println!("\nJetStream was NOT measured: {reason}");
     }
     Ok(())
-}
-
-/// Returns the rate that it prints.
-fn print_row(name: &str, syncs: bool, rounds: &[DrainRound]) -> f64 {
-    let rate = median(rounds.iter().map(|round| round.results_per_second).collect());
-    let cpu_us = median(rounds.iter().map(|round| round.cpu_us).collect());
-    println!("| {name} | {} | {rate:.0} | {cpu_us:.1} µs |", if syncs { "yes" } else { "no" });
-    rate
 }
 
 async fn drain_to_hub(syncs: bool) -> Result<DrainRound> {

@@ -8,13 +8,13 @@ use kailash::{
     host::uplink::{self, DeviceReport, LogPosition, RecordContent, Upload, UploadReply},
     value,
 };
+use kailash_benches::{percentile, report};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
     counters::{ResidentMemory, cpu_seconds},
     http::HttpConnection,
-    percentile,
     process::{HostProcess, add_device},
     workload::{PIPELINE, VERSION, record, result_record},
 };
@@ -25,7 +25,7 @@ const PACED_DEVICES: usize = 10_000;
 /// The part of an interval that is measured at the real pace.
 const PACED_TIME: Duration = Duration::from_secs(30);
 
-const SLOPE_STEPS: [usize; 3] = [10_000, 30_000, 100_000];
+const SLOPE_STEPS: [usize; 2] = [2000, 20_000];
 
 /// The number of concurrent requests when time is compressed.
 const CONCURRENCY: usize = 128;
@@ -132,7 +132,7 @@ pub(crate) async fn measure_at_real_pace() -> Result<()> {
         sleep_until(due).await;
         device.report(port).await.map(|()| due.elapsed().as_secs_f64() * 1e3)
     });
-    let mut latencies = try_join_all(reports).await?;
+    let latencies = try_join_all(reports).await?;
     let cpu = cpu_seconds(pid)? - cpu_before;
     let elapsed = started.elapsed().as_secs_f64();
     let memory = ResidentMemory::of(pid)?;
@@ -150,7 +150,7 @@ pub(crate) async fn measure_at_real_pace() -> Result<()> {
         memory.anonymous,
         (memory.anonymous - empty.anonymous) * 1e6 / PACED_DEVICES as f64,
     );
-    let [p50, p99] = [0.5, 0.99].map(|share| percentile(&mut latencies, share));
+    let [p50, p99] = [0.5, 0.99].map(|share| percentile(&latencies, share));
     println!("time to the reply: p50 {p50:.1} ms, p99 {p99:.1} ms");
     Ok(())
 }
@@ -158,10 +158,7 @@ pub(crate) async fn measure_at_real_pace() -> Result<()> {
 pub(crate) async fn measure_slope() -> Result<()> {
     let mut fleet = SimulatedFleet::start().await?;
     let pid = fleet.hub.pid();
-    println!("\nOne minute of reports, compressed: {CONCURRENCY} at a time, which share more transactions\n");
-    println!("| devices | time | uploads/s | CPU for each | resident | anonymous | for each added device |");
-    println!("|---|---|---|---|---|---|---|");
-    let mut previous = (0, ResidentMemory::of(pid)?);
+
     for size in SLOPE_STEPS {
         fleet.grow_to(size).await?;
         let cpu_before = cpu_seconds(pid)?;
@@ -170,15 +167,14 @@ pub(crate) async fn measure_slope() -> Result<()> {
         let cpu = cpu_seconds(pid)? - cpu_before;
         let elapsed = started.elapsed().as_secs_f64();
         let memory = ResidentMemory::of(pid)?;
-        println!(
-            "| {size} | {elapsed:.1} s | {:.0} | {:.0} µs | {:.1} MB | {:.1} MB | {:.0} bytes |",
-            size as f64 / elapsed,
-            cpu * 1e6 / size as f64,
-            memory.total(),
-            memory.anonymous,
-            (memory.anonymous - previous.1.anonymous) * 1e6 / (size - previous.0) as f64,
+        report(
+            format!("{size} devices"),
+            &[
+                ("uploads/s", size as f64 / elapsed),
+                ("CPU µs each", cpu * 1e6 / size as f64),
+                ("anonymous MB", memory.anonymous),
+            ],
         );
-        previous = (size, memory);
     }
     fleet.check_results().await
 }

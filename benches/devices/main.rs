@@ -1,15 +1,15 @@
 //! Benchmarks of a device and its hub, on loopback.
 //!
-//! `cargo bench --bench devices [-- PART...]` runs all parts by default:
+//! `bench-devices [PART...]` runs all parts by default:
 //!
 //! | part | measures | beside |
 //! |---|---|---|
 //! | `runs` | stored runs per second, in this process and over HTTP | syncs of 4 KiB |
 //! | `start` | the time from the start of the process to the first offline result, and idle memory | `kailash --version` |
 //! | `wear` | the bytes that a device writes for each result | one sync of 4 KiB |
-//! | `drain` | results per second from a full outbox into the hub | NATS JetStream, if `nats-server` 2.10 or later is on `PATH` |
+//! | `drain` | results per second from a full outbox into the hub | NATS JetStream, if `nats-server` is on `PATH`; with syncs, 2.10 or later |
 //! | `fleet` | the CPU time and memory of a hub whose 10,000 devices report every minute | |
-//! | `slope` | the same up to 100,000 devices, which report without pauses | |
+//! | `slope` | the same for 2,000 and 20,000 devices, which report without pauses | |
 //!
 //! The data is in the temporary folder, so `TMPDIR` selects the disk. A lost or doubled result fails the benchmark; a
 //! speed never does.
@@ -34,7 +34,7 @@ use anyhow::{Context, Result, bail};
 const PARTS: [&str; 6] = ["runs", "start", "wear", "drain", "fleet", "slope"];
 
 fn main() -> ExitCode {
-    let mut parts: Vec<String> = env::args().skip(1).filter(|argument| argument != "--bench").collect();
+    let mut parts: Vec<String> = env::args().skip(1).collect();
     if parts.is_empty() {
         parts.extend(PARTS.map(str::to_owned));
     }
@@ -64,15 +64,4 @@ async fn run(parts: &[String]) -> Result<()> {
         measured.with_context(|| format!("part `{part}`"))?;
     }
     Ok(())
-}
-
-fn median(mut samples: Vec<f64>) -> f64 {
-    percentile(&mut samples, 0.5)
-}
-
-/// Returns the percentile at `share` by the nearest rank.
-fn percentile(samples: &mut [f64], share: f64) -> f64 {
-    samples.sort_by(f64::total_cmp);
-    let rank = (share * samples.len() as f64).ceil() as usize;
-    samples.get(rank.saturating_sub(1)).copied().unwrap_or(f64::NAN)
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use kailash_core::testing::reserve_address;
+use kailash_benches::free_port;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
@@ -21,12 +21,15 @@ const WINDOW: usize = 4000;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the version of the `nats-server` on `PATH`, or the reason why it cannot be compared.
-pub(crate) fn version() -> Result<String> {
+pub(crate) fn version(syncs: bool) -> Result<String> {
     let output = Command::new("nats-server").arg("-v").output().context("`nats-server` is not on PATH")?;
     let text = String::from_utf8_lossy(&output.stdout);
     let version = text.trim().trim_start_matches("nats-server: v");
     let numbers: Vec<u32> = version.split('.').take(2).filter_map(|number| number.parse().ok()).collect();
-    ensure!(numbers[..] >= [2, 10][..], "`sync_interval` needs nats-server 2.10, and PATH has {version}");
+    ensure!(
+        !syncs || numbers[..] >= [2, 10][..],
+        "`sync_interval` needs nats-server 2.10, and PATH has {version}"
+    );
     Ok(version.to_owned())
 }
 
@@ -41,10 +44,10 @@ impl NatsServer {
     /// Starts a server that syncs before each acknowledgement, or only every two minutes, which is its default.
     pub(crate) fn start(syncs: bool) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let port = reserve_address().port();
+        let port = free_port()?;
         let file = folder.path().join("nats.conf");
-        let interval = if syncs { "always" } else { "2m" };
-        let store = format!("store_dir: \"{}\"\nsync_interval: \"{interval}\"", folder.path().display());
+        let interval = if syncs { "sync_interval: always" } else { "" };
+        let store = format!("store_dir: \"{}\"\n{interval}", folder.path().display());
         fs::write(&file, format!("listen: \"127.0.0.1:{port}\"\njetstream {{\n{store}\n}}\n"))?;
         let child = Command::new("nats-server").arg("-c").arg(file).stderr(Stdio::null()).spawn()?;
         Ok(Self { child, port, _folder: folder })

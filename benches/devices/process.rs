@@ -8,12 +8,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use kailash_core::testing::reserve_address;
+use kailash_benches::{free_port, program};
 use serde_json::json;
 
 use crate::http::HttpConnection;
-
-pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_kailash");
 
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -26,19 +24,19 @@ pub(crate) struct HostProcess {
 impl HostProcess {
     /// Starts a hub that syncs each upload to its disk before it answers, or one that does not.
     pub(crate) async fn hub(root: &Path, syncs: bool) -> Result<Self> {
-        let port = reserve_address().port();
-        let mut command = Command::new(PROGRAM);
+        let port = free_port()?;
+        let mut command = Command::new(program());
         command.args(["serve", "--data"]).arg(root.join("hub"));
         command.args(["--listen", &format!("127.0.0.1:{port}"), "--set", &format!("devices.sync={syncs}")]);
         Self::start(command, port, &root.join("hub.log")).await
     }
 
     pub(crate) async fn device(root: &Path, settings: &[String]) -> Result<Self> {
-        let port = reserve_address().port();
-        let mut command = Command::new(PROGRAM);
+        let port = free_port()?;
+        let mut command = Command::new(program());
         command.args(["edge", "-d"]).arg(root.join("device")).args(["start", "-p", &port.to_string()]);
         // Nothing listens there, and no pipeline needs a model.
-        command.args(["--set", &format!("llm.base_url=http://127.0.0.1:{}", reserve_address().port())]);
+        command.args(["--set", &format!("llm.base_url=http://127.0.0.1:{}", free_port()?)]);
         command.args(settings.iter().flat_map(|setting| ["--set", setting.as_str()]));
         Self::start(command, port, &root.join("device.log")).await
     }

@@ -18,19 +18,18 @@ use kailash::{
     },
     pipeline::Includes,
 };
+use kailash_benches::report;
 
 use crate::{
     counters::cpu_seconds,
-    median,
     process::HostProcess,
-    workload::{self, PIPELINE, SyncedBlocks, max_running},
+    workload::{self, PIPELINE, SyncedBlocks},
 };
 
-/// The numbers of runs at a time. The default of `max_concurrent` is 2.
-const CONCURRENCIES: [usize; 4] = [1, 2, 32, 256];
+/// The numbers of callers. The device has the default `max_concurrent` of 2.
+const CONCURRENCIES: [usize; 3] = [1, 2, 32];
 
-const ROUNDS: usize = 3;
-const ROUND_TIME: Duration = Duration::from_millis(1500);
+const ROUND_TIME: Duration = Duration::from_secs(1);
 
 const FLOOR_SYNCS: usize = 500;
 
@@ -41,26 +40,24 @@ struct RunRate {
 }
 
 pub(crate) async fn measure() -> Result<()> {
-    println!("\nStored runs of a pipeline with two stages; medians of {ROUNDS} rounds\n");
-    println!("| caller | runs at a time | runs/s | CPU for each |\n|---|---|---|---|");
-    for concurrency in CONCURRENCIES {
-        let mut in_process = Vec::new();
-        let mut over_http = Vec::new();
-        for _ in 0..ROUNDS {
-            in_process.push(run_in_process(tempfile::tempdir()?.path(), concurrency).await?);
-            over_http.push(run_over_http(tempfile::tempdir()?.path(), concurrency).await?);
-        }
-        for (caller, rounds) in [("`Device::execute`", in_process), ("HTTP", over_http)] {
-            let rate = median(rounds.iter().map(|round| round.per_second).collect());
-            let cpu_us = median(rounds.iter().map(|round| round.cpu_us).collect());
-            println!("| {caller} | {concurrency} | {rate:.0} | {cpu_us:.0} µs |");
-        }
+    for callers in CONCURRENCIES {
+        let in_process = run_in_process(tempfile::tempdir()?.path(), callers).await?;
+        let over_http = run_over_http(tempfile::tempdir()?.path(), callers).await?;
+        report(
+            format!("callers: {callers}"),
+            &[
+                ("`Device::execute`, runs/s", in_process.per_second),
+                ("over HTTP, runs/s", over_http.per_second),
+                ("over HTTP, CPU µs", over_http.cpu_us),
+            ],
+        );
     }
 
     let blocks = SyncedBlocks::allocate(&std::env::temp_dir(), FLOOR_SYNCS)?;
     let started = Instant::now();
     blocks.write_each()?;
-    println!("\nfloor: {:.0} syncs of 4 KiB a second", FLOOR_SYNCS as f64 / started.elapsed().as_secs_f64());
+    let syncs = FLOOR_SYNCS as f64 / started.elapsed().as_secs_f64();
+    report("floor: one sync of 4 KiB at a time", &[("`Device::execute`, runs/s", syncs)]);
     Ok(())
 }
 
@@ -79,7 +76,7 @@ async fn time_callers(
 
 async fn run_in_process(root: &Path, concurrency: usize) -> Result<RunRate> {
     let settings =
-        [format!("host.data={}", root.display()), "edge.auto_sync=false".into(), max_running(concurrency)];
+        [format!("host.data={}", root.display()), "edge.auto_sync=false".into(), workload::max_running(2)];
     let host = Host::start(Layers::new().settings(settings.iter().map(String::as_str))?.config()?).await?;
     let device = host.device.clone().context("the host is no device")?;
     device
@@ -108,7 +105,7 @@ async fn execute_until(device: Device, end: Instant) -> Result<usize> {
 }
 
 async fn run_over_http(root: &Path, concurrency: usize) -> Result<RunRate> {
-    let device = HostProcess::device(root, &[max_running(concurrency)]).await?;
+    let device = HostProcess::device(root, &[]).await?;
     workload::cache_pipeline(&device).await?;
 
     let end = Instant::now() + ROUND_TIME;

@@ -6,15 +6,15 @@ use std::{
 };
 
 use anyhow::Result;
+use kailash_benches::{program, report};
 
 use crate::{
     counters::ResidentMemory,
-    median,
-    process::{HostProcess, PROGRAM},
+    process::HostProcess,
     workload::{FILL_CONCURRENCY, cache_pipeline, execute, execute_all, max_running},
 };
 
-const STARTS: usize = 15;
+const STARTS: usize = 5;
 
 /// The numbers of results in the outbox at a start.
 const BACKLOGS: [usize; 2] = [0, 100_000];
@@ -28,40 +28,29 @@ pub(crate) async fn measure() -> Result<()> {
     let mut settings = HostProcess::hub(root.path(), true).await?.uplink_settings().await?;
     settings.push("edge.auto_sync=true".into());
 
-    println!("\nStart after `kill -9` without a network; medians of {STARTS}, files in the page cache\n");
-    println!("| results in the outbox | first result | idle, resident | anonymous | file-backed |");
-    println!("|---|---|---|---|---|");
     for backlog in BACKLOGS {
         let device = HostProcess::device(root.path(), &[max_running(FILL_CONCURRENCY)]).await?;
         cache_pipeline(&device).await?;
         execute_all(&device, 0..backlog, FILL_CONCURRENCY).await?;
         drop(device);
 
-        let mut times = Vec::new();
-        let mut memory = Vec::new();
         for number in 0..STARTS {
             let started = Instant::now();
             let device = HostProcess::device(root.path(), &settings).await?;
             execute(&mut device.connect().await?, number).await?;
-            times.push(started.elapsed().as_secs_f64() * 1e3);
+            let millis = started.elapsed().as_secs_f64() * 1e3;
             tokio::time::sleep(SETTLING_TIME).await;
-            memory.push(ResidentMemory::of(device.pid())?);
+            let anonymous = ResidentMemory::of(device.pid())?.anonymous;
+            report(
+                format!("{backlog} results in the outbox"),
+                &[("ms", millis), ("anonymous MB", anonymous)],
+            );
         }
-        let megabytes = |part: fn(ResidentMemory) -> f64| median(memory.iter().copied().map(part).collect());
-        println!(
-            "| {backlog} | {:.1} ms | {:.1} MB | {:.1} MB | {:.1} MB |",
-            median(times),
-            megabytes(ResidentMemory::total),
-            megabytes(|memory| memory.anonymous),
-            megabytes(|memory| memory.file_backed),
-        );
     }
-
-    let print_version = |_| {
+    for _ in 0..STARTS {
         let started = Instant::now();
-        Command::new(PROGRAM).arg("--version").output().map(|_| started.elapsed().as_secs_f64() * 1e3)
-    };
-    let floor = median((0..STARTS).map(print_version).collect::<Result<_, _>>()?);
-    println!("\nfloor: `kailash --version` takes {floor:.1} ms");
+        Command::new(program()).arg("--version").output()?;
+        report("floor: `kailash --version`", &[("ms", started.elapsed().as_secs_f64() * 1e3)]);
+    }
     Ok(())
 }

@@ -3,13 +3,13 @@
 use std::{fs, process::Stdio, time::Duration};
 
 use anyhow::{Context, Result, ensure};
+use kailash_benches::{percentile, report};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{process::Command, time::sleep};
 
 use crate::{
     arrivals::{millis_between, monotonic_ns},
     cluster::{BenchCluster, wait_until},
-    figures::{percentile, print_heading, print_row},
 };
 
 const OWNER: usize = 1;
@@ -60,10 +60,14 @@ pub(crate) async fn measure(cluster: &mut BenchCluster, rounds: usize) -> Result
     for (samples, title) in
         results.iter().zip(["The owner without a standby: the floor", "The owner with a standby"])
     {
-        print_heading(title);
-        print_row("CPU time of its host for each item, µs", &samples.cpu_per_item);
-        print_row("items a second", &samples.items_per_s);
-        print_row("checkpoints a second", &samples.checkpoints_per_s);
+        report(
+            title,
+            &[
+                ("CPU µs an item", percentile(&samples.cpu_per_item, 0.5)),
+                ("items/s", percentile(&samples.items_per_s, 0.5)),
+                ("checkpoints/s", percentile(&samples.checkpoints_per_s, 0.5)),
+            ],
+        );
         println!("  {}", samples.syncs);
     }
     let [without, with] = results.map(|samples| percentile(&samples.cpu_per_item, 0.5));

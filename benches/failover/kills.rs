@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use kailash_benches::{percentile, report};
 
 use crate::{
     arrivals::{millis_between, monotonic_ns},
     cluster::{BenchCluster, GATEWAY, host_name, other_host, wait_until},
-    figures::{print_heading, print_row},
     floors::synced_round_trips,
 };
 
@@ -49,23 +49,19 @@ pub(crate) async fn measure(cluster: &mut BenchCluster, rounds: usize) -> Result
         if samples.is_empty() {
             continue;
         }
-        print_heading(&format!("Failover after kill -9 of {title}, in ms"));
-        let column =
-            |field: fn(&FailoverSample) -> f64| samples.iter().copied().map(field).collect::<Vec<_>>();
-        print_row("kill to detection: the lease is gone", &column(|sample| sample.detection));
-        print_row(
-            "detection to promotion: the part has its new owner",
-            &column(|sample| sample.promotion - sample.detection),
-        );
-        print_row(
-            "detection to the first item at the sink",
-            &column(|sample| sample.first_item - sample.detection),
-        );
-        print_row("kill to the first item at the sink", &column(|sample| sample.first_item));
+        for sample in samples {
+            report(
+                title,
+                &[
+                    ("kill to expiry, ms", sample.detection),
+                    ("expiry to promotion", sample.promotion - sample.detection),
+                    ("expiry to the first item", sample.first_item - sample.detection),
+                    ("total", sample.first_item),
+                ],
+            );
+        }
     }
-    print_heading("Floors of a failover, in ms");
-    println!("  detection: what remains of the 2,000 ms of the lease; after a leader, an election too");
-    print_row("promotion: one fdatasync and a loopback round trip", &round_trips);
+    report("floor: a sync and a round trip", &[("expiry to promotion", percentile(&round_trips, 0.5))]);
     Ok(())
 }
 

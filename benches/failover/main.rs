@@ -1,6 +1,6 @@
 //! Migration and failover of a counter with 100 MB of state under 10,000 items/s, on three hosts on loopback.
 //!
-//! `cargo bench --bench failover [-- SECTION... --rounds N]` runs all sections by default:
+//! `bench-failover [SECTION...] [--rounds N]` runs all sections by default:
 //!
 //! | section | measures | rounds |
 //! |---|---|---|
@@ -21,7 +21,7 @@
 mod arrivals;
 mod cluster;
 mod cost;
-mod figures;
+
 mod floors;
 mod kills;
 mod moves;
@@ -36,7 +36,7 @@ use self::moves::MoveKind;
 const SECTIONS: [&str; 5] = ["move", "uncompressed", "standby", "kill", "cost"];
 
 fn main() -> ExitCode {
-    let arguments: Vec<String> = env::args().skip(1).filter(|argument| argument != "--bench").collect();
+    let arguments: Vec<String> = env::args().skip(1).collect();
     if arguments.first().is_some_and(|command| command == "serve") {
         return kailash::cli::main_with(nodes::register);
     }

@@ -1,11 +1,11 @@
 //! Benchmark of the runtime's overhead per node, compared with a floor measured in the same process.
 //!
-//! The floor `F` is a sequential loop in topological order over boxed async nodes with `Arc<dyn Any>` slots. That is
+//! The floor is a sequential loop in topological order over boxed async nodes with `Arc<dyn Any>` slots. That is
 //! about the minimum cost of a dynamic graph of futures. Each round runs the floor and all candidates once, and every
 //! result is the median over rounds. Ratios are computed within a round, so that machine load affects both sides. Times
 //! are the CPU time of the whole process (all threads) and wall time.
 //!
-//! `cargo bench --bench overhead [-- FILTER]`. To count the instructions of one candidate: `valgrind --tool=callgrind
+//! `bench-overhead [FILTER]`. To count the instructions of one candidate: `valgrind --tool=callgrind
 //! BENCH FILTER --only NAME --rounds N`
 
 #![expect(
@@ -98,6 +98,7 @@ impl Runtimes {
 fn main() {
     let filter = std::env::args().skip(1).find(|arg| !arg.starts_with('-')).unwrap_or_default();
     let is_selected = |name: &str| name.contains(&filter);
+    let is_selected_graph = |name: &str| filter == "graphs" || is_selected(name);
     let services = Services::default;
     let runtimes = Runtimes {
         tokio: tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("an executor"),
@@ -106,14 +107,14 @@ fn main() {
     };
     println!("{}", measure::machine());
     for (name, length) in [("chain 100", 100), ("chain 10,000", 10_000)] {
-        if is_selected(name) {
+        if is_selected_graph(name) {
             overhead(&runtimes, name, &chain("Add", length), &floor::chain(length), Some("AddAsync"));
         }
     }
-    if is_selected("fan 1,000") {
+    if is_selected_graph("fan 1,000") {
         overhead(&runtimes, "fan 1,000", &fan(1000), &floor::fan(1000), None);
     }
-    if is_selected("layered 10,000") {
+    if is_selected_graph("layered 10,000") {
         let (workflow, edges) = layered("Add3");
         overhead(&runtimes, "layered 10,000", &workflow, &floor::layered(&edges), None);
     }
@@ -145,11 +146,11 @@ fn overhead(
     let repeats = (20_000 / count).max(2);
     let mut rounds = Comparison::new(name, count * repeats);
     let async_workflow = async_kind.map(|kind| chain(kind, count));
-    rounds.run(61, |round| {
-        round.measure("floor F", || (0..repeats).for_each(|_| runtimes.tokio.block_on(floor.run())));
+    rounds.run(21, |round| {
+        round.measure("floor", || (0..repeats).for_each(|_| runtimes.tokio.block_on(floor.run())));
         round.measure("Local", || (0..repeats).for_each(|_| runtimes.local(workflow)));
         round.measure("Parallel", || (0..repeats).for_each(|_| runtimes.parallel(workflow)));
-        round.measure("workflow -> plan", || {
+        round.measure("planning", || {
             (0..repeats)
                 .for_each(|_| drop(kailash::Plan::new(workflow, &Services::default()).expect("a plan")));
         });
@@ -159,7 +160,7 @@ fn overhead(
                 .measure("Parallel, async bodies", || (0..repeats).for_each(|_| runtimes.parallel(workflow)));
         }
     });
-    report(&rounds, "floor F");
+    rounds.report_cpu();
 }
 
 /// Measures the per-node overhead of Parallel and its speedup on two cores, with nodes of about 101 µs.

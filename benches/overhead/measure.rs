@@ -98,6 +98,13 @@ impl Comparison {
         self.samples.entry(name.to_owned()).or_default().push(timing);
     }
 
+    /// Reports the CPU time of each candidate, as one row.
+    pub(crate) fn report_cpu(&self) {
+        for name in &self.order {
+            kailash_benches::report(&self.title, &[(name, self.median(name).cpu_ns)]);
+        }
+    }
+
     /// Returns the medians of a candidate.
     pub(crate) fn median(&self, name: &str) -> NodeTiming {
         let samples = &self.samples[name];

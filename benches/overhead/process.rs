@@ -45,7 +45,7 @@ fn measure(document: &Path) -> ProcessTiming {
     let mut walls: Vec<f64> = (0..RUNS)
         .map(|_| {
             let started = Instant::now();
-            let status = Command::new(env!("CARGO_BIN_EXE_kailash"))
+            let status = Command::new(kailash_benches::program())
                 .args(["run", "--json"])
                 .arg(document)
                 .stdout(Stdio::null())

@@ -54,9 +54,7 @@ impl System {
         let mut systems = vec![Self::Kailash(options.kailash.clone())];
         match version {
             Ok(status) if status.success() => systems.push(Self::Etcd),
-            _ => eprintln!(
-                "etcd is not installed (Debian's package is `etcd-server`): Kailash is measured alone"
-            ),
+            _ => println!("etcd\tskipped"),
         }
         systems.retain(|system| options.only.as_ref().is_none_or(|only| only == system.name()));
         systems

@@ -1,15 +1,8 @@
-//! Medians, percentiles, and a description of the machine and its load.
+//! Samples, percentiles, and a description of the machine and its load.
 
 use std::{fs, process::Command};
 
 use crate::BenchResult;
-
-/// Returns the median of `values`.
-pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
-    let mut values: Vec<_> = values.into_iter().collect();
-    values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
-}
 
 /// Returns the quantile `share` of the sorted `values`.
 pub(crate) fn percentile(values: &[f64], share: f64) -> f64 {
@@ -17,9 +10,9 @@ pub(crate) fn percentile(values: &[f64], share: f64) -> f64 {
     values.get(index.min(values.len().saturating_sub(1))).copied().unwrap_or(f64::NAN)
 }
 
-/// Formats a table cell, with a dash for a value that was not measured.
-pub(crate) fn figure(value: f64, digits: usize) -> String {
-    if value.is_nan() { "-".to_owned() } else { format!("{value:.digits$}") }
+/// Prints one sample for `benches/run`.
+pub(crate) fn report(row: &str, column: &str, value: f64) {
+    println!("{row}\t{column}\t{value:.4}");
 }
 
 /// Describes the processors and the etcd version.

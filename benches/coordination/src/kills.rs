@@ -13,7 +13,7 @@ use tokio::{
 use crate::{
     BenchResult,
     cluster::{Client, Cluster, MEMBERS, System},
-    figures::{figure, median},
+    figures::report,
     options::Options,
     row::value,
 };
@@ -37,22 +37,13 @@ struct FailoverStats {
 }
 
 pub(crate) async fn measure(systems: &[System], options: &Options) -> BenchResult {
-    println!("\n{} times kill -9 of the leader, one client with each member", options.kills);
-    println!("\n| | gap p50, ms | min | max | acknowledged | lost |\n|---|---|---|---|---|---|");
     for system in systems {
-        let mut killed = kill(system, options).await?;
-        killed.gaps.sort_by(f64::total_cmp);
-        let [min, max] =
-            [killed.gaps.first(), killed.gaps.last()].map(|gap| gap.copied().unwrap_or(f64::NAN));
-        println!(
-            "| {} | {} | {} | {} | {} | {} |",
-            system.name(),
-            figure(median(killed.gaps.iter().copied()), 0),
-            figure(min, 0),
-            figure(max, 0),
-            killed.acknowledged,
-            killed.lost
-        );
+        let FailoverStats { gaps, acknowledged, lost } = kill(system, options).await?;
+        if lost > 0 {
+            return Err(format!("{} has lost {lost} of {acknowledged} puts", system.name()).into());
+        }
+        let row = format!("{}, the next put after `kill -9` of the leader", system.name());
+        gaps.into_iter().for_each(|gap| report(&row, "p50, ms", gap));
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! cargo build --release --bin kailash
-//! cargo run --release --manifest-path benches/coordination/Cargo.toml [-- OPTIONS] [PART...]
+//! cargo run --release --manifest-path benches/coordination/Cargo.toml --target-dir target [-- OPTIONS] [PART...]
 //! ```
 //! Parts: `puts`, `kills`, `memory` (default: all). Options: `--kailash PROGRAM` (default: the binary in
 //! `target/release`), `--folder FOLDER` for member data (default: the current folder; it must be on a disk), `--rounds

@@ -21,12 +21,12 @@ pub(crate) struct Options {
 
 impl Options {
     pub(crate) fn read(mut words: impl Iterator<Item = String>) -> BenchResult<Self> {
-        let built = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/release/kailash");
+        let built = std::env::current_exe()?.with_file_name("kailash");
         let mut options = Self {
-            kailash: built.into(),
+            kailash: std::env::var_os("KAILASH").map_or(built, PathBuf::from),
             folder: ".".into(),
             rounds: 3,
-            time: Duration::from_secs(3),
+            time: Duration::from_secs(2),
             kills: 10,
             only: None,
             clients: None,

@@ -13,9 +13,8 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    const ALL: [Self; 4] = [
+    const ALL: [Self; 3] = [
         Self { clients: 1, spread: false },
-        Self { clients: 16, spread: false },
         Self { clients: 64, spread: false },
         Self { clients: 64, spread: true },
     ];

@@ -1,9 +1,11 @@
 //! The floor of the MQTT bench: a relay on one thread with blocking sockets, which neither parses JSON nor reconnects.
 //!
-//! `floor PORT QOS` subscribes to `in`, and publishes to `out` what does not end in `"t":0}`. Like a flow it uses two
-//! connections; unlike one it ignores the broker's Receive Maximum. `run` compiles it with `rustc -O`.
+//! `bench-relay PORT QOS [FILE]` subscribes to `in`, and publishes to `out` what does not end in `"t":0}`. Like a flow
+//! it uses two connections; unlike one it ignores the broker's Receive Maximum. With `FILE`, it appends the messages of
+//! each read to that file, and syncs it, before it passes them on.
 
 use std::{
+    fs::File,
     io::{Read, Result, Write},
     net::TcpStream,
 };
@@ -57,6 +59,8 @@ fn main() -> Result<()> {
     let mut to = Connection::open(port, b'b')?;
     from.socket.write_all(&[0x82, 8, 0, 1, 0, 0, 2, b'i', b'n', qos])?;
     let id_length = 2 * usize::from(qos);
+    let mut log = arguments.get(3).map(File::create).transpose()?;
+    let mut received = Vec::<u8>::new();
     let mut acks = Vec::new();
     let mut out = Vec::new();
     let mut id = 0_u16;
@@ -68,6 +72,7 @@ fn main() -> Result<()> {
             }
             // Topic, packet identifier, empty properties, payload.
             let payload = &body[4 + id_length + 1..];
+            received.extend(payload);
             if qos == 1 {
                 acks.extend([0x40, 2, body[4], body[5]]);
             }
@@ -80,8 +85,13 @@ fn main() -> Result<()> {
                 unacknowledged += u16::from(qos);
             }
         })?;
+        if let Some(log) = &mut log {
+            log.write_all(&received)?;
+            log.sync_data()?;
+        }
         to.socket.write_all(&out)?;
         from.socket.write_all(&acks)?;
+        received.clear();
         out.clear();
         acks.clear();
         while unacknowledged >= WINDOW {

@@ -7,11 +7,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kailash_core::{Text, Value, testing::reserve_address};
+use kailash_benches::{free_port, percentile, report};
+use kailash_core::{Text, Value};
 use kailash_sync::{Change, MergeType};
-use sqlx::{ConnectOptions, sqlite::SqliteConnectOptions};
 
-use crate::{Outcome, fill, folder, key, open, record};
+use crate::{Outcome, fill, fill_sqlite, folder, key, open, open_sqlite, record};
 
 /// Ends the server with the bench.
 struct RedisServer(std::process::Child);
@@ -36,18 +36,16 @@ async fn measure(
         micros.push(start.elapsed().as_secs_f64() * 1e6);
         value.ok_or("an entry is missing")?;
     }
-    micros.sort_by(f64::total_cmp);
-    println!("{label:<40} {:>8.2} {:>8.2}", micros[micros.len() / 2], micros[micros.len() * 99 / 100]);
+    report(label, &[("p50, µs", percentile(&micros, 0.5)), ("p99, µs", percentile(&micros, 0.99))]);
     Ok(())
 }
 
 pub(crate) async fn run() -> Outcome {
-    println!("\n{:<40} {:>8} {:>8}", "one read, µs", "p50", "p99");
     let folder = folder()?;
     for (merge, entries) in
         [(MergeType::LastWrite, 100_000), (MergeType::LastWrite, 1_000_000), (MergeType::Map, 100_000)]
     {
-        let label = format!("{}, {entries} entries", merge.as_str());
+        let label = format!("`{}`, {entries} entries", merge.as_str());
         let store = open(&label, merge, Some(folder.path()))?;
         fill(&store, entries, |index| Change::Put(record(index, 1))).await?;
         measure(&label, entries, 200_000, async |key| Ok(store.get(key)?.map(|entry| entry.value))).await?;
@@ -62,24 +60,15 @@ pub(crate) async fn run() -> Outcome {
     measure("floor: HashMap of decoded values", entries, 200_000, async |key| Ok(map.get(key).cloned()))
         .await?;
 
-    let mut sqlite = SqliteConnectOptions::new()
-        .filename(folder.path().join("peer.db"))
-        .create_if_missing(true)
-        .connect()
-        .await?;
-    sqlx::raw_sql("PRAGMA journal_mode = WAL; CREATE TABLE entries (key TEXT PRIMARY KEY, value TEXT) WITHOUT ROWID; BEGIN").execute(&mut sqlite).await?;
-    for (key, json) in &rows {
-        sqlx::query("INSERT INTO entries VALUES (?, ?)").bind(key).bind(json).execute(&mut sqlite).await?;
-    }
-    sqlx::raw_sql("COMMIT").execute(&mut sqlite).await?;
-    measure("SQLite through sqlx, 100000 entries", entries, 20_000, async |key| {
-        let query = sqlx::query_scalar("SELECT value FROM entries WHERE key = ?").bind(key.to_string());
-        let json: Option<String> = query.fetch_optional(&mut sqlite).await?;
-        decode(json.as_deref())
+    let sqlite = open_sqlite(folder.path())?;
+    fill_sqlite(&sqlite, 0..entries)?;
+    let mut query = sqlite.prepare("SELECT value FROM entries WHERE key = ?")?;
+    measure("SQLite, 100000 entries", entries, 200_000, async |key| {
+        decode(Some(&query.query_row([key.as_str()], |row| row.get::<_, String>(0))?))
     })
     .await?;
 
-    let port = reserve_address().port();
+    let port = free_port()?;
     let mut server = std::process::Command::new("redis-server");
     server
         .args(["--bind", "127.0.0.1", "--save", "", "--port", &port.to_string()])

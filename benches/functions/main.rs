@@ -1,6 +1,4 @@
 //! The cost of a call, of a first call and of a warm function, beside bare wasmtime and a direct call.
-//!
-//! Run `cargo bench -p kailash-functions --features wasm`.
 
 #![expect(clippy::print_stdout, reason = "a bench prints its results")]
 
@@ -18,9 +16,10 @@ use wasmtime::{Enabled, Result, ensure};
 
 use self::timings::Timings;
 
-const FAHRENHEIT: &str = include_str!("../../tests/sandbox/modules/to_fahrenheit.wat");
+const FAHRENHEIT: &str =
+    include_str!("../../kailash-runtime/functions/tests/sandbox/modules/to_fahrenheit.wat");
 /// The candidates take turns, so that a change in the machine's speed affects all of them.
-const ROUNDS: usize = 200;
+const ROUNDS: usize = 40;
 const CALLS_PER_ROUND: usize = 1000;
 
 #[tokio::main(flavor = "current_thread")]
@@ -70,14 +69,7 @@ async fn sandbox_calls(input: &Value) -> Result<()> {
             timings.add(CALLS_PER_ROUND, async || Ok(runtime.invoke(id, input.clone()).await?)).await?;
         }
     }
-    let baseline = bare.map(Timings::report).into_iter().fold(f64::INFINITY, f64::min);
-    let blocking = blocking.report();
-    let [invoked, ..] = invoked.map(Timings::report);
-    println!(
-        "  call_blocking takes {:.2} and invoke {:.2} times the faster baseline (targets: 1.5 times, 10 µs, 50,000 calls/s)",
-        blocking / baseline,
-        invoked / baseline
-    );
+    bare.iter().chain([&blocking]).chain(&invoked).for_each(Timings::report);
     Ok(())
 }
 
@@ -101,7 +93,7 @@ async fn native_calls() -> Result<()> {
         invoked.push(start.elapsed() / COUNT);
     }
     let [direct, invoked] = [direct, invoked].map(|mut means| *means.select_nth_unstable(ROUNDS / 2).1);
-    println!("native: direct {direct:?}, invoke {invoked:?} (target: 300 ns more)");
+    println!("native: direct {direct:?}, invoke {invoked:?}");
     Ok(())
 }
 
@@ -135,7 +127,7 @@ async fn first_call(input: &Value) -> Result<()> {
     bare::load(&engine, &binary)?;
 
     let [mut first, mut both, mut bare] =
-        ["  first call (target: 5 ms)", "  load and first call", "  the same on bare wasmtime"]
+        ["first call of a 1 MB module", "with its load from the cache", "the same on bare wasmtime"]
             .map(Timings::new);
     for _ in 0..LOADS {
         let runtime = FunctionRuntime::new("bench");
@@ -175,7 +167,7 @@ async fn warm_functions(input: &Value) -> Result<()> {
     }
     timings.report();
     if let Some((before, after)) = before.zip(resident_mb()) {
-        println!("  resident: {after:.0} MB, of which {before:.0} MB before the first load (target: 300 MB)");
+        println!("  resident: {after:.0} MB, of which {before:.0} MB before the first load");
     }
     Ok(())
 }

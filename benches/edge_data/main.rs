@@ -1,6 +1,6 @@
-//! The speed of the sync engine, each figure beside its floor and its peers: `cargo bench -p kailash-sync [PART]`.
+//! The speed of the sync engine, each figure beside its floor and its peers: `bench-edge-data [PART...]`.
 //!
-//! The parts are `merge`, `durable`, `read` and `catch-up`. Files go to `target/tmp`, which must be a real disk.
+//! The parts are `merge`, `durable`, `read` and `catch-up`. `TMPDIR` selects the disk.
 
 #![expect(clippy::print_stdout, reason = "a bench prints its figures")]
 
@@ -8,7 +8,7 @@ mod catch_up;
 mod merge;
 mod read;
 
-use std::{path::Path, sync::Arc};
+use std::{ops::Range, path::Path, sync::Arc};
 
 use kailash_core::{Text, Value, exec::SystemClock, log::Folder, value};
 use kailash_sync::{Change, LogStorage, MemoryStorage, MergeType, Settings, Store, Write};
@@ -47,7 +47,7 @@ fn record(index: u64, revision: u64) -> Value {
 }
 
 fn folder() -> Outcome<TempDir> {
-    Ok(TempDir::new_in(env!("CARGO_TARGET_TMPDIR"))?)
+    Ok(TempDir::new()?)
 }
 
 /// Opens a store in `folder`, or in memory.
@@ -69,7 +69,22 @@ async fn fill(store: &Store, count: u64, change: impl Fn(u64) -> Change) -> Outc
     Ok(())
 }
 
-fn median(mut samples: Vec<f64>) -> f64 {
-    samples.sort_by(f64::total_cmp);
-    samples[samples.len() / 2]
+/// Opens the peer as programs usually embed it: on the caller's thread, with a write-ahead log that each commit syncs.
+fn open_sqlite(folder: &Path) -> Outcome<rusqlite::Connection> {
+    let sqlite = rusqlite::Connection::open(folder.join("peer.db"))?;
+    sqlite.execute_batch(
+        "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -65536;
+         CREATE TABLE entries (key TEXT PRIMARY KEY, value TEXT) WITHOUT ROWID",
+    )?;
+    Ok(sqlite)
+}
+
+/// Writes the entries with these `indexes` in one transaction.
+fn fill_sqlite(sqlite: &rusqlite::Connection, indexes: Range<u64>) -> Outcome {
+    let transaction = sqlite.unchecked_transaction()?;
+    let mut upsert = sqlite.prepare("INSERT OR REPLACE INTO entries VALUES (?, ?)")?;
+    for index in indexes {
+        upsert.execute((key(index).as_str(), record(index, 1).to_json()?))?;
+    }
+    Ok(transaction.commit()?)
 }

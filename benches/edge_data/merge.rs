@@ -3,14 +3,11 @@
 use std::{fs::File, io::Write as _, time::Instant};
 
 use futures_util::future::try_join_all;
+use kailash_benches::report;
 use kailash_core::value;
 use kailash_sync::{Batch, Change, MergeType, Store, Write};
-use sqlx::{
-    ConnectOptions, Connection,
-    sqlite::{SqliteConnectOptions, SqliteJournalMode, SqliteSynchronous},
-};
 
-use crate::{Outcome, fill, folder, key, open, record};
+use crate::{Outcome, fill, fill_sqlite, folder, key, open, open_sqlite, record};
 
 const ENTRIES: u64 = 200_000;
 
@@ -68,14 +65,14 @@ pub(crate) async fn durable() -> Outcome {
     let merge = MergeType::LastWrite;
     let source = open("source", merge, None)?;
     fill(&source, ENTRIES, |index| change(merge, index, 1)).await?;
-    println!("\ndurable, each batch synced before the next");
+    let cell = |row: &str, rate| report(row, &[("entries/s", rate)]);
     for (label, bytes, batches) in
         [("64 KiB", 64 << 10, usize::MAX), ("4 KiB", 4 << 10, 2000), ("one delta", 1, 2000)]
     {
         let target = open(label, merge, Some(folder.path()))?;
-        println!(
-            "merged deltas/s, batches of {label:<20} {:>10.0}",
-            merge_rate(&source, &target, bytes, batches).await?
+        cell(
+            &format!("merged from a peer, in batches of {label}"),
+            merge_rate(&source, &target, bytes, batches).await?,
         );
     }
 
@@ -92,32 +89,17 @@ pub(crate) async fn durable() -> Outcome {
         })
     });
     try_join_all(callers).await?.into_iter().collect::<kailash_core::Result<()>>()?;
-    println!(
-        "{:<48} {:>10.0}",
-        format!("local writes/s, {CALLERS} callers"),
-        (rounds * CALLERS) as f64 / start.elapsed().as_secs_f64()
-    );
+    cell(&format!("written by {CALLERS} callers"), (rounds * CALLERS) as f64 / start.elapsed().as_secs_f64());
 
-    let options = SqliteConnectOptions::new().filename(folder.path().join("peer.db")).create_if_missing(true);
-    let options = options.journal_mode(SqliteJournalMode::Wal).synchronous(SqliteSynchronous::Full);
-    let mut sqlite = options.connect().await?;
-    sqlx::query("CREATE TABLE entries (key TEXT PRIMARY KEY, value TEXT)").execute(&mut sqlite).await?;
-    let rounds = 200;
+    let sqlite = open_sqlite(folder.path())?;
     let start = Instant::now();
     for round in 0..rounds {
-        let mut transaction = sqlite.begin().await?;
-        for index in round * CALLERS..(round + 1) * CALLERS {
-            let upsert = sqlx::query("INSERT OR REPLACE INTO entries VALUES (?, ?)");
-            upsert
-                .bind(key(index).to_string())
-                .bind(record(index, 1).to_json()?)
-                .execute(&mut *transaction)
-                .await?;
-        }
-        transaction.commit().await?;
+        fill_sqlite(&sqlite, round * CALLERS..(round + 1) * CALLERS)?;
     }
-    let rate = (rounds * CALLERS) as f64 / start.elapsed().as_secs_f64();
-    println!("{:<48} {rate:>10.0}", format!("SQLite rows/s through sqlx, {CALLERS} a transaction"));
+    cell(
+        &format!("SQLite, {CALLERS} rows a transaction"),
+        (rounds * CALLERS) as f64 / start.elapsed().as_secs_f64(),
+    );
 
     let mut file = File::create(folder.path().join("floor"))?;
     let start = Instant::now();
@@ -125,6 +107,6 @@ pub(crate) async fn durable() -> Outcome {
         file.write_all(&[0; 128])?;
         file.sync_data()?;
     }
-    println!("{:<48} {:>10.0}", "floor: synced appends/s", 2000.0 / start.elapsed().as_secs_f64());
+    cell("floor: one synced append at a time", 2000.0 / start.elapsed().as_secs_f64());
     Ok(())
 }

@@ -17,7 +17,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use crate::{Outcome, fill, folder, key, median, open, record};
+use crate::{Outcome, fill, folder, key, open, record};
 
 const ENTRIES: u64 = 1_000_000;
 
@@ -161,7 +161,8 @@ pub(crate) async fn run() -> Outcome {
         target.close().await;
     }
     for ((label, _), samples) in stages.into_iter().zip(seconds) {
-        let [synced, mapped, copied] = samples.map(|samples| median(samples) * 1000.0);
+        let [synced, mapped, copied] =
+            samples.map(|samples| kailash_benches::percentile(&samples, 0.5) * 1000.0);
         let beside = |copy: f64| format!("{copy:.0} ({:.1} x)", synced / copy);
         println!("{label:<28} {synced:>8.0} {:>16} {:>16}", beside(mapped), beside(copied));
     }
