@@ -67,6 +67,10 @@ pub(crate) fn unseal<T: DeserializeOwned>(mut bytes: Bytes) -> Result<(T, Bytes)
 
 pub(crate) fn put_place(out: &mut Vec<u8>, key: &str, field: &Field) {
     put_bytes(out, key.as_bytes());
+    put_field(out, field);
+}
+
+fn put_field(out: &mut Vec<u8>, field: &Field) {
     match field {
         Field::Whole => out.push(0),
         Field::Member(name) => {
@@ -90,6 +94,10 @@ pub(crate) fn put_place(out: &mut Vec<u8>, key: &str, field: &Field) {
 
 pub(crate) fn put_delta(out: &mut Vec<u8>, key: &str, field: &Field, cell: &Cell) {
     put_place(out, key, field);
+    put_cell(out, cell);
+}
+
+fn put_cell(out: &mut Vec<u8>, cell: &Cell) {
     put_number(out, cell.0.len() as u64);
     for version in &cell.0 {
         let has_value = if version.value.is_some() { HAS_VALUE } else { 0 };
@@ -137,36 +145,82 @@ pub(crate) fn decode_deltas(body: &[u8]) -> Result<Vec<Delta>> {
     Ok(deltas)
 }
 
+/// A field and its cell as they stand in a delta. That takes less than half the memory of the decoded form.
+pub(crate) struct PackedCell(Box<[u8]>);
+
+impl PackedCell {
+    pub(crate) fn new(field: &Field, cell: &Cell) -> Self {
+        let mut bytes = Vec::with_capacity(field.bytes() + cell.value_bytes() + 64);
+        put_field(&mut bytes, field);
+        put_cell(&mut bytes, cell);
+        // A copy, because an allocator may keep a shrunk block at its size.
+        Self(bytes.as_slice().into())
+    }
+
+    pub(crate) fn unpack(&self) -> (Field, Cell) {
+        self.read(|value| value.into())
+    }
+
+    /// Like [`PackedCell::unpack`], but each value is empty, which saves its copy.
+    pub(crate) fn outline(&self) -> (Field, Cell) {
+        self.read(|_| Box::default())
+    }
+
+    /// Like [`put_delta`].
+    pub(crate) fn put_delta(&self, out: &mut Vec<u8>, key: &str) {
+        put_bytes(out, key.as_bytes());
+        out.extend_from_slice(&self.0);
+    }
+
+    fn read(&self, copy: CopyValue) -> (Field, Cell) {
+        let mut reader = Reader(&self.0);
+        let unpacked = reader.field().zip(reader.cell(u64::MAX, copy));
+        unpacked.unwrap_or_else(|| unreachable!("the bytes are those of a cell"))
+    }
+}
+
+type CopyValue = fn(&[u8]) -> Box<[u8]>;
+
 struct Reader<'b>(&'b [u8]);
 
 impl<'b> Reader<'b> {
     fn delta(&mut self) -> Option<Delta> {
-        let key = self.text()?;
-        let field = match self.byte()? {
+        Some(Delta {
+            key: self.text()?,
+            field: self.field()?,
+            cell: self.cell(MAX_VERSIONS, |value| value.into())?,
+        })
+    }
+
+    fn field(&mut self) -> Option<Field> {
+        Some(match self.byte()? {
             0 => Field::Whole,
             1 => Field::Member(self.text()?),
             2 => Field::Element(self.bytes()?.into()),
             3 => Field::Share(self.session()?),
             4 => Field::Reset(self.session()?),
             _ => return None,
-        };
+        })
+    }
+
+    fn cell(&mut self, max_versions: u64, copy: CopyValue) -> Option<Cell> {
         let mut cell = Cell::default();
-        for _ in 0..self.number().filter(|count| (1..=MAX_VERSIONS).contains(count))? {
-            let version = self.version()?;
+        for _ in 0..self.number().filter(|count| (1..=max_versions).contains(count))? {
+            let version = self.version(copy)?;
             cell.0.last().is_none_or(|previous| previous.dot < version.dot).then_some(())?;
             cell.0.push(version);
         }
-        Some(Delta { key, field, cell })
+        Some(cell)
     }
 
-    fn version(&mut self) -> Option<Version> {
+    fn version(&mut self, copy: CopyValue) -> Option<Version> {
         let flags = self.byte()?;
         let status = *[Status::Current, Status::Displaced, Status::Superseded]
             .get(usize::from(flags & STATUS_BITS))?;
         let dot = self.dot()?;
         let stamp = Hlc { millis: self.number()?, logical: self.number()?.try_into().ok()? };
         let number = self.number()?;
-        let value = if flags & HAS_VALUE == 0 { None } else { Some(self.bytes()?.into()) };
+        let value = if flags & HAS_VALUE == 0 { None } else { Some(copy(self.bytes()?)) };
         let demoted_by = if flags & IS_DEMOTED == 0 { None } else { Some(Box::new(self.dot()?)) };
         Some(Version { dot, stamp, number, status, value, demoted_by })
     }

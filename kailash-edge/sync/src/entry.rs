@@ -46,6 +46,20 @@ pub(crate) fn timestamp(stamp: Hlc) -> Timestamp {
 /// The cells of a key, in the order of their fields.
 pub(crate) type Cells<'c> = SmallVec<[(&'c Field, &'c Cell); 8]>;
 
+/// The same, unpacked from a table.
+#[derive(Default)]
+pub(crate) struct OwnedCells(pub(crate) SmallVec<[(Field, Cell); 1]>);
+
+impl OwnedCells {
+    pub(crate) fn borrowed(&self) -> Cells<'_> {
+        self.0.iter().map(|(field, cell)| (field, cell)).collect()
+    }
+
+    pub(crate) fn is_contested(&self, merge: MergeType) -> bool {
+        self.0.iter().any(|(_, cell)| cell.is_contested(merge))
+    }
+}
+
 /// Interprets cells under the settings of a replica.
 #[derive(Clone, Copy)]
 pub(crate) struct View<'r> {

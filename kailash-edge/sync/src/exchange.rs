@@ -12,13 +12,13 @@ use kailash_core::{Error, Result, Text, exec::Timestamp};
 
 use crate::{
     Batch, Cursor, Dot, Pull, Record, Replica, SessionId, VersionVector,
-    codec::{damaged, put_delta},
+    codec::damaged,
     garbage::CopyPart,
     lineage::Writer,
     message::{self, BatchHeader, FIRST_BATCH_BYTES, MAX_BATCH_BYTES},
     record::{Arrival, Origin, RecordHeader},
     replica::unix_millis,
-    table::Slot,
+    slots::Slot,
 };
 
 /// How many earlier sessions a pull names for each line, in case the peer does not know the latest ones yet.
@@ -43,12 +43,20 @@ pub struct ChangedKeys {
 }
 
 impl Replica {
+    /// Lets replicas that were opened from the same records continue each other's rounds. `state` must be a random name
+    /// of exactly those records, so call it again whenever more are stored.
+    #[doc(hidden)]
+    pub fn share_rounds(&mut self, state: u64) {
+        self.requester = SessionId(state);
+        self.copy_id = state;
+    }
+
     /// Returns the request for the next changes of `peer`.
     #[must_use]
     pub fn pull(&self, peer: &str) -> Pull {
         let line = |tip: &Dot| self.lineage.line(*tip).take(1 + NAMED_ANCESTORS);
         Pull {
-            session: self.session,
+            session: self.requester,
             merge: self.settings.merge,
             cursor: self.cursor(peer),
             merged: VersionVector(self.merged.0.iter().flat_map(line).collect()),
@@ -88,7 +96,7 @@ impl Replica {
                 break;
             }
             if copy.is_some() || is_lacking(slot) {
-                put_delta(&mut body, self.table.key_of(slot), &slot.field, &slot.cell);
+                slot.cell.put_delta(&mut body, &slot.key);
             }
             passed = slot.sequence;
         }
@@ -122,7 +130,7 @@ impl Replica {
     pub fn admit(&self, peer: &str, batch: Batch, now: Timestamp) -> Result<Option<Record>> {
         let Batch { header, mut deltas, body } = batch;
         let BatchHeader { requester, from, to, mut writers, mut keyed, merged, floor, .. } = header;
-        if requester != self.session {
+        if requester != self.requester {
             return Ok(None);
         }
         if !deltas.is_empty() {
@@ -199,10 +207,7 @@ impl Replica {
     pub fn pending<'a>(&'a self, pull: &'a Pull) -> impl Iterator<Item = &'a Text> {
         let from = self.validated(pull.cursor).unwrap_or_default();
         let mut is_lacking = self.lacking(&pull.merged);
-        self.table
-            .changed_after(from.sequence)
-            .filter(move |slot| is_lacking(slot))
-            .map(|slot| self.table.key_of(slot))
+        self.table.changed_after(from.sequence).filter(move |slot| is_lacking(slot)).map(|slot| &slot.key)
     }
 
     /// Returns up to `limit` keys that changed after `cursor`, for an index or a copy in another database.
@@ -261,7 +266,7 @@ impl Replica {
         let mut counts = HashMap::new();
         let mut recent = None;
         move |slot| {
-            slot.cell.dots().any(|Dot { session, counter }| {
+            slot.cell.outline().1.dots().any(|Dot { session, counter }| {
                 // Neighbours in the queue usually come from one session.
                 let count = match recent {
                     Some((recent, count)) if recent == session => count,

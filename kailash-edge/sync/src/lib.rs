@@ -49,6 +49,7 @@ mod message;
 mod record;
 mod replica;
 mod settings;
+mod slots;
 mod snapshot;
 mod storage;
 mod store;

@@ -54,6 +54,8 @@ pub struct Replica {
     pub(crate) copies: BTreeMap<Text, CopyProgress>,
     /// The id of the copies that it sends. It changes with the session and with the floor.
     pub(crate) copy_id: u64,
+    /// What its pulls name as their sender: the session, unless [`Replica::share_rounds`] was called.
+    pub(crate) requester: SessionId,
 }
 
 /// What a record changed.
@@ -106,6 +108,7 @@ impl Replica {
             contacts: BTreeMap::new(),
             copies: BTreeMap::new(),
             copy_id: session.0,
+            requester: session,
         };
         for bytes in records {
             let record = Record::decode(bytes)?;
@@ -164,9 +167,7 @@ impl Replica {
         let mut applied = self.join(deltas);
         if let Some(floor) = floor {
             self.raise_floor(floor);
-            applied.conflicts.retain(|key| {
-                self.table.entry(key).1.any(|(_, cell)| cell.is_contested(self.settings.merge))
-            });
+            applied.conflicts.retain(|key| self.table.cells(key).is_contested(self.settings.merge));
         }
         applied
     }
@@ -175,15 +176,14 @@ impl Replica {
         let mut applied = Applied::default();
         for delta in deltas {
             let Some(delta) = self.without_forgotten(delta) else { continue };
-            let Some(slot) = self.table.join(delta, self.sequence + 1, &self.lineage) else { continue };
+            let is_member = matches!(delta.field, Field::Member(_));
+            let Some(changed) = self.table.join(delta, self.sequence + 1, &self.lineage) else { continue };
             self.sequence += 1;
             applied.changed += 1;
-            let key = slot.key;
-            let is_member = matches!(slot.field, Field::Member(_));
-            if slot.cell.current().nth(1).is_some() && slot.cell.is_contested(self.settings.merge) {
-                applied.conflicts.push(self.table.key_at(key).clone());
+            if changed.has_conflict {
+                applied.conflicts.push(self.table.key_at(changed.position).clone());
             }
-            if is_member && self.table.requeue_marker(key, self.sequence + 1) {
+            if is_member && self.table.requeue_marker(changed.position, self.sequence + 1) {
                 self.sequence += 1;
             }
         }
@@ -203,8 +203,9 @@ impl Replica {
     /// The error of the merge function; code `sync.overflow` or `sync.damaged`.
     pub fn get(&self, key: &str) -> Result<Option<Entry>> {
         let view = self.view();
-        let (version, cells) = self.table.entry(key);
-        let cells: Cells<'_> = cells.collect();
+        let version = self.table.number(key);
+        let cells = self.table.cells(key);
+        let cells = cells.borrowed();
         let (Some(value), Some(shown)) = (view.value(&cells)?, view.representative(&cells)) else {
             return Ok(None);
         };
@@ -235,7 +236,7 @@ impl Replica {
     /// # Errors
     /// Code `sync.damaged`.
     pub fn conflict(&self, key: &str) -> Result<Option<Conflict>> {
-        self.view().conflict(&key.into(), &self.table.entry(key).1.collect())
+        self.view().conflict(&key.into(), &self.table.cells(key).borrowed())
     }
 
     /// Returns up to `limit` conflicts whose keys come after `after`, in order.
@@ -278,7 +279,8 @@ impl Replica {
     /// [has](Replica::has) the result; only an unfinished round makes it lack its own entries. If that round can never
     /// finish, because its sender has lost the writes, the entry must be replaced or deleted.
     pub fn add_causes(&self, key: &str, token: &mut VersionVector) {
-        let cells: Cells<'_> = self.table.entry(key).1.collect();
+        let cells = self.table.cells(key);
+        let cells = cells.borrowed();
         let counter = Counter::of(&cells, &self.lineage);
         let live = cells.iter().filter(|(field, _)| match field {
             Field::Share(session) => counter.is_live(*session),
@@ -305,7 +307,7 @@ impl Replica {
 
     /// Returns the artifacts that values [refer](crate::reference()) to, including those in conflicts.
     pub fn references(&self) -> impl Iterator<Item = BlobRef> {
-        self.table.changed_after(0).flat_map(|slot| references(&slot.cell))
+        self.table.changed_after(0).flat_map(|slot| Vec::from_iter(references(&slot.cell.unpack().1)))
     }
 
     /// Returns a hash of all cells. Replicas have converged if theirs are equal. After a collection it leaves out
@@ -317,7 +319,8 @@ impl Replica {
         self.table.with_sorted_keys("", "", |keys| {
             for key in keys {
                 bytes.clear();
-                let cells: Cells<'_> = self.table.entry(key).1.collect();
+                let cells = self.table.cells(key);
+                let cells = cells.borrowed();
                 let garbage = if self.is_collected { self.garbage(&cells) } else { Cells::new() };
                 for (field, cell) in &cells {
                     let mut cell = (*cell).clone();

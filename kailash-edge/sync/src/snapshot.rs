@@ -6,7 +6,7 @@ use kailash_core::Result;
 use crate::{
     Replica,
     cell::Delta,
-    codec::{damaged, put_delta, seal},
+    codec::{damaged, seal},
     idempotency::LastWrites,
     record::{Origin, RecordHeader, SnapshotHead},
 };
@@ -58,7 +58,7 @@ impl Replica {
                 && let Some(slot) = slots.next()
             {
                 steps.push(slot.sequence - std::mem::replace(&mut sequence, slot.sequence));
-                put_delta(&mut body, self.table.key_of(slot), &slot.field, &slot.cell);
+                slot.cell.put_delta(&mut body, &slot.key);
             }
             (!steps.is_empty())
                 .then(|| record(Vec::new(), LastWrites::default(), Origin::Cells { after, steps }, &body))

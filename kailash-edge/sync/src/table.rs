@@ -5,23 +5,21 @@
 //!
 //! Active Directory's replication also combines such a cursor with a version vector.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Mutex,
-};
+use std::{collections::BTreeSet, sync::Mutex};
 
-use indexmap::IndexMap;
 use kailash_core::{Text, locks::MutexExt};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Cursor, MergeType,
     cell::{Cell, Delta, Field, Status, Version},
-    entry::Cells,
+    codec::PackedCell,
+    entry::OwnedCells,
     lineage::Lineage,
+    slots::{Slot, Slots},
 };
 
-/// The memory of a cell with one version and of its place in the indexes, without names and values.
+/// What a cell counts besides its names and values. A member of a map takes about that, and a whole entry half of it.
 const CELL_OVERHEAD_BYTES: u64 = 240;
 
 /// The size of such a cell in a record.
@@ -50,36 +48,23 @@ impl Horizon {
     }
 }
 
-/// A cell with its place.
-pub(crate) struct Slot {
-    /// The position of its key in [`Table::keys`].
-    pub(crate) key: u32,
-    pub(crate) field: Field,
-    /// The sequence number of its last change.
-    pub(crate) sequence: u64,
-    pub(crate) cell: Cell,
-}
-
-/// The slots of one key.
-#[derive(Default)]
-struct KeySlots {
-    whole: Option<u32>,
-    #[expect(clippy::box_collection, reason = "most keys have no parts, and a box is a third of the size")]
-    parts: Option<Box<BTreeMap<Field, u32>>>,
-    /// The highest version number among them.
-    number: u64,
+/// A cell that a delta has changed.
+pub(crate) struct ChangedCell {
+    /// The position of its slot.
+    pub(crate) position: u32,
+    /// Whether it holds concurrent versions in conflict.
+    pub(crate) has_conflict: bool,
 }
 
 /// A deleted entry stays as a tombstone, until [`Table::remove`] builds the table again.
 pub(crate) struct Table {
     merge: MergeType,
-    keys: IndexMap<Text, KeySlots>,
-    slots: Vec<Slot>,
+    slots: Slots,
     /// Sequence numbers with their slots, in order. An item is stale if its slot has changed again.
     queue: Vec<(u64, u32)>,
     /// The slots in conflict, by key.
     contested: BTreeSet<(Text, u32)>,
-    /// The positions of the keys in alphabetical order. Only listing needs it, and adds the new keys.
+    /// The first slots of the keys in alphabetical order. Only listing needs it, and adds the new keys.
     sorted: Mutex<Vec<u32>>,
     /// The size of all names and values.
     content_bytes: u64,
@@ -93,8 +78,7 @@ impl Table {
     pub(crate) fn new(merge: MergeType) -> Self {
         Self {
             merge,
-            keys: IndexMap::new(),
-            slots: Vec::new(),
+            slots: Slots::default(),
             queue: Vec::new(),
             contested: BTreeSet::new(),
             sorted: Mutex::default(),
@@ -106,11 +90,11 @@ impl Table {
     }
 
     pub(crate) fn key_count(&self) -> usize {
-        self.keys.len()
+        self.slots.firsts.len()
     }
 
     pub(crate) fn cell_count(&self) -> usize {
-        self.slots.len()
+        self.slots.all.len()
     }
 
     pub(crate) fn tombstone_count(&self) -> usize {
@@ -118,53 +102,47 @@ impl Table {
     }
 
     pub(crate) fn memory_bytes(&self) -> u64 {
-        self.content_bytes + self.slots.len() as u64 * CELL_OVERHEAD_BYTES
+        self.content_bytes + self.slots.all.len() as u64 * CELL_OVERHEAD_BYTES
     }
 
     /// Estimates the size of a snapshot.
     pub(crate) fn encoded_bytes(&self) -> u64 {
-        self.content_bytes + self.slots.len() as u64 * ENCODED_OVERHEAD_BYTES
+        self.content_bytes + self.slots.all.len() as u64 * ENCODED_OVERHEAD_BYTES
     }
 
     pub(crate) fn position(&self, key: &str, field: &Field) -> Option<u32> {
-        let slots = self.keys.get(key)?;
-        match field {
-            Field::Whole => slots.whole,
-            _ => slots.parts.as_ref()?.get(field).copied(),
-        }
+        self.slots.position(self.slots.first_of(key)?, field)
     }
 
-    pub(crate) fn cell(&self, key: &str, field: &Field) -> Option<&Cell> {
-        Some(&self.slots[self.position(key, field)? as usize].cell)
+    pub(crate) fn cell(&self, key: &str, field: &Field) -> Option<Cell> {
+        Some(self.slots.at(self.position(key, field)?).cell.unpack().1)
     }
 
-    /// Returns the version number of `key`, and its cells in the order of their fields.
-    pub(crate) fn entry(&self, key: &str) -> (u64, impl Iterator<Item = (&Field, &Cell)>) {
-        let slots = self.keys.get(key);
-        (slots.map_or(0, |slots| slots.number), self.cells(slots))
+    /// Returns the version number of `key`.
+    pub(crate) fn number(&self, key: &str) -> u64 {
+        self.slots.first_of(key).map_or(0, |first| self.slots.number(first))
     }
 
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (&Text, Cells<'_>)> {
-        self.keys.iter().map(|(key, slots)| (key, self.cells(Some(slots)).collect()))
+    pub(crate) fn cells(&self, key: &str) -> OwnedCells {
+        self.slots.first_of(key).map(|first| self.cells_at(first)).unwrap_or_default()
     }
 
-    fn cells(&self, slots: Option<&KeySlots>) -> impl Iterator<Item = (&Field, &Cell)> {
-        let parts = slots.and_then(|slots| slots.parts.as_deref()).into_iter().flat_map(BTreeMap::values);
-        let all = slots.and_then(|slots| slots.whole).into_iter().chain(parts.copied());
-        all.map(|slot| &self.slots[slot as usize]).map(|slot| (&slot.field, &slot.cell))
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&Text, OwnedCells)> {
+        self.slots.firsts.iter().map(|first| (self.key_at(*first), self.cells_at(*first)))
     }
 
-    /// Returns the deltas that mark the versions which pass `test` as superseded.
-    pub(crate) fn supersede(&self, test: impl Fn(&Slot, &Version) -> bool) -> Vec<Delta> {
+    fn cells_at(&self, first: u32) -> OwnedCells {
+        OwnedCells(self.slots.of_key(first).map(|slot| slot.cell.unpack()).collect())
+    }
+
+    /// Returns the deltas that mark the versions which pass `test` as superseded. It sees each value as empty.
+    pub(crate) fn supersede(&self, test: impl Fn(&Text, &Field, &Version) -> bool) -> Vec<Delta> {
         let deltas = self.changed_after(0).filter_map(|slot| {
+            let (field, cell) = slot.cell.outline();
             let mut cell =
-                Cell(slot.cell.retained().filter(|version| test(slot, version)).cloned().collect());
+                Cell(cell.retained().filter(|version| test(&slot.key, &field, version)).cloned().collect());
             cell.0.iter_mut().for_each(|version| version.advance(Status::Superseded));
-            (!cell.0.is_empty()).then(|| Delta {
-                key: self.key_of(slot).clone(),
-                field: slot.field.clone(),
-                cell,
-            })
+            (!cell.0.is_empty()).then(|| Delta { key: slot.key.clone(), field, cell })
         });
         deltas.collect()
     }
@@ -174,19 +152,21 @@ impl Table {
         if positions.is_empty() {
             return;
         }
-        let Self { keys, mut slots, mut removed, horizon, .. } =
-            std::mem::replace(self, Self::new(self.merge));
-        positions.into_iter().for_each(|position| slots[position as usize].cell.0.clear());
-        slots.sort_unstable_by_key(|slot| slot.sequence);
-        for Slot { key, field, sequence, mut cell } in slots {
-            let Some((key, old)) = keys.get_index(key as usize) else { continue };
-            let Some(version) = cell.0.first_mut() else {
-                removed.push((sequence, key.clone()));
+        let Self { slots, mut removed, horizon, .. } = std::mem::replace(self, Self::new(self.merge));
+        let number_of = |slot: &Slot| slots.first_of(&slot.key).map(|first| slots.number(first));
+        let mut numbers: Vec<_> = slots.all.iter().map(number_of).collect();
+        positions.into_iter().for_each(|position| numbers[position as usize] = None);
+        let mut slots: Vec<_> = slots.all.into_iter().zip(numbers).collect();
+        slots.sort_unstable_by_key(|(slot, _)| slot.sequence);
+        for (Slot { key, sequence, cell }, number) in slots {
+            let (field, mut cell) = cell.unpack();
+            let Some((version, number)) = cell.0.first_mut().zip(number) else {
+                removed.push((sequence, key));
                 continue;
             };
             // The version number of the entry may have come from a removed cell.
-            version.number = old.number;
-            self.join(Delta { key: key.clone(), field, cell }, sequence, lineage);
+            version.number = number;
+            self.join(Delta { key, field, cell }, sequence, lineage);
         }
         removed.sort_by_key(|(sequence, _)| *sequence);
         self.removed = removed.split_off(removed.len().saturating_sub(REMEMBERED_REMOVALS));
@@ -202,89 +182,87 @@ impl Table {
     pub(crate) fn keys_changed_after(&self, sequence: u64) -> impl Iterator<Item = (u64, &Text)> {
         let removed = &self.removed[self.removed.partition_point(|(removed, _)| *removed <= sequence)..];
         let mut removed = removed.iter().map(|(sequence, key)| (*sequence, key)).peekable();
-        let mut present =
-            self.changed_after(sequence).map(|slot| (slot.sequence, self.key_of(slot))).peekable();
+        let mut present = self.changed_after(sequence).map(|slot| (slot.sequence, &slot.key)).peekable();
         std::iter::from_fn(move || {
             removed.next_if(|gone| present.peek().is_none_or(|next| gone < next)).or_else(|| present.next())
         })
     }
 
     /// Merges `delta`. If that changes its cell, gives it the number `sequence` and returns it.
-    pub(crate) fn join(&mut self, delta: Delta, sequence: u64, lineage: &Lineage) -> Option<&Slot> {
-        let Delta { key, field, cell } = delta;
-        let key_bytes = key.len();
-        let next = self.slots.len() as u32;
-        let entry = self.keys.entry(key);
-        let key = entry.index() as u32;
-        let slots = entry.or_default();
-        slots.number = slots.number.max(cell.number());
-        let position = match &field {
-            Field::Whole => *slots.whole.get_or_insert(next),
-            _ => *slots.parts.get_or_insert_default().entry(field.clone()).or_insert(next),
-        };
-        let was_contested = if let Some(slot) = self.slots.get_mut(position as usize) {
-            let old_bytes = slot.cell.value_bytes();
-            let was_contested = slot.cell.is_contested(self.merge);
-            let was_tombstone = slot.cell.is_tombstone();
-            if !slot.cell.join(cell, lineage) {
-                return None;
+    pub(crate) fn join(&mut self, delta: Delta, sequence: u64, lineage: &Lineage) -> Option<ChangedCell> {
+        let Delta { key, field, mut cell } = delta;
+        let first = self.slots.first_of(&key);
+        let number = first.map(|first| self.slots.number(first).max(cell.number()));
+        let changed = match first.and_then(|first| self.slots.position(first, &field)) {
+            Some(position) => self.join_at(position, &mut cell, lineage).then_some(position),
+            None => {
+                self.content_bytes += (key.len() + field.bytes()) as u64;
+                Some(self.slots.push(first, key, field, &cell))
             }
-            slot.sequence = sequence;
-            self.content_bytes -= old_bytes as u64;
-            self.tombstones -= usize::from(was_tombstone);
-            was_contested
-        } else {
-            self.content_bytes += (key_bytes + field.bytes()) as u64;
-            self.slots.push(Slot { key, field, sequence, cell });
-            false
         };
-        let slot = &self.slots[position as usize];
-        self.content_bytes += slot.cell.value_bytes() as u64;
-        self.tombstones += usize::from(slot.cell.is_tombstone());
-        if slot.cell.is_contested(self.merge) {
-            self.contested.insert((self.key_of(slot).clone(), position));
-        } else if was_contested {
-            self.contested.remove(&(self.key_of(slot).clone(), position));
+        if let Some((first, number)) = first.zip(number) {
+            self.slots.set_number(first, number);
+        }
+        let position = changed?;
+        self.content_bytes += cell.value_bytes() as u64;
+        self.tombstones += usize::from(cell.is_tombstone());
+        let is_contested = cell.is_contested(self.merge);
+        if is_contested {
+            self.contested.insert((self.key_at(position).clone(), position));
         }
         self.enqueue(sequence, position);
-        Some(&self.slots[position as usize])
+        Some(ChangedCell { position, has_conflict: is_contested && cell.current().nth(1).is_some() })
+    }
+
+    /// Joins `cell` and the one at `position`, and leaves the result in both. Returns whether the slot has changed; its
+    /// earlier cell then no longer counts.
+    fn join_at(&mut self, position: u32, cell: &mut Cell, lineage: &Lineage) -> bool {
+        let slot = &mut self.slots.all[position as usize];
+        let (field, stored) = slot.cell.unpack();
+        let old_bytes = stored.value_bytes();
+        let was_contested = stored.is_contested(self.merge);
+        let was_tombstone = stored.is_tombstone();
+        let new = std::mem::replace(cell, stored);
+        if !cell.join(new, lineage) {
+            return false;
+        }
+        slot.cell = PackedCell::new(&field, cell);
+        self.content_bytes -= old_bytes as u64;
+        self.tombstones -= usize::from(was_tombstone);
+        if was_contested {
+            self.contested.remove(&(slot.key.clone(), position));
+        }
+        true
     }
 
     /// Gives the marker of a map the number `sequence`, after one of its members changed. Returns whether it has one.
     ///
     /// A peer then gets a marker only after its members. Otherwise it could delete the map in mid-round, and hide the
     /// members that arrive later without a conflict.
-    pub(crate) fn requeue_marker(&mut self, key: u32, sequence: u64) -> bool {
-        let Some(marker) = self.keys[key as usize].whole else { return false };
-        self.slots[marker as usize].sequence = sequence;
+    pub(crate) fn requeue_marker(&mut self, member: u32, sequence: u64) -> bool {
+        let Some(marker) = self.position(self.key_at(member), &Field::Whole) else { return false };
         self.enqueue(sequence, marker);
         true
     }
 
     fn enqueue(&mut self, sequence: u64, slot: u32) {
-        if self.queue.len() > 2 * self.slots.len() {
-            self.queue.retain(|(sequence, slot)| self.slots[*slot as usize].sequence == *sequence);
+        self.slots.all[slot as usize].sequence = sequence;
+        if self.queue.len() > 2 * self.slots.all.len() {
+            self.queue.retain(|(sequence, slot)| self.slots.at(*slot).sequence == *sequence);
         }
         self.queue.push((sequence, slot));
     }
 
-    pub(crate) fn key_of(&self, slot: &Slot) -> &Text {
-        self.key_at(slot.key)
-    }
-
     pub(crate) fn key_at(&self, position: u32) -> &Text {
-        let Some((key, _)) = self.keys.get_index(position as usize) else {
-            unreachable!("each slot has a key")
-        };
-        key
+        &self.slots.at(position).key
     }
 
     /// Returns the cells whose last change came after `sequence`, in that order.
     pub(crate) fn changed_after(&self, sequence: u64) -> impl Iterator<Item = &Slot> {
         let later = &self.queue[self.queue.partition_point(|(queued, _)| *queued <= sequence)..];
-        later.iter().filter_map(|(queued, slot)| {
-            Some(&self.slots[*slot as usize]).filter(|slot| slot.sequence == *queued)
-        })
+        later
+            .iter()
+            .filter_map(|(queued, slot)| Some(self.slots.at(*slot)).filter(|slot| slot.sequence == *queued))
     }
 
     /// Returns the keys after `after` that have a conflict, in order.
@@ -302,8 +280,8 @@ impl Table {
         visit: impl FnOnce(&mut dyn Iterator<Item = &Text>) -> T,
     ) -> T {
         let mut sorted = self.sorted.locked();
-        if sorted.len() < self.keys.len() {
-            let new = sorted.len() as u32..self.keys.len() as u32;
+        if sorted.len() < self.slots.firsts.len() {
+            let new = &self.slots.firsts[sorted.len()..];
             sorted.extend(new);
             // The stable sort finds the sorted run, and only merges the new keys into it.
             sorted.sort_by_key(|position| self.key_at(*position));

@@ -95,9 +95,8 @@ impl Replica {
         };
         let was_sent =
             |version| earlier.into_iter().chain([&last.content]).any(|part| part.versions.contains(&version));
-        Ok(self.table.supersede(|slot, version| {
-            floor.index.contains(version.dot)
-                && !was_sent(fingerprint(self.table.key_of(slot), &slot.field, version.dot))
+        Ok(self.table.supersede(|key, field, version| {
+            floor.index.contains(version.dot) && !was_sent(fingerprint(key, field, version.dot))
         }))
     }
 }

@@ -112,7 +112,7 @@ impl Replica {
 
         let mut forgotten = Vec::new();
         for (key, cells) in self.table.entries() {
-            for (field, cell) in self.below_floor(&cells) {
+            for (field, cell) in self.below_floor(&cells.borrowed()) {
                 self.floor.number = self.floor.number.max(cell.number());
                 forgotten.extend(self.table.position(key, field));
             }
@@ -121,7 +121,7 @@ impl Replica {
 
         // A write that was made where a tombstone is forgotten could not mark it as replaced.
         let void =
-            self.table.supersede(|_, version| version.value.is_none() && self.floor.voids(version.dot));
+            self.table.supersede(|_, _, version| version.value.is_none() && self.floor.voids(version.dot));
         self.join(void);
     }
 }

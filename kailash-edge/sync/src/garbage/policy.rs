@@ -9,7 +9,6 @@ use crate::{
     Dot, MergeType, Record, Replica, VersionVector,
     cell::{Field, Version},
     counter::Counter,
-    entry::Cells,
     idempotency::LastWrites,
     lineage::{WriteSet, Writer},
     record::Origin,
@@ -116,7 +115,8 @@ impl Replica {
         let line = self.lineage.unforked_line(self.last_write?, &self.merged);
         let mut transaction = self.transaction(now);
         let mut freed = 0;
-        for (key, mut cells) in self.table.entries().filter(|(_, cells)| cells.len() > 1) {
+        for (key, cells) in self.table.entries().filter(|(_, cells)| cells.0.len() > 1) {
+            let mut cells = cells.borrowed();
             if self.is_solitary() {
                 cells.retain(|(field, _)| matches!(field, Field::Share(session) | Field::Reset(session) if line.contains_key(session)));
             }
@@ -141,13 +141,12 @@ impl Replica {
         if self.settings.merge != MergeType::Counter && self.table.tombstone_count() < worthwhile {
             return None;
         }
-        let is_contested =
-            |cells: &Cells<'_>| cells.iter().any(|(_, cell)| cell.is_contested(self.settings.merge));
+        let merge = self.settings.merge;
         let mut floor = Floor { writes: self.floor.writes.clone(), ..Floor::default() };
         let mut stable = Vec::new();
-        for (_, cells) in self.table.entries().filter(|(_, cells)| !is_contested(cells)) {
-            let garbage = self.garbage(&cells).into_iter().map(|(_, cell)| cell);
-            stable.extend(garbage.filter(|cell| cell.0.iter().all(&is_stable)));
+        for (_, cells) in self.table.entries().filter(|(_, cells)| !cells.is_contested(merge)) {
+            let garbage = self.garbage(&cells.borrowed()).into_iter().map(|(_, cell)| cell);
+            stable.extend(garbage.filter(|cell| cell.0.iter().all(&is_stable)).cloned());
         }
         if stable.len() < worthwhile {
             return None;
@@ -157,8 +156,8 @@ impl Replica {
         }
         floor.index = self.lineage.write_set(&floor.writes);
         for (_, cells) in self.table.entries() {
-            let has_conflict = is_contested(&cells);
-            for (_, cell) in cells {
+            let has_conflict = cells.is_contested(merge);
+            for (_, cell) in &cells.0 {
                 if has_conflict || cell.is_tombstone() && !floor.covers(cell) {
                     let deletions = cell.deletions().map(|deletion| deletion.dot);
                     floor.kept.extend(deletions.filter(|dot| floor.index.contains(*dot)));

@@ -12,7 +12,7 @@ use crate::{
     Change, Dot, Hlc, IdempotencyKey, Receipt, Record, Replica, Resolution, Write,
     cell::{Cell, Delta, Field, Status, Version},
     counter::Tally,
-    entry::{Cells, timestamp},
+    entry::{OwnedCells, timestamp},
     idempotency::{KeyedWrite, LastWrites, Undo},
     lineage::Writer,
     record::Origin,
@@ -102,9 +102,8 @@ impl Transaction<'_> {
             version.status == Status::Current && is_ahead(version) && version.demoted_by.is_none()
         };
         // If all versions seem to be ahead, it is this replica's clock that is wrong.
-        let cells = self.cells(key).into_iter();
+        let cells = self.cells(key).0.into_iter();
         let cells = cells.filter(|(_, cell)| cell.0.iter().any(is_due) && !cell.current().all(is_ahead));
-        let cells: Vec<_> = cells.map(|(field, cell)| (field.clone(), cell.clone())).collect();
         for (field, mut cell) in cells {
             let dot = self.next_dot();
             for version in cell.0.iter_mut().filter(|version| is_due(version)) {
@@ -118,7 +117,7 @@ impl Transaction<'_> {
     /// after each batch.
     pub fn undo_repetitions(&mut self) {
         for mut write in self.replica.corrections() {
-            if !self.replica.view().exists(&self.cells(&write.key)) {
+            if !self.replica.view().exists(&self.cells(&write.key).borrowed()) {
                 // A deletion has removed both additions, so only the key is stored.
                 write.change = Change::Delete;
             }
@@ -160,7 +159,7 @@ impl Transaction<'_> {
 
     /// Replaces the tally of a counter's cell, and keeps the time and the version number of the entry.
     pub(crate) fn restate(&mut self, key: &Text, field: Field, tally: Option<Tally>) {
-        let Some(old) = self.cell(key, &field).and_then(|cell| cell.current().next()).cloned() else {
+        let Some(old) = self.cell(key, &field).and_then(|cell| cell.current().next().cloned()) else {
             return;
         };
         let number = self.number(key);
@@ -175,23 +174,23 @@ impl Transaction<'_> {
     }
 
     fn number(&self, key: &str) -> u64 {
-        match self.staged.get(key).map_or_else(|| self.replica.table.entry(key).0, |entry| entry.number) {
+        match self.staged.get(key).map_or_else(|| self.replica.table.number(key), |entry| entry.number) {
             0 => self.replica.floor.number,
             number => number,
         }
     }
 
-    fn cell(&self, key: &str, field: &Field) -> Option<&Cell> {
+    fn cell(&self, key: &str, field: &Field) -> Option<Cell> {
         let staged = self.staged.get(key).and_then(|entry| entry.cells.get(field));
-        staged.or_else(|| self.replica.table.cell(key, field))
+        staged.cloned().or_else(|| self.replica.table.cell(key, field))
     }
 
-    fn cells(&self, key: &str) -> Cells<'_> {
-        let stored = self.replica.table.entry(key).1;
-        match self.staged.get(key) {
-            Some(entry) => stored.chain(&entry.cells).collect::<BTreeMap<_, _>>().into_iter().collect(),
-            None => stored.collect(),
-        }
+    fn cells(&self, key: &str) -> OwnedCells {
+        let stored = self.replica.table.cells(key);
+        let Some(staged) = self.staged.get(key) else { return stored };
+        OwnedCells(
+            BTreeMap::from_iter(stored.0.into_iter().chain(staged.cells.clone())).into_iter().collect(),
+        )
     }
 
     /// Returns a cell with `new` in place of the versions that the writer has `seen`.
@@ -200,7 +199,7 @@ impl Transaction<'_> {
         let is_own =
             |dot: Dot| dot.session == *session || last_write.is_some_and(|last| lineage.leads_to(dot, last));
         let mut cell = Cell::default();
-        if let Some(old) = self.cell(key, field) {
+        if let Some(old) = &self.cell(key, field) {
             let shown = self.replica.view().shown(field, old);
             for version in old.0.iter().filter(|version| !is_own(version.dot)) {
                 let is_seen = version.value == new.value

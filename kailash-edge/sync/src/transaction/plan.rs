@@ -40,7 +40,7 @@ impl Transaction<'_> {
         let view = self.replica.view();
         let merge = self.replica.settings.merge;
         if *expect != Expect::Any {
-            expect.check(key, view.exists(&self.cells(key)))?;
+            expect.check(key, view.exists(&self.cells(key).borrowed()))?;
         }
         let seen =
             if matches!(merge, MergeType::LastWrite | MergeType::Map) { Seen::Shown } else { Seen::All };
@@ -61,7 +61,7 @@ impl Transaction<'_> {
                 Ok(edits.map(|(field, value)| Edit { field, value, seen }).collect())
             }
             (Change::Update(members), MergeType::Map | MergeType::LastWrite | MergeType::Function) => {
-                let old = view.value(&self.cells(key))?.unwrap_or_else(|| Map::new().into());
+                let old = view.value(&self.cells(key).borrowed())?.unwrap_or_else(|| Map::new().into());
                 if as_reference(&old).is_some() || members.contains_key(REFERENCE_KEY) {
                     let message =
                         format!("the value of `{key}` is an artifact, which cannot be updated in part");
@@ -78,7 +78,7 @@ impl Transaction<'_> {
     }
 
     fn is_shown(&self, key: &str, field: &Field) -> bool {
-        self.cell(key, field).is_some_and(|cell| self.replica.view().shown(field, cell).is_some())
+        self.cell(key, field).is_some_and(|cell| self.replica.view().shown(field, &cell).is_some())
     }
 
     /// Plans that `key` has `value`, or is deleted.
@@ -86,15 +86,15 @@ impl Transaction<'_> {
         match (self.replica.settings.merge, value) {
             (MergeType::Counter, Some(value)) => {
                 let wanted = value.as_i64().ok_or_else(|| mismatch(key, "an integer", value))?;
-                Ok(vec![self.add(key, i128::from(wanted) - self.counter(key).total().unwrap_or(0))?])
+                Ok(vec![self.add(key, i128::from(wanted) - self.total(key))?])
             }
             (MergeType::Counter, None) => Ok(self.reset(key)),
             (MergeType::Set, _) => {
                 let list = value.map(|value| value.as_list().ok_or_else(|| mismatch(key, "a list", value)));
                 let wanted = elements(list.transpose()?.unwrap_or_default())?;
-                let fields = self.cells(key).into_iter().map(|(field, _)| field);
-                let present: BTreeSet<_> =
-                    fields.filter(|field| self.is_shown(key, field)).cloned().collect();
+                let cells = self.cells(key).0.into_iter();
+                let shown = cells.filter(|(field, cell)| self.replica.view().shown(field, cell).is_some());
+                let present: BTreeSet<_> = shown.map(|(field, _)| field).collect();
                 let mut edits = set_edits(present.difference(&wanted).cloned(), || None);
                 edits.extend(set_edits(wanted.difference(&present).cloned(), marker));
                 Ok(edits)
@@ -115,7 +115,7 @@ impl Transaction<'_> {
             if seen == Seen::Shown && !self.is_shown(key, &Field::Whole) { Seen::Deletions } else { seen };
         let mut wanted = members.map(encode_members).transpose()?.unwrap_or_default();
         let mut edits = vec![Edit { field: Field::Whole, value: members.and(marker()), seen }];
-        for (field, cell) in self.cells(key).into_iter().filter(|(field, _)| **field != Field::Whole) {
+        for (field, cell) in self.cells(key).0.iter().filter(|(field, _)| *field != Field::Whole) {
             let value = wanted.remove(field);
             // In a deleted map only its conflict shows a member, so that must not rest on an older tombstone.
             let renews = seen == Seen::All || members.is_none();
@@ -127,19 +127,20 @@ impl Transaction<'_> {
         Ok(edits)
     }
 
-    fn counter(&self, key: &str) -> Counter<'_> {
-        Counter::of(&self.cells(key), &self.replica.lineage)
+    fn total(&self, key: &str) -> i128 {
+        Counter::of(&self.cells(key).borrowed(), &self.replica.lineage).total().unwrap_or(0)
     }
 
     fn add(&self, key: &Text, amount: i128) -> Result<Edit> {
         let field = Field::Share(self.replica.session);
         let dot = Dot { session: self.replica.session, counter: self.counter + 1 };
-        let open = self.cell(key, &field).and_then(Tally::of).filter(|tally| tally.stage == Stage::Open);
+        let open =
+            self.cell(key, &field).as_ref().and_then(Tally::of).filter(|tally| tally.stage == Stage::Open);
         // A peer may still have a reset of an earlier, retired share of this session.
         let tally = open
             .unwrap_or_else(|| Tally { since: self.replica.is_collected.then_some(dot), ..Tally::default() });
         let share = i128::from(tally.sum) + amount;
-        let value = self.counter(key).total().unwrap_or(0) + amount;
+        let value = self.total(key) + amount;
         let sum = i64::try_from(value).and(i64::try_from(share)).map_err(|_| {
             Error::new(ErrorKind::Limit, "sync.value", format!("the counter `{key}` would exceed 64 bits"))
                 .with_fixed_limit("count in a larger unit")
@@ -153,7 +154,8 @@ impl Transaction<'_> {
 
     /// Deletes the additions that this replica has seen. Concurrent ones still count.
     fn reset(&self, key: &Text) -> Vec<Edit> {
-        let counter = self.counter(key);
+        let cells = self.cells(key);
+        let counter = Counter::of(&cells.borrowed(), &self.replica.lineage);
         let edits = counter.live_shares().map(|share| Edit {
             field: Field::Reset(share.session),
             value: Some(share.tally.encode()),
@@ -165,6 +167,7 @@ impl Transaction<'_> {
     fn resolve(&self, key: &Text, resolution: &Resolution, id: Option<&Text>) -> Result<Vec<Edit>> {
         let view = self.replica.view();
         let cells = self.cells(key);
+        let cells = cells.borrowed();
         let conflict = view.conflict(key, &cells)?.ok_or_else(|| {
             Error::missing("sync.no_conflict", format!("the entry `{key}` has no conflict"))
                 .with_hint("it may have been settled on another host")
