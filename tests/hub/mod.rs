@@ -24,6 +24,7 @@ macro_rules! on_both_databases {
 mod enrolment;
 mod entries;
 mod pipelines;
+mod processes;
 mod results;
 mod sets;
 mod simulated_device;

@@ -79,8 +79,13 @@ impl SimulatedDevice {
 
     /// Exchanges entries until neither side has changes.
     pub(crate) async fn sync(&mut self, hub: &Hub) -> Result<()> {
+        self.sync_in_turn(&[hub]).await
+    }
+
+    /// Like [`Self::sync`], with each step at the next of `hubs`.
+    pub(crate) async fn sync_in_turn(&mut self, hubs: &[&Hub]) -> Result<()> {
         let mut batch = None;
-        for _ in 0..100 {
+        for hub in hubs.iter().cycle().take(100) {
             let pull = self.entries.replica().pull(HUB).encode()?;
             let reply = hub.sync(&self.identity, SyncRequest { pull, batch }).await?;
             let incoming = Batch::decode(reply.batch)?;

@@ -34,7 +34,7 @@ pub(crate) enum Backend {
 pub(crate) struct TestHub {
     pub(crate) host: Option<Host>,
     /// The address of the database, if it is PostgreSQL.
-    address: Option<String>,
+    pub(crate) address: Option<String>,
     /// Config keys for the next start.
     pub(crate) settings: Vec<String>,
     pub(crate) folder: TempDir,

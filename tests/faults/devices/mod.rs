@@ -16,6 +16,7 @@ mod rejections;
 mod relay;
 mod scenario;
 mod torn_files;
+mod two_hubs;
 
 use rand::{SeedableRng, rngs::StdRng};
 

@@ -110,7 +110,7 @@ impl Drop for DeviceScenario {
     }
 }
 
-async fn wait_until_ready(host: &mut HostProcess, request: impl Fn() -> reqwest::RequestBuilder) {
+pub(super) async fn wait_until_ready(host: &mut HostProcess, request: impl Fn() -> reqwest::RequestBuilder) {
     let wait = Wait::new("the start of a host").every_ms(5);
     while !request().send().await.is_ok_and(|response| response.status().is_success()) {
         assert!(host.is_running(), "the {} does not start", host.name);

@@ -152,8 +152,10 @@ impl ContactBuffer {
     }
 
     async fn write_contacts(&self, contacts: &UnsavedContacts) -> Result<()> {
+        // Another process may have written a newer contact. One that is a minute newer is from a clock that was wrong.
         let sql = "UPDATE hub_devices SET contact_ms = v.column2, online_until_ms = v.column3, \
-                   report = COALESCE(NULLIF(v.column4, 'null'), report) FROM ({rows}) AS v WHERE id = v.column1";
+                   report = COALESCE(NULLIF(v.column4, 'null'), report) FROM ({rows}) AS v WHERE id = v.column1 \
+                   AND contact_ms - v.column2 NOT BETWEEN 1 AND 60000";
         let rows = contacts.devices.values().cloned().collect();
         let mut transaction = self.database.write().await?;
         transaction.execute_for(sql, rows).await?;

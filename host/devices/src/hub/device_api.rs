@@ -42,7 +42,7 @@ impl Hub {
 
     /// Stores the changes of `device`, and answers with the hub's, including the pipelines that are assigned to it.
     ///
-    /// The hub ignores a batch that answers a pull from before its restart. The pull in the reply asks for it again.
+    /// The hub ignores a batch that answers a pull from before its last change. The pull in the reply asks for it again.
     ///
     /// # Errors
     /// As [`Hub::authenticate`]; kind `Invalid`, code `sync.damaged`; kind `Limit`, code `hub.entries`.

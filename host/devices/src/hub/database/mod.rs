@@ -40,12 +40,13 @@ const READ_WAIT: Duration = Duration::from_secs(4);
 /// How long a transaction waits for those before it.
 const WRITE_WAIT: Duration = Duration::from_secs(15);
 
-/// Serializes the writers of all processes, and overrides a server that does not sync its commits. The number is
-/// `kailash` in ASCII. Lock and setting end with the transaction, so a pooler may pass the session on.
-const LOCK_SYNCED: &str = "SELECT pg_advisory_xact_lock(30224927925826408), set_config('synchronous_commit', \
-     REPLACE(current_setting('synchronous_commit'), 'off', 'on'), true)";
-const LOCK_UNSYNCED: &str =
-    "SELECT pg_advisory_xact_lock(30224927925826408), set_config('synchronous_commit', 'off', true)";
+/// Serializes the writers of all processes; the number is `kailash` in ASCII. The timeout frees the lock of a process
+/// that hangs, or whose machine is gone. Lock and settings end with the transaction, so a pooler may pass the session on.
+const LOCK: &str = "SELECT pg_advisory_xact_lock(30224927925826408), \
+                    set_config('idle_in_transaction_session_timeout', '10s', true)";
+
+/// Overrides a server that does not sync its commits.
+const SYNCED_COMMIT: &str = "REPLACE(current_setting('synchronous_commit'), 'off', 'on')";
 
 /// The connections to the hub's database.
 pub(super) struct HubDatabase {
@@ -161,7 +162,9 @@ impl HubDatabase {
         let lease = lease.begin(true).await.map_err(|error| self.failures.of_sql(&error))?;
         let mut transaction = HubConnection::new(lease, self.failures.clone());
         if !self.is_sqlite {
-            transaction.execute(if self.is_synced { LOCK_SYNCED } else { LOCK_UNSYNCED }, Vec::new()).await?;
+            let commit = if self.is_synced { SYNCED_COMMIT } else { "'off'" };
+            let sql = format!("{LOCK}, set_config('synchronous_commit', {commit}, true)");
+            transaction.execute(&sql, Vec::new()).await?;
         }
         Ok(transaction)
     }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::DeviceReplica;
 
-/// The memory of all cached replicas. The newest always stays, because the steps of a sync need the same session.
+/// The memory of all cached replicas. The newest always stays, because each step of a sync needs it.
 const MAX_BYTES: u64 = 32 << 20;
 /// An estimate of the memory of an empty replica.
 const OVERHEAD_BYTES: u64 = 2048;

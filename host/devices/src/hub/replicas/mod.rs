@@ -119,6 +119,7 @@ impl ReplicaLease<'_> {
         }
         transaction.commit().await?;
         state.token = token;
+        state.replica.share_rounds(token.cast_unsigned());
         state.stored_records = count;
         state.stored_bytes = bytes;
         state.unsaved.clear();
@@ -171,7 +172,9 @@ impl ReplicaStore {
         settings.min_garbage = MIN_GARBAGE;
         let session = SessionId(random_token()?.cast_unsigned());
         let open = move || Replica::open(settings, session, records).map_err(|error| damaged(&error));
-        let replica = task::blocking(open).await?;
+        let mut replica = task::blocking(open).await?;
+        // A load balancer may send each step of a sync to another process.
+        replica.share_rounds(token.cast_unsigned());
         let loaded = DeviceReplica {
             device,
             replica,

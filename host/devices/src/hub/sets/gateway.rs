@@ -54,7 +54,8 @@ impl SetGateway {
             let missing = || {
                 conflict(
                     "artifact.missing",
-                    format!("the hub lacks the artifact {hash}; apply the folder again"),
+                    format!("the hub lacks the artifact {hash}; apply the folder again. Several processes of a hub \
+                         must share their folder `artifacts`"),
                 )
             };
             let info = store.info(&hash)?.ok_or_else(missing)?;

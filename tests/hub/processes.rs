@@ -1,0 +1,46 @@
+//! Two hosts that are one hub.
+
+mod needs_postgres {
+    use kailash::value;
+
+    use crate::hub::{
+        simulated_device::SimulatedDevice,
+        support::{Backend, TestHub},
+    };
+
+    async fn start_two() -> [TestHub; 2] {
+        let first = TestHub::start(Backend::Postgres, &[]).await;
+        [TestHub::start_at(first.address.clone(), &[]).await, first]
+    }
+
+    #[tokio::test]
+    async fn steps_of_a_sync_may_alternate_between_the_processes() {
+        let [first, second] = Box::pin(start_two()).await;
+        let mut device = SimulatedDevice::add(&first, "pi").await;
+        first.release("greet", "Hello").await;
+        for number in 0..4 {
+            device.set(&format!("state/{number}"), value!("x".repeat(200_000))).await;
+        }
+        device.sync_in_turn(&[&second, &first]).await.unwrap();
+        assert_eq!(device.greeting("greet").as_deref(), Some("Hello"));
+        for hub in [&first, &second] {
+            assert_eq!(hub.entries("pi", "state/", "", 10).await.unwrap().len(), 4);
+        }
+    }
+
+    #[tokio::test]
+    async fn report_that_is_written_late_does_not_replace_a_newer_one() {
+        let [first, second] = Box::pin(start_two()).await;
+        let device = SimulatedDevice::add(&first, "pi").await;
+        for (hub, release) in [(&first, "old"), (&second, "new")] {
+            let mut upload = device.batch(0..0);
+            upload.report.release = release.into();
+            hub.upload(&device.identity, upload).await.unwrap();
+            // Contacts are stored in milliseconds.
+            tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+        }
+        for hub in [&second, &first] {
+            assert_eq!(hub.device("pi").await.unwrap().report.unwrap().release, "new");
+        }
+    }
+}
