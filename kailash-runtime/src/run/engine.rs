@@ -11,12 +11,15 @@ use kailash_core::{
 };
 #[cfg(feature = "parallel")]
 use rayon::{ThreadPool, ThreadPoolBuilder};
+use tokio::sync::Semaphore;
 
 use super::{Settings, timeout_pool::TimeoutPool};
 use crate::plan::{BodyInterceptor, Plan, RemoteExecution};
 
 /// The capacity of the plan cache.
 const MAX_PLANS: usize = 64;
+
+const MAX_UNSYNCED_ENDS: usize = 64;
 
 /// Identifies a circuit breaker: the document's hash, the scope's number in the plan, and the node's id. Workflows that
 /// are built from the same document share their breakers.
@@ -41,6 +44,8 @@ pub(crate) struct Engine {
     /// Supplies the bodies in a test environment.
     interceptor: Option<Box<BodyInterceptor>>,
     pub(crate) timeout_pool: TimeoutPool,
+    /// Limits the runs that wait for the disk without their permit, so that a stalled disk still holds back new ones.
+    pub(crate) unsynced_ends: Semaphore,
     /// Identifies this process in journals, so that a run that resumes in another process restores its in-memory state.
     pub(crate) process: u64,
     breakers: Mutex<HashMap<BreakerKey, Breaker>>,
@@ -65,6 +70,7 @@ impl Engine {
             remote: None,
             interceptor: None,
             timeout_pool,
+            unsynced_ends: Semaphore::new(MAX_UNSYNCED_ENDS),
             process,
             breakers,
             plans,

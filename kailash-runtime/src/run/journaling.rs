@@ -8,7 +8,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use super::{Results, Run, body_guard, driver::RunState};
+use super::{Permit, Results, Run, body_guard, driver::RunState};
 use crate::{
     journal::{
         BlockedRunGuard, BlockedRuns, EndRecorder, Journal, JournalRecord, JournalWriter, MemoryChange,
@@ -208,13 +208,18 @@ impl Run {
         status: RunStatus,
         error: Option<&Error>,
         results: &Results,
+        mut permit: Option<Permit>,
     ) -> Result<()> {
         let run = self.shared.run;
         let at = *self.shared.ended_at.get_or_init(|| self.shared.clock.now());
         let began = self.shared.started_at.unwrap_or(at);
         let has_records = self.lock().journal_writer.as_mut().is_some_and(JournalWriter::close_superseded);
         self.journal_notify.notify_one();
-        let recorded = recorder.record(RunEnding { run, began, at, status, error, results }).await;
+        // Without records the run had no side effect. The next one may start once this end is queued, and share its sync.
+        let slot = self.engine.unsynced_ends.try_acquire();
+        let release = async { drop(permit.take_if(|_| slot.is_ok() && !has_records)) };
+        let record = recorder.record(RunEnding { run, began, at, status, error, results });
+        let (recorded, ()) = futures_util::future::join(record, release).await;
         if let Some(writer) = &mut self.lock().journal_writer {
             if recorded.is_ok() { writer.commit_end() } else { writer.abort() }
         }

@@ -264,7 +264,7 @@ pub(super) async fn run_to_end(run: &Arc<Run>, admission: Option<BoxFuture<'stat
     if run.computes_on_driver() {
         run.start_journal();
     }
-    let _permit = match admission {
+    let permit = match admission {
         Some(admission) => run.wait_for_admission(admission).await,
         None => None,
     };
@@ -329,7 +329,9 @@ pub(super) async fn run_to_end(run: &Arc<Run>, admission: Option<BoxFuture<'stat
     };
     // The end is persisted before it is reported.
     let written = match shared.end_recorder.get() {
-        Some(recorder) => Box::pin(run.record_end(&**recorder, status, error.as_ref(), &results)).await,
+        Some(recorder) => {
+            Box::pin(run.record_end(&**recorder, status, error.as_ref(), &results, permit)).await
+        }
         None if run.is_journaled() => Box::pin(run.end_journal(status, error.as_ref())).await,
         None => Ok(()),
     };

@@ -3,6 +3,7 @@
 
 mod blobs;
 mod disk_faults;
+mod end_recorder;
 mod fixtures;
 mod retry;
 mod suspended;
