@@ -1,6 +1,9 @@
 //! Storage of one column, in the most compact representation that fits all of its cells.
 
-use std::sync::OnceLock;
+use std::{
+    ops::Range,
+    sync::{Arc, OnceLock},
+};
 
 use super::Cell;
 use crate::{Size, Value};
@@ -19,6 +22,12 @@ enum ColumnData {
     Text {
         text: String,
         offsets: Vec<u32>,
+        is_empty_null: bool,
+    },
+    /// Row `n` is `text[ranges[n]]`. The text is a part of a file, which all its columns share.
+    Slices {
+        text: Arc<String>,
+        ranges: Vec<Range<u32>>,
         is_empty_null: bool,
     },
     /// Numbers, booleans and null. Integers and doubles may be mixed, such as `2` and `2.5` from the same file.
@@ -51,6 +60,23 @@ impl Column {
         Self::new(&values.iter().map(Cell::from).collect::<Vec<_>>())
     }
 
+    /// Creates a column of the `ranges` of `text`, without a copy. Reading a cell panics if its range is not in the text.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn from_slices(text: Arc<String>, ranges: Vec<Range<u32>>, is_empty_null: bool) -> Self {
+        Self::from_data(ColumnData::Slices { text, ranges, is_empty_null })
+    }
+
+    /// Returns the column in a form that keeps only its own cells alive.
+    pub(super) fn compacted(self: &Arc<Self>) -> Arc<Self> {
+        match self.data {
+            ColumnData::Slices { .. } => {
+                Arc::new(Self::new(&Vec::from_iter((0..self.len() as u32).map(|row| self.cell(row)))))
+            }
+            _ => Arc::clone(self),
+        }
+    }
+
     fn from_data(data: ColumnData) -> Self {
         Self { data, values: OnceLock::new() }
     }
@@ -60,6 +86,7 @@ impl Column {
     pub fn len(&self) -> usize {
         match &self.data {
             ColumnData::Text { offsets, .. } => offsets.len() - 1,
+            ColumnData::Slices { ranges, .. } => ranges.len(),
             ColumnData::Scalars { tags, .. } => tags.len(),
             ColumnData::Values(values) => values.len(),
         }
@@ -80,6 +107,12 @@ impl Column {
         match &self.data {
             ColumnData::Text { text, offsets, is_empty_null } => {
                 match &text[offsets[row] as usize..offsets[row + 1] as usize] {
+                    "" if *is_empty_null => Cell::Null,
+                    text => Cell::Text(text),
+                }
+            }
+            ColumnData::Slices { text, ranges, is_empty_null } => {
+                match &text[ranges[row].start as usize..ranges[row].end as usize] {
                     "" if *is_empty_null => Cell::Null,
                     text => Cell::Text(text),
                 }
@@ -107,6 +140,10 @@ impl Column {
                 tags: rows.iter().map(|row| tags[*row as usize]).collect(),
                 bits: rows.iter().map(|row| bits[*row as usize]).collect(),
             }),
+            ColumnData::Slices { text, ranges, is_empty_null } => {
+                let ranges = rows.iter().map(|row| ranges[*row as usize].clone()).collect();
+                Self::from_slices(Arc::clone(text), ranges, *is_empty_null)
+            }
             // Without repeated rows the text cannot grow, so its offsets still fit.
             ColumnData::Text { text, offsets, is_empty_null } if rows.is_sorted_by(|a, b| a < b) => {
                 let (text, offsets) = take_texts(text, offsets, rows);
@@ -136,6 +173,7 @@ impl Column {
             ColumnData::Text { offsets, .. } => {
                 Size::of_text((offsets[row as usize + 1] - offsets[row as usize]) as usize)
             }
+            ColumnData::Slices { ranges, .. } => Size::of_text(ranges[row as usize].len()),
             _ => 0,
         }
     }
@@ -144,6 +182,7 @@ impl Column {
     pub(super) fn memory(&self) -> u64 {
         let data = match &self.data {
             ColumnData::Text { text, offsets, .. } => text.len() + size_of_val(&offsets[..]),
+            ColumnData::Slices { text, ranges, .. } => text.len() + size_of_val(&ranges[..]),
             ColumnData::Scalars { tags, bits } => tags.len() + size_of_val(&bits[..]),
             ColumnData::Values(values) => size_of_val(&values[..]),
         };

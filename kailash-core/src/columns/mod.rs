@@ -139,7 +139,9 @@ impl Columns {
     /// Appends all rows to `list`, as maps that read from the batch until they are modified. Each map needs little
     /// memory, but keeps the whole batch alive.
     pub fn shared_rows(&self, list: &mut Vec<Value>) {
-        list.extend((0..self.0.len).map(|row| Value::from(Map::from_row(self.clone(), row))));
+        let columns = self.0.columns.iter().map(Column::compacted).collect();
+        let batch = Self::from_parts(self.0.names.clone(), columns, self.0.len);
+        list.extend((0..self.0.len).map(|row| Value::from(Map::from_row(batch.clone(), row))));
     }
 
     /// Returns copies of all rows as items, in batches of at most 1,024.

@@ -137,3 +137,13 @@ fn columns_of_different_lengths_are_rejected() {
     let error = numbers(3).with_column("m".into(), Column::new(&[Cell::Null])).unwrap_err();
     assert_eq!(error.code(), "columns.length");
 }
+
+#[test]
+fn list_of_rows_does_not_keep_the_text_of_their_file_alive() {
+    let text = Arc::new("Köln,,Wien".to_owned());
+    let cities = Column::from_slices(Arc::clone(&text), vec![0..5, 6..6, 7..11], true);
+    let mut list = Vec::new();
+    Columns::new(vec![("city".into(), Arc::new(cities))]).unwrap().take(&[1, 0]).shared_rows(&mut list);
+    assert_eq!(list, [value!({"city": null}), value!({"city": "Köln"})]);
+    assert_eq!(Arc::strong_count(&text), 1);
+}

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, Value};
+use kailash_core::{Error, ErrorKind, Result, Retry, Value, columns::Columns};
 use kailash_nodes_kit::files::MAX_RECORD_BYTES;
 
 use super::{
@@ -16,10 +16,13 @@ use super::{
     table::{is_cut_off, read_error},
 };
 
-const BUFFER_BYTES: usize = 64 << 10;
+const BUFFER_BYTES: usize = 256 << 10;
 
 /// Converts a line to its row, if it has one.
 pub(super) type LineParser = fn(&[u8]) -> Result<Option<Value>>;
+
+/// Converts the first whole lines of a text to one row each, and returns their length.
+type ColumnParser = fn(&[u8]) -> Option<(Columns, usize)>;
 
 /// An open file that is read line by line.
 pub(super) struct LineReader {
@@ -29,6 +32,10 @@ pub(super) struct LineReader {
     number: u64,
     bytes: u64,
     parse: LineParser,
+    parse_columns: Option<ColumnParser>,
+    /// Set when columns have ended: at a line of another form, or at one that continues beyond the buffer.
+    needs_rows: bool,
+    max_rows: usize,
     /// Whether a last line without a line break is invalid.
     needs_line_break: bool,
     /// Whether `line` is still to be parsed.
@@ -57,11 +64,18 @@ impl LineReader {
             bytes: 0,
             parse,
             needs_line_break,
+            parse_columns: None,
+            needs_rows: false,
+            max_rows: usize::MAX,
             has_line: false,
             is_at_end: false,
             is_waiting: false,
             invalid: None,
         }
+    }
+
+    pub(super) fn with_columns(self, parse: ColumnParser) -> Self {
+        Self { parse_columns: Some(parse), ..self }
     }
 
     /// Reads the next line.
@@ -161,6 +175,30 @@ impl RowReader for LineReader {
             }
         }
         Ok(None)
+    }
+
+    fn read_columns(&mut self) -> Result<Option<Columns>> {
+        if std::mem::take(&mut self.needs_rows) {
+            return Ok(None);
+        }
+        self.max_rows = usize::MAX;
+        let is_between_lines =
+            !self.has_line && !self.is_waiting && !self.is_at_end && self.invalid.is_none();
+        let parsed =
+            self.parse_columns.filter(|_| is_between_lines).and_then(|parse| parse(self.reader.buffer()));
+        let Some((columns, length)) = parsed else { return Ok(None) };
+        self.reader.consume(length);
+        self.number += columns.len() as u64;
+        self.bytes += length as u64;
+        self.needs_rows = true;
+        if !self.reader.buffer().contains(&b'\n') {
+            self.max_rows = 1;
+        }
+        Ok(Some(columns))
+    }
+
+    fn max_rows(&self) -> usize {
+        self.max_rows
     }
 
     fn take_invalid(&mut self) -> Option<InvalidLine> {

@@ -17,6 +17,9 @@ use super::invalid_line::{InvalidLine, LinePart, SkipPolicy};
 
 /// Maximum number of rows in a batch.
 pub(super) const BATCH_ROWS: usize = 1024;
+/// Smaller batches are cheaper as values than as columns.
+pub(super) const MIN_COLUMN_ROWS: usize = 8;
+
 /// A batch is complete once it reaches this size.
 const BATCH_BYTES: u64 = 1 << 20;
 

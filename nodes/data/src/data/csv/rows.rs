@@ -10,12 +10,10 @@ use kailash_core::{
 
 use crate::data::{
     invalid_line::{InvalidLine, SkipPolicy},
-    stream::{RowChunk, RowReader},
+    stream::{MIN_COLUMN_ROWS, RowChunk, RowReader},
     table::{Batch, Table, TableFormat, TableSettings},
 };
 
-/// Smaller batches are cheaper as values than as columns.
-const MIN_COLUMN_ROWS: usize = 8;
 /// Limits the work that downstream nodes do for one batch of very short rows.
 const MAX_COLUMN_ROWS: usize = 8192;
 /// Limits the memory of one batch. Short rows are filled up to the width of the header.

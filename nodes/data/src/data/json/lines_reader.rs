@@ -16,6 +16,7 @@ use kailash_nodes_kit::{files::DEFAULT_MAX_BYTES, policy::FileAccess};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::columns::parse_columns;
 use crate::data::{
     encoding::Encoding,
     growth::is_pending,
@@ -118,7 +119,7 @@ fn open_lines(content: Box<dyn Read + Send>, path: &Path, needs_line_break: bool
     };
     let is_utf_16 = matches!(head, [0, 1..=255, ..] | [1..=255, 0, ..]);
     let text = Transcoder::new(Box::new(file), (!is_utf_16).then_some(Encoding::UTF_8), Arc::default());
-    Ok(LineReader::new(text, path, parse_line, needs_line_break))
+    Ok(LineReader::new(text, path, parse_line, needs_line_break).with_columns(parse_columns))
 }
 
 fn parse_line(line: &[u8]) -> Result<Option<Value>> {
@@ -132,6 +133,7 @@ mod tests {
     use kailash_core::{Retry, Services, testing::NodeTest, value};
 
     use super::*;
+    use crate::data::stream::RowChunk;
 
     fn node(content: impl AsRef<[u8]>) -> (tempfile::NamedTempFile, NodeTest) {
         let file = tempfile::NamedTempFile::new().unwrap();
@@ -187,5 +189,37 @@ mod tests {
             let error = node.run(value!({})).await.unwrap_err();
             assert_eq!((error.code(), error.retry()), ("json.syntax", retry));
         }
+    }
+
+    #[test]
+    fn columns_keep_the_order_and_the_line_numbers_of_rows() {
+        let line = |n: usize| match n {
+            20_000 => "{\"n\": 1, \"city\"\n".to_owned(),
+            30_000 => "\n".to_owned(),
+            40_000 => "{\"other\": true}\r\n".to_owned(),
+            _ => format!("{{\"n\": {n}, \"city\": \"Köln\"}}\n"),
+        };
+        let text: String = (1..50_000).map(line).collect();
+        let read = |wants_columns| {
+            let content = Box::new(std::io::Cursor::new(text.clone()));
+            let mut reader = open_lines(content, Path::new("in"), false).unwrap();
+            let mut rows = Vec::new();
+            let mut in_columns = 0;
+            while let Some(chunk) = reader.read_chunk(wants_columns, usize::MAX).unwrap() {
+                match chunk {
+                    RowChunk::Rows(more) => rows.extend(more),
+                    RowChunk::Invalid(line) => rows.push(line.error.place().into()),
+                    RowChunk::Columns(columns) => {
+                        in_columns += columns.len();
+                        columns.shared_rows(&mut rows);
+                    }
+                }
+            }
+            assert_eq!((in_columns > 45_000, reader.bytes_read()), (wants_columns, text.len() as u64));
+            rows
+        };
+        let rows = read(true);
+        assert_eq!(rows[19_999].as_str(), Some("in line 20000"));
+        assert!(rows == read(false));
     }
 }

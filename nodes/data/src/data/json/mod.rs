@@ -1,5 +1,6 @@
 //! Nodes that read and write JSON (RFC 8259) and JSON Lines files.
 
+mod columns;
 mod lines_reader;
 mod lines_writer;
 mod reader;

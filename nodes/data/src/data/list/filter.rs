@@ -17,7 +17,7 @@ use kailash_nodes_kit::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{item_expr::ItemExpr, total_rows};
+use super::{item_expr::ItemExpr, numeric_bound::NumericBound, total_rows};
 use crate::data::static_input;
 
 /// Filters the items of a list.
@@ -237,12 +237,15 @@ impl<'a> FilterPredicate<'a> {
     fn matching_rows(&self, columns: &Columns, mut rows: Vec<u32>, cx: &Context) -> Option<Vec<u32>> {
         if let Some((operator, value)) = &self.comparison {
             let column = self.field.as_ref()?.column(columns)?;
+            let bound = NumericBound::new(self.compare, *operator, value);
             let mut count = 0;
             for index in 0..rows.len() {
                 let row = rows[index];
                 // Branchless, because the matches are hard to predict.
                 rows[count] = row;
-                count += usize::from(matches_by(self.compare, *operator, &column.value(row), value).ok()?);
+                let in_general = || matches_by(self.compare, *operator, &column.value(row), value).ok();
+                count +=
+                    usize::from(bound.and_then(|bound| bound.admits(column.cell(row))).or_else(in_general)?);
             }
             rows.truncate(count);
         }

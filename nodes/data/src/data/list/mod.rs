@@ -7,6 +7,7 @@ mod item_expr;
 mod join;
 mod map;
 mod metric;
+mod numeric_bound;
 #[cfg(test)]
 mod restarts;
 mod sort;

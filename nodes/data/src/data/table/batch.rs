@@ -22,7 +22,7 @@ use super::{
 /// A batch of rows of a table.
 #[derive(Clone, Debug)]
 pub struct Batch {
-    pub(super) text: String,
+    pub(super) text: Arc<String>,
     pub(super) cells: CellBuffer,
     pub(super) schema: Arc<TableSchema>,
     pub(super) path: Arc<Path>,
@@ -167,14 +167,18 @@ impl Batch {
             return None;
         }
         let mut named = Vec::with_capacity(schema.columns.len());
-        let mut cells = vec![Cell::Null; rows.len()];
+        let mut cells = Vec::new();
         for (index, column) in schema.columns.iter().enumerate() {
-            let data = if column.kind == ColumnType::Time {
+            let data = if column.kind == ColumnType::Text {
+                let ranges = self.cells.column_ranges(rows.clone(), index);
+                columns::Column::from_slices(Arc::clone(&self.text), ranges, column.has_nulls)
+            } else if column.kind == ColumnType::Time {
                 let times = rows.clone().map(|row| {
                     column.value_in_row(index, self.line(row), |other| self.text(row, other)).ok()
                 });
                 columns::Column::from_values(&times.collect::<Option<Vec<_>>>()?)
             } else {
+                cells.resize(rows.len(), Cell::Null);
                 column.read_cells(rows.clone().map(|row| self.text(row, index)), &mut cells)?;
                 columns::Column::new(&cells)
             };
@@ -184,8 +188,7 @@ impl Batch {
     }
 
     /// Converts the batch back into its cell buffer, including the text.
-    pub(super) fn into_cells(mut self) -> CellBuffer {
-        self.cells.text = self.text.into_bytes();
+    pub(super) fn into_cells(self) -> CellBuffer {
         self.cells
     }
 

@@ -77,6 +77,11 @@ impl CellBuffer {
         self.row(row).get(column).map_or(0..0, |cell| cell.start as usize..cell.end as usize)
     }
 
+    /// Returns the [range](CellBuffer::range) of `column` in each of `rows`.
+    pub(super) fn column_ranges(&self, rows: Range<usize>, column: usize) -> Vec<Range<u32>> {
+        rows.map(|row| self.row(row).get(column).map_or(0..0, |cell| cell.start..cell.end)).collect()
+    }
+
     /// Returns the range from the first to the last cell of `row`, with their quotes.
     pub(super) fn row_range(&self, row: usize) -> Range<usize> {
         let cells = self.row(row);

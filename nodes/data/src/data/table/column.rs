@@ -26,7 +26,7 @@ pub struct Column {
     /// Set for the type `time`.
     pub(super) times: Option<Box<TimeReader>>,
     /// Whether an empty text cell is null.
-    has_nulls: bool,
+    pub(super) has_nulls: bool,
     /// Whether the type was inferred from the rows instead of being set.
     pub(super) is_inferred: bool,
     /// Set when a marker such as `n/a` is read as null, so that only such batches are searched for them.
@@ -92,8 +92,7 @@ impl Column {
         })
     }
 
-    /// Sets each of `cells` to the [value](Column::value) of its text. Returns `None` if that fails, and for times,
-    /// whose text would have to be allocated.
+    /// Sets each of `cells` to the [value](Column::value) of its text. Returns `None` if that fails, and for text.
     pub(super) fn read_cells<'a>(
         &self,
         texts: impl Iterator<Item = &'a str>,
@@ -101,15 +100,6 @@ impl Column {
     ) -> Option<()> {
         // Each arm stores its own cell. Returning a cell and then copying it causes a processor stall that dominates
         // the loop.
-        if self.kind == ColumnType::Text {
-            for (cell, text) in cells.iter_mut().zip(texts) {
-                match text.is_empty() && self.has_nulls {
-                    true => *cell = Cell::Null,
-                    false => *cell = Cell::Text(text),
-                }
-            }
-            return Some(());
-        }
         for (cell, text) in cells.iter_mut().zip(texts) {
             match (self.kind, self.number_format.parse_decimal(text)) {
                 (ColumnType::Integer | ColumnType::Number, Some(ParsedNumber::Int(n))) => {

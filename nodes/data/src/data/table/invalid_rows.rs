@@ -57,8 +57,8 @@ impl InvalidRows {
         self.rows.first_entry().filter(|first| first.key().0 <= line).map(|first| first.remove())
     }
 
-    /// Moves the rows that are too wide or not UTF-8 here, and takes the text out of `cells`.
-    pub(super) fn take_valid_text(
+    /// Moves the rows that are too wide or not UTF-8 here, and returns a copy of the text of `cells`.
+    pub(super) fn valid_text(
         &mut self,
         cells: &mut CellBuffer,
         columns: &[Column],
@@ -68,14 +68,13 @@ impl InvalidRows {
         if !settings.is_plain && (0..cells.len()).any(|row| cells.row(row).len() > columns.len()) {
             self.extract(cells, path, |cells, row| width_error(cells, row, columns.len(), settings.headers))?;
         }
-        cells.text = match String::from_utf8(std::mem::take(&mut cells.text)) {
-            Ok(text) => return Ok(text),
-            Err(error) => error.into_bytes(),
-        };
+        if let Ok(text) = simdutf8::basic::from_utf8(&cells.text) {
+            return Ok(text.to_owned());
+        }
         self.extract(cells, path, |cells, row| utf8_error(cells, row, columns))?;
         // The remaining cells must keep their offsets.
         let mut text = String::with_capacity(cells.text.len());
-        for chunk in std::mem::take(&mut cells.text).utf8_chunks() {
+        for chunk in cells.text.utf8_chunks() {
             text.push_str(chunk.valid());
             text.extend(chunk.invalid().iter().map(|_| '?'));
         }

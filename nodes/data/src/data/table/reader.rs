@@ -163,11 +163,10 @@ impl Table {
         let mut buffer = recycled.map(Batch::into_cells).unwrap_or_default();
         while let Some(mut cells) = self.rows.next(buffer, &self.path)? {
             let invalid = &mut self.rows.scanner.invalid;
-            let text =
-                invalid.take_valid_text(&mut cells, &self.schema.columns, &self.settings, &self.path)?;
+            let text = invalid.valid_text(&mut cells, &self.schema.columns, &self.settings, &self.path)?;
             if cells.len() > 0 {
                 return Ok(Some(Batch {
-                    text,
+                    text: Arc::new(text),
                     cells,
                     schema: Arc::clone(&self.schema),
                     path: Arc::clone(&self.path),
