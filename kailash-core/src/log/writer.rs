@@ -28,6 +28,9 @@ const MAX_BATCH_BYTES: usize = 4 << 20;
 /// The bounds of the space that a segment preallocates. Within them, it preallocates as much as its records use.
 const PREALLOCATION_RANGE: (u64, u64) = (16 << 10, 1 << 20);
 
+/// Among writes of this size, zeros would double the bytes written, and save little.
+const LARGE_WRITE_BYTES: usize = 256 << 10;
+
 /// The bytes that fill preallocated space.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
@@ -264,8 +267,8 @@ impl LogWriter {
     /// `end` is the end offset of the records. Returns the length of the file. Failing to write the zeros is not an
     /// error, because the disk may still have space for records.
     fn preallocate(&self, target: &WriteTarget, end: u64) -> std::io::Result<u64> {
-        if end <= target.file_len {
-            return Ok(target.file_len);
+        if end <= target.file_len || self.buffer.len() >= LARGE_WRITE_BYTES {
+            return Ok(target.file_len.max(end));
         }
         let (min, max) = PREALLOCATION_RANGE;
         let target_len = (end + end.clamp(min, max)).min(self.shared.settings.segment_bytes);
