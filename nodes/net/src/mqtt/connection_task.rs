@@ -163,7 +163,7 @@ impl ConnectionTask {
         }
         // After a full batch, more data is already waiting. A requester sends nothing more until it has its response.
         if let Some(subscription) = self.subscription.as_ref().filter(|_| messages > 0 && !has_request)
-            && self.linger.after_read(messages, Instant::now().into_std())
+            && self.linger.after_read(messages, subscription.linger_ms, Instant::now().into_std())
             && (messages as usize) < PACKET_BATCH
         {
             self.transport.socket.linger(subscription.linger_ms);

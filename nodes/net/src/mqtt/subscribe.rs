@@ -97,7 +97,7 @@ pub struct MqttSubscribe {
     /// deliver larger ones. With 3.1.1 the node skips them, with a warning.
     #[serde(default = "default_max_message_bytes")]
     max_message_bytes: u32,
-    /// Milliseconds to wait between reads while more than 2,000 messages a second arrive, so that they are processed in
+    /// Milliseconds to wait between reads while more than two messages arrive in that time, so that they are processed in
     /// batches. This saves CPU time, and delays a message by up to this time plus one millisecond. 0 disables the wait.
     #[serde(default = "default_linger_ms")]
     linger_ms: u8,
