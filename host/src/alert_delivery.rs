@@ -13,7 +13,7 @@ use kailash_host_base::{
     supervisor::FailurePolicy,
 };
 use kailash_host_devices::device::AlertForwarder;
-use tokio::time::sleep;
+use kailash_runtime::task;
 use tokio_util::sync::CancellationToken;
 
 use crate::{alert_workflow::AlertWorkflow, webhook::Webhook};
@@ -51,7 +51,7 @@ impl AlertDelivery {
     async fn start_runs(&self) {
         while let (Some(workflow), Some(_)) = (&self.workflow, &self.webhook) {
             workflow.start_new().await;
-            sleep(POLL_INTERVAL).await;
+            task::next_tick(POLL_INTERVAL).await;
         }
     }
 
@@ -78,7 +78,7 @@ impl AlertDelivery {
                 self.monitoring.with(|monitor, _| monitor.alert_store_mut().delivered(sequence));
             }
             if next.is_none() {
-                sleep(POLL_INTERVAL).await;
+                task::next_tick(POLL_INTERVAL).await;
             }
         }
     }

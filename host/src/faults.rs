@@ -21,7 +21,7 @@ use kailash_host_runs::{
     flows::{FlowState, FlowStatus, Flows},
     workflows::Workflows,
 };
-use tokio::time::sleep;
+use kailash_runtime::task;
 use tokio_util::sync::CancellationToken;
 
 const FLOW_FAILED: FaultKind = FaultKind { name: "flow_failed", tag: "flow" };
@@ -79,7 +79,7 @@ impl FaultWatcher {
     }
 
     async fn watch_until(self, stop: CancellationToken) -> Result<()> {
-        while stop.run_until_cancelled(sleep(CHECK_INTERVAL)).await.is_some() {
+        while stop.run_until_cancelled(task::next_tick(CHECK_INTERVAL)).await.is_some() {
             set_faults(
                 &self.monitoring,
                 FLOW_FAILED,

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kailash_core::{DEFAULT_MAX_VALUE_BYTES, Registry, Result, RunStatus, Services};
+use kailash_core::{DEFAULT_MAX_VALUE_BYTES, Registry, Result, Services};
 use kailash_edge::{
     lifecycle::Signal,
     monitor::{Monitoring, collect::usable_memory},
@@ -188,7 +188,7 @@ impl Host {
             startup.add(service).await;
         }
         let clock_runs = runs.clone();
-        startup.add(ClockSaver::new(&clock, move || clock_runs.count(RunStatus::Suspended) > 0)).await;
+        startup.add(ClockSaver::new(&clock, move |status| clock_runs.count(status) > 0)).await;
         startup.add(RunService::new(&runs, cluster.coordination())).await;
 
         // Flows, and what the hosts of a cluster share.

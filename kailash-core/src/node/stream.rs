@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 
-use super::{Context, Inputs, Item, Outputs, StageState};
+use super::{BoxFuture, Context, Inputs, Item, Outputs, StageState};
 use crate::{Error, Result, columns::Columns};
 
 /// The sink to which a source or a stage emits its items.
@@ -27,6 +27,12 @@ pub trait Emit: Send {
     /// the items of one pull together with the source's position, so more items would exceed its capacity.
     fn room(&self) -> usize {
         usize::MAX
+    }
+
+    /// Returns a future that ends when a source which waits for items must return from its pull. Without one, the source
+    /// returns within a second, so that it can be stopped.
+    fn interruption(&self) -> Option<BoxFuture<'static, ()>> {
+        None
     }
 
     /// Returns whether columns are forwarded as columns. If not, a source should produce items directly.

@@ -26,8 +26,7 @@ use tokio::task::coop::consume_budget;
 use super::{
     adapted_body::AdaptedBody,
     batch_sizer::MAX_BATCH_ITEMS,
-    dead_letters::RESEND_INTERVAL,
-    dead_letters::is_dead_letter_key,
+    dead_letters::{DeadLetterWriter, is_dead_letter_key},
     dedup::Deduplicator,
     durable::CheckpointWriter,
     error_handling::{ErrorHandler, reopen_delay},
@@ -39,6 +38,7 @@ use super::{
 use crate::{
     plan::{FlowMember, StreamForm},
     run::jitter,
+    task::next_tick,
 };
 
 /// How a node exited, with its final outputs.
@@ -209,6 +209,7 @@ impl NodeTask {
                 self.inbox.recv(limit).await?
             } else {
                 let flow = Arc::clone(&self.flow);
+                let interval = self.outbox.dead_letters.as_ref().map(DeadLetterWriter::poll_interval);
                 tokio::select! {
                     biased;
                     () = flow.wait_for_phase(FlowPhase::Stopping) => {
@@ -216,7 +217,7 @@ impl NodeTask {
                         continue;
                     }
                     batch = self.inbox.recv(limit) => batch?,
-                    () = elapsed(self.outbox.dead_letters.as_ref().map(|_| RESEND_INTERVAL)) => continue,
+                    () = next_tick(interval.unwrap_or_default()), if interval.is_some() => continue,
                 }
             };
             let Some(mut batch) = batch else { return Ok(None) };

@@ -32,6 +32,8 @@ pub(super) struct NodeReload {
     is_allowed: AtomicBool,
     /// Changes together with `pending`.
     is_pending: AtomicBool,
+    /// Wakes an idle source.
+    pub(super) requested: Notify,
     /// The new plan, and the channel on which the replica acknowledges it.
     pending: Mutex<Option<(Arc<FlowMember>, UnboundedSender<()>)>>,
 }
@@ -41,6 +43,7 @@ impl NodeReload {
         let mut pending = self.pending.locked();
         *pending = Some((Arc::clone(plan), ack.clone()));
         self.is_pending.store(true, Relaxed);
+        self.requested.notify_one();
     }
 
     /// Records whether the opened node can restart without losing data.

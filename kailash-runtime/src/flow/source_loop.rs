@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Result,
-    node::{Backpressure, Emit, Item, Outputs, Progress, Source, SourceFactory},
+    node::{Backpressure, BoxFuture, Emit, Item, Outputs, Progress, Source, SourceFactory},
 };
 use tokio::task::coop::consume_budget;
 
@@ -14,7 +14,8 @@ use super::{
     error_handling::ErrorHandler,
     node_task::{NodeExit, NodeTask, catch_panic},
     outbox::Outbox,
-    scope::FlowPhase,
+    reload::NodeReload,
+    scope::{FlowPhase, FlowScope},
 };
 use crate::plan::FlowMember;
 
@@ -83,12 +84,15 @@ impl NodeTask {
     /// # Errors
     /// A checkpoint cannot be written.
     async fn pull_until_exit(&mut self, source: &mut dyn Source, attempt: &mut u32) -> Result<PullExit> {
+        let mut is_idle = false;
         while self.should_continue() {
+            let emitted_before = self.errors.counters.emitted();
             self.next_call(None);
             let mut out = SourceEmitter {
                 outbox: &mut self.outbox,
                 checkpoints: self.checkpoints.as_mut(),
                 errors: &self.errors,
+                idle: is_idle.then(|| (Arc::clone(&self.flow), Arc::clone(&self.inbox.reload))),
             };
             let progress = match catch_panic(source.pull(&self.cx, &mut out)).await {
                 Ok(progress) => progress,
@@ -104,6 +108,7 @@ impl NodeTask {
             if std::mem::take(attempt) > 0 {
                 self.errors.counters.record_success();
             }
+            is_idle = self.errors.counters.emitted() == emitted_before;
             consume_budget().await;
         }
         Ok(PullExit::Stopped)
@@ -115,6 +120,8 @@ struct SourceEmitter<'m> {
     outbox: &'m mut Outbox,
     checkpoints: Option<&'m mut CheckpointWriter>,
     errors: &'m ErrorHandler,
+    /// Set after a pull without items. That one has reported the source as healthy, so this one may take long.
+    idle: Option<(Arc<FlowScope>, Arc<NodeReload>)>,
 }
 
 #[async_trait]
@@ -124,6 +131,16 @@ impl Emit for SourceEmitter<'_> {
             self.errors.counters.record_success();
         }
         self.outbox.emit(port, items).await
+    }
+
+    fn interruption(&self) -> Option<BoxFuture<'static, ()>> {
+        let (flow, reload) = self.idle.clone()?;
+        Some(Box::pin(async move {
+            tokio::select! {
+                () = flow.wait_for_phase(FlowPhase::Stopping) => {}
+                () = reload.requested.notified() => {}
+            }
+        }))
     }
 
     fn room(&self) -> usize {

@@ -24,6 +24,7 @@ pub mod operation;
 pub mod output_form;
 pub mod parameter;
 pub mod policy;
+pub mod pull;
 pub mod python_settings;
 pub mod rate_meter;
 pub mod seconds;

@@ -13,13 +13,15 @@ use std::{
     time::{Duration, Instant, UNIX_EPOCH},
 };
 
+use futures_util::FutureExt;
 use kailash_core::{
-    Error, Result,
+    Error, Result, RunStatus,
     exec::{Clock, SystemClock, Timestamp},
     locks::MutexExt,
 };
 use kailash_edge::coordination::{Coordination, Coordinator};
 use kailash_runtime::{ClockReading, ResumeCondition, TimerClock, task};
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use self::local::{ClockCheckpoint, LocalTime, uptime};
@@ -36,6 +38,9 @@ const FILE: &str = "clock.json";
 
 /// How often the wall clock is checked for jumps.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The same while no wait depends on it.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How often the checkpoint is saved without a jump. A restart with an unset clock prolongs waits by at most this much
 /// plus the downtime.
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
@@ -54,6 +59,7 @@ struct Inner {
     file: Option<PathBuf>,
     /// The cluster, if it stores the journals.
     cluster: OnceLock<Coordinator>,
+    wait_started: Notify,
 }
 
 impl HostClock {
@@ -68,7 +74,7 @@ impl HostClock {
             ClockCheckpoint::without_skew(written.unwrap_or_else(|| system.now()))
         });
         let local = Mutex::new(LocalTime::resume(checkpoint, &system));
-        Self(Arc::new(Inner { system, local, file, cluster: OnceLock::new() }))
+        Self(Arc::new(Inner { system, local, file, cluster: OnceLock::new(), wait_started: Notify::new() }))
     }
 
     /// Follows the cluster time from now on, if the cluster stores the journals.
@@ -145,10 +151,12 @@ impl HostClock {
         }
     }
 
-    /// Saves the checkpoint after each jump of the wall clock, periodically while it `is_needed`, and at `stop`.
+    /// Saves the checkpoint after each jump of the wall clock, periodically, and at `stop`. With `spares_flash`, the
+    /// periodic saves happen only while runs are suspended.
     pub(crate) async fn save_until(
         self,
-        is_needed: impl Fn() -> bool,
+        spares_flash: bool,
+        has_runs: impl Fn(RunStatus) -> bool,
         stop: CancellationToken,
     ) -> Result<()> {
         let mut saved: Option<(Instant, ClockCheckpoint)> = None;
@@ -156,7 +164,9 @@ impl HostClock {
             let is_last = stop.is_cancelled();
             let checkpoint = self.checkpoint();
             let is_current = saved.is_some_and(|(at, saved)| {
-                (at.elapsed() < SAVE_INTERVAL || !is_needed()) && saved.has_skew_of(checkpoint) && !is_last
+                (at.elapsed() < SAVE_INTERVAL || spares_flash && !has_runs(RunStatus::Suspended))
+                    && saved.has_skew_of(checkpoint)
+                    && !is_last
             });
             if let Some(file) = self.0.file.clone().filter(|_| !is_current && !self.lacks_cluster_time()) {
                 saved = Some((Instant::now(), checkpoint));
@@ -167,7 +177,13 @@ impl HostClock {
             if is_last {
                 return Ok(());
             }
-            stop.run_until_cancelled(tokio::time::sleep(CHECK_INTERVAL)).await;
+            let may_wait = has_runs(RunStatus::Suspended) || has_runs(RunStatus::Running);
+            let interval = if may_wait { CHECK_INTERVAL } else { IDLE_CHECK_INTERVAL };
+            tokio::select! {
+                () = task::next_tick(interval) => {}
+                () = self.0.wait_started.notified().then(|()| task::next_tick(CHECK_INTERVAL)) => {}
+                () = stop.cancelled() => {}
+            }
         }
     }
 
@@ -190,6 +206,7 @@ impl TimerClock for HostClock {
 
     fn start_wait(&self) -> ClockReading {
         self.local().start_wait(&self.0.system);
+        self.0.wait_started.notify_one();
         self.read()
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use kailash_core::RunStatus;
 
 use super::HostClock;
 use crate::{
@@ -13,13 +14,13 @@ use crate::{
 /// Saves the clock. A host that spares its flash does so only while a timer may depend on it.
 pub struct ClockSaver {
     clock: HostClock,
-    has_timers: Arc<dyn Fn() -> bool + Send + Sync>,
+    has_runs: Arc<dyn Fn(RunStatus) -> bool + Send + Sync>,
 }
 
 impl ClockSaver {
-    /// Creates the service. `has_timers` tells whether any timer depends on `clock`.
-    pub fn new(clock: &HostClock, has_timers: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        Self { clock: clock.clone(), has_timers: Arc::new(has_timers) }
+    /// Creates the service. `has_runs` tells whether any run has a status.
+    pub fn new(clock: &HostClock, has_runs: impl Fn(RunStatus) -> bool + Send + Sync + 'static) -> Self {
+        Self { clock: clock.clone(), has_runs: Arc::new(has_runs) }
     }
 }
 
@@ -28,10 +29,10 @@ impl HostService for ClockSaver {
     async fn start(&self, startup: &mut Startup<'_>) {
         let spares_flash = startup.config.spares_flash();
         let clock = self.clock.clone();
-        let has_timers = Arc::clone(&self.has_timers);
+        let has_runs = Arc::clone(&self.has_runs);
         startup.tasks.start("clock", FailurePolicy::Restart, move |stop| {
-            let has_timers = Arc::clone(&has_timers);
-            clock.clone().save_until(move || !spares_flash || has_timers(), stop)
+            let has_runs = Arc::clone(&has_runs);
+            clock.clone().save_until(spares_flash, move |status| has_runs(status), stop)
         });
     }
 }

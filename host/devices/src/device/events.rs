@@ -13,7 +13,7 @@ use kailash_core::{
 };
 use kailash_edge::monitor::Monitoring;
 use kailash_host_base::metrics::MachineMetrics;
-use tokio::time::sleep;
+use kailash_runtime::task;
 use tokio_util::sync::CancellationToken;
 
 use super::{Device, result_log::ResultLog};
@@ -161,7 +161,7 @@ impl EventCollector {
     async fn collect_forever(&self, machine: &MachineMetrics, alerts: &AlertForwarder) -> Result<()> {
         let mut sampled: Option<Instant> = None;
         loop {
-            sleep(POLL_INTERVAL).await;
+            task::next_tick(POLL_INTERVAL).await;
             alerts.copy_new().await?;
             let warnings = std::mem::take(&mut self.events.warnings.locked().waiting);
             for warning in warnings {

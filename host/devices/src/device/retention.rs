@@ -80,7 +80,7 @@ impl ResultRetention {
                 self.log.save_cursor().await;
                 swept = Some(Instant::now());
             }
-            if stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_none() {
+            if stop.run_until_cancelled(task::next_tick(POLL_INTERVAL)).await.is_none() {
                 return Ok(());
             }
         }

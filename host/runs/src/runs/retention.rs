@@ -1,10 +1,16 @@
 //! Enforces the retention limits of the journal, and deletes runs on request.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{
+    pin::{Pin, pin},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use kailash_core::{Error, ErrorKind, Result, RunId, exec::Timestamp, locks::MutexExt};
 use kailash_host_base::{clock::RetentionCutoff, config::JournalSection};
+use kailash_runtime::task::next_tick;
+use tokio::sync::futures::Notified;
 use tokio_util::sync::CancellationToken;
 
 use super::{RunStorage, RunStore, local_journal::LocalJournal};
@@ -23,6 +29,9 @@ const DELETE_BATCH_SIZE: usize = 256;
 
 /// How often the health and the size of the journal are polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The same while no run is active.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -82,9 +91,17 @@ impl RunRetention {
             if journal.is_nearly_full() {
                 return;
             }
-            tokio::time::sleep(SIZE_CHECK_INTERVAL).await;
-            // A long run grows the journal without starting or ending.
-            tokio::time::timeout(POLL_INTERVAL, changed).await.unwrap_or_default();
+            self.until_written(changed).await;
+        }
+    }
+
+    /// Waits until the journal may have changed. `changed` is enabled, and tells of the next start or end of a run.
+    async fn until_written(&self, changed: Pin<&mut Notified<'_>>) {
+        // A long run grows the journal without starting or ending.
+        let is_idle = self.store.state.locked().active.is_empty() && !self.store.is_in_cluster();
+        tokio::select! {
+            () = changed => tokio::time::sleep(SIZE_CHECK_INTERVAL).await,
+            () = next_tick(if is_idle { IDLE_INTERVAL } else { POLL_INTERVAL }) => {}
         }
     }
 
@@ -92,11 +109,13 @@ impl RunRetention {
     pub(super) async fn watch_journal(self, stop: CancellationToken) -> Result<()> {
         let Some(storage) = &self.store.storage else { return Ok(()) };
         loop {
+            let mut changed = pin!(self.store.changed.notified());
+            changed.as_mut().enable();
             if let Some(error) = storage.fatal_error() {
                 return Err(error);
             }
             tokio::select! {
-                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                () = self.until_written(changed) => {}
                 () = stop.cancelled() => return Ok(()),
             }
         }

@@ -22,7 +22,7 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::writer::{DeadLetterWriter, RESEND_INTERVAL, is_dead_letter_key};
+pub(super) use self::writer::{DeadLetterWriter, is_dead_letter_key};
 use super::{codec, durable::hash_of};
 use crate::journal::StoredError;
 

@@ -28,11 +28,14 @@ use crate::{
         scope::{FlowPhase, FlowScope},
         stats::NodeCounters,
     },
-    task::blocking,
+    task::{blocking, next_tick},
 };
 
 /// How often a node looks for letters that were sent again or removed.
-pub(in crate::flow) const RESEND_INTERVAL: Duration = Duration::from_millis(500);
+const RESEND_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The same for an idle node without letters, to which only a copy of files can bring any.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// The size at which the letters of a node are at their limit, whatever their number.
 const MAX_BYTES: u64 = 1 << 30;
 /// The state keys of the number of letters so far, and of the last one that was taken again.
@@ -59,6 +62,7 @@ pub(in crate::flow) struct DeadLetterWriter {
     /// When the folder had last changed at the last count.
     counted_at: Option<SystemTime>,
     next_poll: Instant,
+    has_letters: bool,
     queued: VecDeque<PathBuf>,
     /// The letter that is being delivered, with its items that are still to come.
     taking: Option<(PathBuf, Vec<(usize, Item)>)>,
@@ -88,6 +92,7 @@ impl DeadLetterWriter {
             bytes: 0,
             counted_at: None,
             next_poll: Instant::now(),
+            has_letters: false,
             queued: VecDeque::new(),
             taking: None,
         })
@@ -150,6 +155,11 @@ impl DeadLetterWriter {
         stored
     }
 
+    /// Returns how often a node that waits for items must look at its letters.
+    pub(in crate::flow) fn poll_interval(&self) -> Duration {
+        if self.has_letters { RESEND_INTERVAL } else { IDLE_INTERVAL }
+    }
+
     /// Returns whether the node's present item comes from a dead letter.
     pub(in crate::flow) fn is_resending(&self) -> bool {
         self.taking.is_some()
@@ -174,6 +184,7 @@ impl DeadLetterWriter {
         self.bytes += blocking(move || letter.write(&path)).await?;
         self.counters.dead_letters.fetch_add(u64::from(is_new), Relaxed);
         self.state.set(COUNT_KEY, number + 1);
+        self.has_letters = true;
         Ok(())
     }
 
@@ -212,6 +223,7 @@ impl DeadLetterWriter {
             return Ok(());
         }
         self.count().await?;
+        let stored = self.counters.dead_letters.load(Relaxed);
         if self.counted_at.is_some() {
             let folder = self.folder.join(RESEND_FOLDER);
             let mut files: Vec<PathBuf> =
@@ -222,7 +234,8 @@ impl DeadLetterWriter {
             files.sort_unstable();
             self.queued = files.into();
         }
-        self.next_poll = Instant::now() + RESEND_INTERVAL;
+        self.has_letters = stored > 0 || !self.queued.is_empty();
+        self.next_poll = next_tick(RESEND_INTERVAL).deadline();
         Ok(())
     }
 

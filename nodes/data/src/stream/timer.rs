@@ -11,10 +11,13 @@ use kailash_core::{
     },
     value,
 };
-use kailash_nodes_kit::seconds::{check_seconds, seconds};
+use kailash_nodes_kit::{
+    pull::within_pull,
+    seconds::{check_seconds, seconds},
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
+use tokio::time::{Interval, MissedTickBehavior, interval};
 
 /// Emits an item at a fixed interval.
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
@@ -52,9 +55,6 @@ impl NodeType for Timer {
     }
 }
 
-/// The maximum time that one pull waits.
-const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
-
 /// The state key for the number of ticks so far.
 const TICKS_KEY: &str = "ticks";
 
@@ -79,8 +79,7 @@ impl Source for TimerSource {
             ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
             ticker
         });
-        // Return periodically, so that stopping the flow does not wait for the next tick.
-        if timeout(MAX_PULL_WAIT, ticker.tick()).await.is_err() {
+        if within_pull(out, ticker.tick()).await.is_none() {
             return Ok(Progress::More);
         }
         self.state.set(TICKS_KEY, tick);

@@ -130,6 +130,11 @@ impl ConnectionTracker {
         self.close_surplus_by(|_, usage| usage.key.clone());
     }
 
+    /// Returns whether so many connections are open that a client may have too many idle ones.
+    pub(super) fn may_have_surplus(&self) -> bool {
+        self.tasks.len() > self.limits.max_idle_per_client
+    }
+
     /// Waits until all connections are closed.
     pub(super) async fn closed(&self) {
         self.tasks.close();

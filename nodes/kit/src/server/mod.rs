@@ -106,12 +106,12 @@ impl HttpServer {
         listener: &TcpListener,
         serve: &(dyn Fn(TcpStream, ClientConnection) -> BoxFuture<'static, ()> + Sync),
     ) {
-        let limits = self.connections.limits;
         let mut sweep = interval(IDLE_AFTER);
+        sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
-                _ = sweep.tick(), if limits.max_idle_per_client < limits.max_open => {
+                _ = sweep.tick(), if self.connections.may_have_surplus() => {
                     self.connections.close_surplus_idle();
                     continue;
                 }

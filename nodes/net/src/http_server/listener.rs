@@ -37,9 +37,6 @@ const QUEUE_CAPACITY: usize = 64;
 /// Connections allowed in addition to those of pending requests. They deliver replies and reject excess requests.
 const SPARE_CONNECTIONS: usize = 256;
 
-/// How long the flow waits for a request before it checks whether it must stop.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
 /// How long pending requests may wait for their responses when the flow stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -93,13 +90,13 @@ impl RequestListener {
         Ok(Self { address: local_address(address), pending, queue, server_task })
     }
 
-    /// Returns the next requests, or an empty batch if none arrives within the poll interval.
+    /// Waits for the next requests. Cancel-safe.
     ///
     /// # Errors
     /// Fails if the server has stopped.
     pub(super) async fn next(&mut self) -> Result<Vec<Item>> {
         let mut batch = Vec::new();
-        if let Ok(0) = timeout(POLL_INTERVAL, self.queue.recv_many(&mut batch, QUEUE_CAPACITY)).await {
+        if self.queue.recv_many(&mut batch, QUEUE_CAPACITY).await == 0 {
             return Err(Error::internal("the HTTP listener has stopped"));
         }
         // Skip requests whose callers have disconnected.

@@ -11,7 +11,7 @@ use kailash_core::{
     },
     validate::Issue,
 };
-use kailash_nodes_kit::{seconds::check_seconds, secret::SecretRef};
+use kailash_nodes_kit::{pull::within_pull, seconds::check_seconds, secret::SecretRef};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -115,7 +115,7 @@ impl Source for RequestSource {
             self.listener = Some(RequestListener::open(&self.config).await?);
             return Ok(Progress::More);
         };
-        let requests = listener.next().await?;
+        let requests = within_pull(out, listener.next()).await.transpose()?.unwrap_or_default();
         if !requests.is_empty() {
             out.emit(0, requests).await?;
         }

@@ -12,6 +12,7 @@ use kailash_core::{
     Error, ErrorKind, Map, Result, Value,
     node::{Backpressure, Context, Emit, Item, Outputs, Progress, Source},
 };
+use kailash_nodes_kit::pull::within_pull;
 use rumqttc::QoS;
 use tokio::time::{Instant, timeout_at};
 
@@ -27,8 +28,6 @@ use crate::messaging::{PayloadEncoding, PayloadFormat, log_skipped, text_or_byte
 
 /// The maximum number of messages in a batch.
 const MAX_BATCH_MESSAGES: usize = 256;
-/// How long a pull waits for messages before it returns.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const SKIP_HINT: &str = "set `skip_invalid` to skip such messages";
 
 /// The validated settings of an `MQTTSubscribe` node.
@@ -108,7 +107,7 @@ impl MqttSource {
                 self.acknowledge(&held);
                 messages.extend(held.drain(..).filter_map(|pending| pending.message));
             }
-            let mut batch = self.batch(end, MAX_BATCH_MESSAGES, cx).await?;
+            let mut batch = self.batch(Some(end), MAX_BATCH_MESSAGES, cx).await?;
             if let Some((_, error)) = batch.iter_mut().find_map(|pending| pending.invalid.take()) {
                 return Err(error);
             }
@@ -146,14 +145,19 @@ impl MqttSource {
             || end.is_some_and(|end| Instant::now() >= end)
     }
 
-    /// Returns up to `limit` messages, or none if none arrives before `deadline`.
-    async fn batch(&mut self, deadline: Instant, limit: usize, cx: &Context) -> Result<Vec<PendingMessage>> {
+    /// Returns up to `limit` messages, or none if none arrives before `deadline`. Cancel-safe.
+    async fn batch(
+        &mut self,
+        deadline: Option<Instant>,
+        limit: usize,
+        cx: &Context,
+    ) -> Result<Vec<PendingMessage>> {
         let Some(subscription) = &self.subscription else {
             return Err(Error::internal("a subscription was used before it was opened"));
         };
         let remaining = self.request.max_messages.map_or(u64::MAX, |max| max - self.count);
         let max_batch = usize::try_from(remaining).unwrap_or(usize::MAX).min(limit);
-        let deadline = subscription.end.map_or(deadline, |end| end.min(deadline));
+        let deadline = subscription.end.into_iter().chain(deadline).min();
         let received = loop {
             let received = subscription.inbox.take(max_batch);
             if !received.is_empty() {
@@ -162,8 +166,12 @@ impl MqttSource {
             if let Some(error) = subscription.connection.failure() {
                 return Err(error);
             }
-            if timeout_at(deadline, subscription.inbox.changed()).await.is_err() {
-                break received;
+            match deadline {
+                None => subscription.inbox.changed().await,
+                Some(deadline) if timeout_at(deadline, subscription.inbox.changed()).await.is_err() => {
+                    break received;
+                }
+                Some(_) => {}
             }
         };
         let mut batch = Vec::with_capacity(received.len());
@@ -282,8 +290,8 @@ impl Source for MqttSource {
         if self.is_finished() {
             return Ok(Progress::End);
         }
-        let mut batch =
-            self.batch(Instant::now() + POLL_INTERVAL, MAX_BATCH_MESSAGES.min(out.room()), cx).await?;
+        let next = self.batch(None, MAX_BATCH_MESSAGES.min(out.room()), cx);
+        let mut batch = within_pull(out, next).await.transpose()?.unwrap_or_default();
         // A flow reports it and continues. It must be acknowledged then, or it is redelivered and blocks later
         // messages.
         for (message, error) in batch.iter_mut().filter_map(|pending| pending.invalid.take()) {

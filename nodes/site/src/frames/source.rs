@@ -16,14 +16,14 @@ use kailash_core::{
     node::{Backpressure, Body, Context, Emit, Inputs, Item, Outcome, Outputs, Progress, Source},
     value,
 };
-use kailash_nodes_kit::policy::MachineAddress;
+use kailash_nodes_kit::{policy::MachineAddress, pull::within_pull};
 use kailash_nodes_net::messaging::{PayloadEncoding, PayloadFormat, text_or_bytes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::mpsc::{self, Receiver},
     task::JoinSet,
-    time::{Instant, timeout_at},
+    time::{Instant, timeout},
 };
 
 use super::{
@@ -38,8 +38,6 @@ use crate::{connection::Peer, serial_port::PortUse};
 /// The frames that wait for the flow take at most this much memory, and are at most this many.
 const QUEUE_BYTES: usize = 64 << 20;
 const QUEUE_FRAMES: usize = 1024;
-/// The longest wait of one pull, so that the flow can stop.
-const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
 /// How much of a damaged frame is kept for the output `error`.
 const MAX_KEPT_BYTES: usize = 1024;
 
@@ -200,10 +198,12 @@ impl Source for FrameSource {
             return Ok(Progress::End);
         }
         let limit = out.room().min(QUEUE_FRAMES).min(remaining.try_into().unwrap_or(usize::MAX));
-        let deadline = Instant::now() + MAX_PULL_WAIT;
-        let deadline = self.ends_at.map_or(deadline, |end| end.min(deadline));
         let mut arrivals = Vec::new();
-        if timeout_at(deadline, open.arrivals.recv_many(&mut arrivals, limit)).await == Ok(0) {
+        let remaining_time =
+            self.ends_at.map_or(Duration::MAX, |end| end.saturating_duration_since(Instant::now()));
+        if within_pull(out, timeout(remaining_time, open.arrivals.recv_many(&mut arrivals, limit))).await
+            == Some(Ok(0))
+        {
             return Err(Error::internal("the task that receives frames has ended"));
         }
         let now = cx.clock().now();

@@ -12,9 +12,10 @@ use kailash_core::{
 };
 use kailash_nodes_kit::{
     policy::{FileAccess, MachineAddress},
+    pull::within_pull,
     seconds::{SECOND, Seconds},
 };
-use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
+use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::{
     config::{ModbusMachine, modbus_config},
@@ -25,8 +26,6 @@ use super::{
 
 /// The most registers that the protocol allows in one request.
 const MAX_REGISTERS: u16 = 125;
-/// The longest wait of one pull, so that the flow can stop.
-const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
 
 modbus_config! {
     /// Reads the registers of a machine over Modbus TCP or RTU. As the source of a flow, it polls them.
@@ -137,7 +136,7 @@ impl Source for PollSource {
                 unstarted.insert((self.reader.poller(cx).await?, ticks))
             }
         };
-        if timeout(MAX_PULL_WAIT, ticks.tick()).await.is_ok() {
+        if within_pull(out, ticks.tick()).await.is_some() {
             let result = poller.poll(cx.clock()).await;
             out.emit(0, Item::all(result.readings)).await?;
             // Reported last, so that the node shows as failing until all registers are back.
