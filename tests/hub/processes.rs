@@ -2,6 +2,7 @@
 
 mod needs_postgres {
     use kailash::value;
+    use kailash_edge::sync::{Change, Write};
 
     use crate::hub::{
         simulated_device::SimulatedDevice,
@@ -26,6 +27,15 @@ mod needs_postgres {
         for hub in [&first, &second] {
             assert_eq!(hub.entries("pi", "state/", "", 10).await.unwrap().len(), 4);
         }
+
+        // After a collection, a device that has lost its entries gets a copy in several steps.
+        let deletions = (4..2052).map(|number| Write::new(format!("state/{number}"), Change::Delete));
+        device.entries.write_all(deletions.collect()).await.unwrap();
+        device.sync(&first).await.unwrap();
+        device.entries = SimulatedDevice::add(&first, "empty").await.entries;
+        device.is_busy = true;
+        device.sync_in_turn(&[&second, &first]).await.unwrap();
+        assert!(device.get("state/3").is_some() && device.entries.replica().size().keys < 10);
     }
 
     #[tokio::test]

@@ -24,6 +24,8 @@ pub(crate) struct SimulatedDevice {
     /// The encoded records.
     pub(crate) log: Vec<Vec<u8>>,
     pub(crate) entries: Store,
+    /// Whether it writes an entry between any two steps of a sync.
+    pub(crate) is_busy: bool,
     /// The revision of the last sync.
     revision: Text,
 }
@@ -48,7 +50,7 @@ impl SimulatedDevice {
         let entries =
             Store::open(settings, MemoryStorage::default(), Arc::new(SystemClock::default())).unwrap();
         let identity = hub.authenticate(&key).await.unwrap();
-        Self { key, identity, log: Vec::new(), entries, revision: Text::default() }
+        Self { key, identity, log: Vec::new(), entries, is_busy: false, revision: Text::default() }
     }
 
     /// Appends a result `{"n": number}` for each number.
@@ -96,6 +98,9 @@ impl SimulatedDevice {
             if is_last && !has_changes && !self.entries.replica().needs_copy(&pull) {
                 self.revision = reply.revision;
                 return Ok(());
+            }
+            if self.is_busy {
+                self.set("state/busy", value!(true)).await;
             }
             batch = Some(self.entries.reply(HUB, &pull)?);
         }

@@ -43,12 +43,13 @@ pub struct ChangedKeys {
 }
 
 impl Replica {
-    /// Lets replicas that were opened from the same records continue each other's rounds. `state` must be a random name
-    /// of exactly those records, so call it again whenever more are stored.
+    /// Lets replicas that were opened from the same records continue each other's rounds. `state` must name exactly
+    /// those records, also after a restore, so call it again whenever more are stored.
     #[doc(hidden)]
     pub fn share_rounds(&mut self, state: u64) {
         self.requester = SessionId(state);
-        self.copy_id = state;
+        // A copy must outlast the writes during it. With the same floor, the same entries are absent.
+        self.copy_id = self.floor.checksum();
     }
 
     /// Returns the request for the next changes of `peer`.
