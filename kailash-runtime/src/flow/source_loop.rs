@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result,
     node::{Backpressure, BoxFuture, Emit, Item, Outputs, Progress, Source, SourceFactory},
@@ -108,7 +109,9 @@ impl NodeTask {
             if std::mem::take(attempt) > 0 {
                 self.errors.counters.record_success();
             }
-            is_idle = self.errors.counters.emitted() == emitted_before;
+            // A write that is still under way may fail, which only the next checkpoint reports.
+            is_idle = self.errors.counters.emitted() == emitted_before
+                && self.flush().now_or_never().transpose()?.is_some();
             consume_budget().await;
         }
         Ok(PullExit::Stopped)

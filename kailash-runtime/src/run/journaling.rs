@@ -215,7 +215,7 @@ impl Run {
         let began = self.shared.started_at.unwrap_or(at);
         let has_records = self.lock().journal_writer.as_mut().is_some_and(JournalWriter::close_superseded);
         self.journal_notify.notify_one();
-        // Without records the run had no side effect. The next one may start once this end is queued, and share its sync.
+        // Without records the run had no side effect. The next one may start while this end waits, and share its sync.
         let slot = self.engine.unsynced_ends.try_acquire();
         let release = async { drop(permit.take_if(|_| slot.is_ok() && !has_records)) };
         let record = recorder.record(RunEnding { run, began, at, status, error, results });
