@@ -33,9 +33,8 @@ pub(super) struct LineReader {
     bytes: u64,
     parse: LineParser,
     parse_columns: Option<ColumnParser>,
-    /// Set when columns have ended: at a line of another form, or at one that continues beyond the buffer.
+    /// Set when columns have ended at a line of another form. More of those may follow, and are cheaper as rows.
     needs_rows: bool,
-    max_rows: usize,
     /// Whether a last line without a line break is invalid.
     needs_line_break: bool,
     /// Whether `line` is still to be parsed.
@@ -66,7 +65,6 @@ impl LineReader {
             needs_line_break,
             parse_columns: None,
             needs_rows: false,
-            max_rows: usize::MAX,
             has_line: false,
             is_at_end: false,
             is_waiting: false,
@@ -178,27 +176,25 @@ impl RowReader for LineReader {
     }
 
     fn read_columns(&mut self) -> Result<Option<Columns>> {
-        if std::mem::take(&mut self.needs_rows) {
+        let Some(parse) = self.parse_columns else { return Ok(None) };
+        if std::mem::take(&mut self.needs_rows) || self.has_line || self.is_at_end || self.invalid.is_some() {
             return Ok(None);
         }
-        self.max_rows = usize::MAX;
-        let is_between_lines =
-            !self.has_line && !self.is_waiting && !self.is_at_end && self.invalid.is_none();
-        let parsed =
-            self.parse_columns.filter(|_| is_between_lines).and_then(|parse| parse(self.reader.buffer()));
-        let Some((columns, length)) = parsed else { return Ok(None) };
-        self.reader.consume(length);
-        self.number += columns.len() as u64;
-        self.bytes += length as u64;
-        self.needs_rows = true;
-        if !self.reader.buffer().contains(&b'\n') {
-            self.max_rows = 1;
+        // The first line may continue beyond the buffer.
+        self.advance()?;
+        if !self.has_line || self.invalid.is_some() {
+            return Ok(None);
         }
+        let Some((columns, length)) = parse(&[&self.line, self.reader.buffer()].concat()) else {
+            return Ok(None);
+        };
+        let buffered = length - self.line.len();
+        self.reader.consume(buffered);
+        self.bytes += buffered as u64;
+        self.number += columns.len() as u64 - 1;
+        self.has_line = false;
+        self.needs_rows = self.reader.buffer().contains(&b'\n');
         Ok(Some(columns))
-    }
-
-    fn max_rows(&self) -> usize {
-        self.max_rows
     }
 
     fn take_invalid(&mut self) -> Option<InvalidLine> {
