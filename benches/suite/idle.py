@@ -33,11 +33,13 @@ def measure(table: Table) -> None:
             hosts.append((name, host.process))
         time.sleep(SETTLING_SECONDS)
         before = [(process.wake_ups(), process.cpu_seconds(), process.written_bytes()) for _, process in hosts]
-        time.sleep(WATCH_SECONDS)
+        for _second in range(WATCH_SECONDS):
+            time.sleep(1)
+            for _, process in hosts:
+                process.wake_ups()
         for (name, process), (wake_ups, cpu_seconds, written) in zip(hosts, before):
-            woken = sum(count - wake_ups.get(thread, 0) for thread, count in process.wake_ups().items())
             cells = {
-                "wake-ups/s": woken / WATCH_SECONDS,
+                "wake-ups/s": (process.wake_ups() - wake_ups) / WATCH_SECONDS,
                 "CPU ms/s": (process.cpu_seconds() - cpu_seconds) / WATCH_SECONDS * 1e3,
                 "KiB written": (process.written_bytes() - written) / 1024,
                 "resident MB": process.megabytes("VmRSS"),

@@ -34,6 +34,7 @@ class Process(contextlib.AbstractContextManager["Process"]):
         descriptor, self.log = tempfile.mkstemp(".log", dir=folder)
         self.child = subprocess.Popen(command, cwd=folder, stdout=descriptor, stderr=descriptor)
         os.close(descriptor)
+        self.thread_wake_ups: dict[str, int] = {}
         self.proc = Path(f"/proc/{self.child.pid}")
 
     def __exit__(self, *_: object) -> None:
@@ -67,13 +68,12 @@ class Process(contextlib.AbstractContextManager["Process"]):
     def written_bytes(self) -> int:
         return counter(self.proc / "io", "write_bytes")
 
-    def wake_ups(self) -> dict[str, int]:
-        """By thread, because the count of a thread ends with it."""
-        counts = {}
+    def wake_ups(self) -> int:
+        """The kernel forgets those of a thread that ends, so call it often."""
         for thread in (self.proc / "task").iterdir():
             with contextlib.suppress(OSError):
-                counts[thread.name] = counter(thread / "status", "voluntary_ctxt_switches")
-        return counts
+                self.thread_wake_ups[thread.name] = counter(thread / "status", "voluntary_ctxt_switches")
+        return sum(self.thread_wake_ups.values())
 
 
 def counter(file: Path, field: str) -> int:

@@ -16,7 +16,7 @@ def give(x):
 
 
 def main():
-    command = [sys.executable, "-m", "celery", "-A", "celery_bench", "worker", "--concurrency", "1", "-l", "ERROR"]
+    command = [sys.executable, "-m", "celery", "-A", "celery_bench", "worker", "-l", "ERROR"]
     worker = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
         give.delay(0).get(timeout=60)
