@@ -25,7 +25,7 @@ REQUESTS: dict[str, tuple[str, str, object, str, object]] = {
 
 
 def delay(source: socket.socket, target: socket.socket) -> None:
-    """Passes bytes on in the background. Each chunk is late by the same time, however many are under way."""
+    """Passes bytes on in the background. Each chunk is late by the same time, however many are in flight."""
     in_transit: queue.SimpleQueue[tuple[float, bytes]] = queue.SimpleQueue()
     target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 

@@ -109,7 +109,7 @@ impl NodeTask {
             if std::mem::take(attempt) > 0 {
                 self.errors.counters.record_success();
             }
-            // A write that is still under way may fail, which only the next checkpoint reports.
+            // A write that is still in flight may fail, which only the next checkpoint reports.
             is_idle = self.errors.counters.emitted() == emitted_before
                 && self.flush().now_or_never().transpose()?.is_some();
             consume_budget().await;
