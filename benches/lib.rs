@@ -2,10 +2,6 @@
 
 use std::{env, fmt::Display, io, net::TcpListener, path::PathBuf};
 
-/// The allocator of the program `kailash`, also for the floors.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Prints one sample for each of the `cells` of a row, which are pairs of a column and a value.
 #[expect(clippy::print_stdout, reason = "a bench prints its figures")]
 pub fn report(row: impl Display, cells: &[(&str, f64)]) {

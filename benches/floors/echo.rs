@@ -2,8 +2,6 @@
 
 use anyhow::{Context, Result};
 use axum::{Json, Router, routing::post, serve::ListenerExt};
-// For its allocator.
-use kailash_benches as _;
 use tokio::net::TcpListener;
 
 #[tokio::main]
