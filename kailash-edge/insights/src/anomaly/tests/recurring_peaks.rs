@@ -2,7 +2,7 @@
 use jiff::{Timestamp, tz::TimeZone};
 
 use super::{QUALITIES, noise};
-use crate::anomaly::{Alarm, Detector, DetectorQuality, DetectorSettings, Reason};
+use crate::anomaly::{Alarm, Detector, DetectorSettings, Reason};
 
 const DAY: i64 = 86_400;
 /// Monday, 2 March 2026.
@@ -27,10 +27,6 @@ fn assert_alarms_in(zone: &TimeZone, first_day: i64, job: impl Fn(i64) -> Job, d
     let mut alarms = Vec::new();
     for quality in QUALITIES {
         for (sampling, wave) in [(300, 0.0), (300, 10.0), (60, 0.0), (15, 10.0)] {
-            // Both grades have the same rules for peaks, and dense series take most of the time.
-            if quality == DetectorQuality::Deep && sampling < 300 {
-                continue;
-            }
             let mut detector = Detector::new(quality);
             let mut found = Vec::new();
             for second in (0..30 * DAY).step_by(sampling) {
