@@ -16,7 +16,10 @@ use super::{
     table::{is_cut_off, read_error},
 };
 
-const BUFFER_BYTES: usize = 256 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
+
+/// The buffer of a reader that returns columns, one batch for each fill.
+const COLUMN_BUFFER_BYTES: usize = 256 << 10;
 
 /// Converts a line to its row, if it has one.
 pub(super) type LineParser = fn(&[u8]) -> Result<Option<Value>>;
@@ -179,6 +182,10 @@ impl RowReader for LineReader {
         let Some(parse) = self.parse_columns else { return Ok(None) };
         if std::mem::take(&mut self.needs_rows) || self.has_line || self.is_at_end || self.invalid.is_some() {
             return Ok(None);
+        }
+        if self.reader.capacity() < COLUMN_BUFFER_BYTES && self.reader.buffer().is_empty() {
+            let source = std::mem::replace(self.reader.get_mut(), Box::new(std::io::empty()));
+            self.reader = BufReader::with_capacity(COLUMN_BUFFER_BYTES, source);
         }
         // The first line may continue beyond the buffer.
         self.advance()?;
