@@ -7,10 +7,10 @@
 //! The checksum of the header seeds the checksums of the records, so bytes from another segment are never valid here.
 //! The last segment may end with preallocated zeros.
 
-use std::{io, sync::Arc};
+use std::{io, ops::Range, sync::Arc};
 
 use super::{
-    disk::DiskFile,
+    disk::{DiskFile, disk_error},
     record::{self, RecordView},
 };
 use crate::{Error, ErrorKind, FormatVersion, Result, Retry};
@@ -79,6 +79,58 @@ impl Segment {
         let end = *self.ends.get(position)?;
         let start = position.checked_sub(1).map_or(RECORDS_OFFSET as u32, |previous| self.ends[previous]);
         Some((u64::from(start), (end - start) as usize))
+    }
+
+    /// Divides its records among `indices` into spans of at most `max_bytes`, or of a single larger record.
+    pub(super) fn spans(&self, indices: Range<u64>, max_bytes: u64) -> impl Iterator<Item = RecordSpan> {
+        let mut next = indices.start.max(self.first);
+        std::iter::from_fn(move || {
+            let first = next;
+            let (offset, _) = self.locate(first).filter(|_| first < indices.end)?;
+            let fitting = self.ends.partition_point(|end| u64::from(*end) <= offset + max_bytes);
+            next = (self.first + fitting as u64).clamp(first + 1, indices.end);
+            let (last_offset, last_length) = self.locate(next - 1)?;
+            Some(RecordSpan {
+                file: Arc::clone(&self.file),
+                salt: self.salt,
+                segment: self.first,
+                indices: first..next,
+                offset,
+                length: (last_offset - offset) as usize + last_length,
+            })
+        })
+    }
+}
+
+/// Consecutive records of a segment. They stay readable if it is purged.
+pub(super) struct RecordSpan {
+    file: Arc<dyn DiskFile>,
+    salt: u32,
+    /// The first index of the segment.
+    segment: u64,
+    indices: Range<u64>,
+    offset: u64,
+    length: usize,
+}
+
+impl RecordSpan {
+    /// Reads and checks the records, calls `visit` with the index and body of each, and returns all their bytes.
+    pub(super) fn read(self, mut visit: impl FnMut(u64, &[u8]) -> Result<()>) -> Result<Vec<u8>> {
+        let bytes = self
+            .file
+            .read(self.offset, self.length)
+            .map_err(|error| disk_error(&error, "reading the log"))?;
+        let mut position = 0;
+        for index in self.indices {
+            let record = record::decode(&bytes[position..], self.salt).filter(|record| record.index == index);
+            let record = record.ok_or_else(|| {
+                let offset = self.offset + position as u64;
+                damaged(&segment_name(self.segment), format!("record {index} at byte {offset} is damaged"))
+            })?;
+            position += record.size();
+            visit(index, record.body)?;
+        }
+        Ok(bytes)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{
     collections::VecDeque,
     future::Future,
+    ops::Range,
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard},
     task::{Context, Poll},
@@ -19,10 +20,13 @@ use super::{
     record,
     recovery::recover,
     runner::ScheduledWriter,
-    segment::{RECORDS_OFFSET, Segment, damaged, segment_name},
+    segment::{RecordSpan, Segment},
     writer::LogWriter,
 };
 use crate::{Error, Result, locks::MutexExt};
+
+/// How much a scan reads at a time. The bytes are then still in the processor's cache when they are visited.
+const READ_BYTES: u64 = 256 << 10;
 
 /// Settings of a [`SegmentLog`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -254,53 +258,23 @@ impl SegmentLog {
     /// # Errors
     /// Code `log.damaged` for a checksum mismatch, or a storage failure.
     pub fn read(&self, index: u64) -> Result<Option<Bytes>> {
-        let (file, salt, first, (offset, length)) = {
-            let state = self.shared.lock();
-            let position = state.segments.partition_point(|segment| segment.first <= index);
-            let Some(segment) = position.checked_sub(1).map(|position| &state.segments[position]) else {
-                return Ok(None);
-            };
-            let Some(location) = segment.locate(index) else { return Ok(None) };
-            (Arc::clone(&segment.file), segment.salt, segment.first, location)
-        };
-        let bytes = file.read(offset, length).map_err(|error| disk_error(&error, "reading the log"))?;
-        match record::decode(&bytes, salt) {
-            Some(record) if record.index == index => {
-                Ok(Some(Bytes::from(bytes).slice(record::HEADER_BYTES..)))
-            }
-            _ => Err(damaged(&segment_name(first), format!("record {index} at byte {offset} is damaged"))),
-        }
+        let Some(span) = self.spans(index..index.saturating_add(1)).pop() else { return Ok(None) };
+        Ok(Some(Bytes::from(span.read(|_, _| Ok(()))?).slice(record::HEADER_BYTES..)))
     }
-}
 
-impl SegmentLog {
-    /// Calls `visit` with the index and body of every record in `from..to`. Reads one segment at a time.
+    /// Calls `visit` with the index and body of every record in `from..to`.
     ///
     /// # Errors
     /// The errors of `visit`, code `log.damaged` for a checksum mismatch, or a storage failure.
     pub fn scan(&self, from: u64, to: u64, mut visit: impl FnMut(u64, &[u8]) -> Result<()>) -> Result<()> {
-        let segments: Vec<_> = {
-            let state = self.shared.lock();
-            let overlapping =
-                state.segments.iter().filter(|segment| segment.next() > from && segment.first < to);
-            overlapping.map(|s| (Arc::clone(&s.file), s.salt, s.first, s.next(), s.size())).collect()
-        };
-        for (file, salt, first, next, size) in segments {
-            let size = usize::try_from(size).unwrap_or(usize::MAX);
-            let bytes = file.read(0, size).map_err(|error| disk_error(&error, "reading the log"))?;
-            let mut offset = RECORDS_OFFSET;
-            for index in first..next.min(to) {
-                let record = record::decode(&bytes[offset..], salt).filter(|record| record.index == index);
-                let damage_error =
-                    || damaged(&segment_name(first), format!("record {index} at byte {offset} is damaged"));
-                let record = record.ok_or_else(damage_error)?;
-                offset += record.size();
-                if index >= from {
-                    visit(index, record.body)?;
-                }
-            }
-        }
-        Ok(())
+        self.spans(from..to).into_iter().try_for_each(|span| span.read(&mut visit).map(drop))
+    }
+
+    fn spans(&self, indices: Range<u64>) -> Vec<RecordSpan> {
+        let state = self.shared.lock();
+        let first = state.segments.partition_point(|segment| segment.next() <= indices.start);
+        let segments = state.segments.range(first..).take_while(|segment| segment.first < indices.end);
+        segments.flat_map(|segment| segment.spans(indices.clone(), READ_BYTES)).collect()
     }
 }
 

@@ -49,6 +49,26 @@ fn open_error(disk: &SimulatedDisk) -> Error {
 }
 
 #[test]
+fn scan_visits_any_range_of_small_and_large_records() {
+    let settings = LogSettings { segment_bytes: 500_000, ..SMALL_SEGMENTS };
+    let log = SegmentLog::open(SimulatedDisk::default(), settings).unwrap();
+    let lengths = [0, 200_000, 10, 100_000, 300_000, 20, 0];
+    let records: Vec<_> = (0..).zip(lengths).map(|(n, length)| (n as u64, body(n, length))).collect();
+    for (_, record) in &records {
+        append(&log, vec![record.clone()]).unwrap();
+    }
+    for (from, to) in (0..9).flat_map(|from| (0..9).map(move |to| (from, to))) {
+        let mut expected = records.iter().filter(|(index, _)| (from..to).contains(index));
+        let visit = |index, record: &[u8]| {
+            assert!(expected.next().is_some_and(|next| next.0 == index && next.1 == record), "{from}..{to}");
+            Ok(())
+        };
+        log.scan(from, to, visit).unwrap();
+        assert_eq!(expected.count(), 0, "{from}..{to}");
+    }
+}
+
+#[test]
 fn records_survive_reopening_across_segments() {
     let disk = SimulatedDisk::default();
     let records = fill_log(&disk, 20);

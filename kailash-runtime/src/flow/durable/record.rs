@@ -19,7 +19,7 @@ use crate::flow::{codec, dedup::DedupEntry};
 const FORMAT: FormatVersion = FormatVersion::new(1, 1);
 
 /// The record size at which the rest of a checkpoint continues in the next record.
-const SPLIT_THRESHOLD_BYTES: usize = 4 << 20;
+const SPLIT_THRESHOLD_BYTES: usize = 1 << 20;
 
 /// The maximum size of a record without its header, so that the log accepts it.
 const MAX_PAYLOAD_BYTES: usize = 15 << 20;
@@ -294,9 +294,8 @@ pub(super) fn decode_header(bytes: &[u8]) -> Result<(RecordHeader, usize)> {
 /// Decodes the state entries and deduplication entries of a record.
 pub(super) fn decode_state(bytes: &[u8]) -> Result<StateChanges> {
     let (header, end) = decode_header(bytes)?;
-    let mut rest = &bytes[..end];
-    let entry =
-        |_| codec::decode::<(Text, OptionalValue)>(&mut rest).map(|(key, mut slot)| (key, slot.pop()));
+    let mut next_entry = codec::decoder::<(Text, OptionalValue)>(&bytes[..end]);
+    let entry = |_| next_entry().map(|(key, mut slot)| (key, slot.pop()));
     let entries = (0..header.entries).map(entry).collect::<Result<_>>()?;
     Ok(StateChanges {
         entries,
@@ -333,7 +332,7 @@ mod tests {
         encoder.add_entry(&("sum".into(), Some(3.into()))).unwrap();
         encoder.add_entry(&("gone".into(), None)).unwrap();
         encoder.add_entry(&("null".into(), Some(Value::Null))).unwrap();
-        let large = Value::bytes(vec![1_u8; 3 << 20]);
+        let large = Value::bytes(vec![1_u8; SPLIT_THRESHOLD_BYTES / 4 * 3]);
         let items: Vec<(usize, Item)> = (0..4)
             .map(|n| {
                 let array = Array::from(vec![1.5_f32, 2.5]);

@@ -15,9 +15,6 @@ use kailash_core::{
 use super::record::{self, DurableLinkId, LedgerOffset};
 use crate::flow::dedup::{DEDUP_WINDOW, DedupEntry};
 
-/// Up to this many records are read one by one. For more, reading whole segments is faster.
-const MAX_SINGLE_READS: u64 = 512;
-
 /// The last complete checkpoint of a node, as recovered from its ledger.
 #[derive(Default)]
 pub(in crate::flow) struct RecoveredCheckpoint {
@@ -73,12 +70,7 @@ impl RecoveredCheckpoint {
         if snapshot_record >= self.next_record {
             *self = Self { snapshot_record, next_record: snapshot_record.max(first), ..self.cleared() };
         }
-        if end - self.next_record <= MAX_SINGLE_READS {
-            (self.next_record..end).try_for_each(|index| self.apply(&read_record(log, index)?))?;
-        } else {
-            let from = self.next_record;
-            log.scan(from, end, |_, bytes| self.apply(bytes))?;
-        }
+        log.scan(self.next_record, end, |_, bytes| self.apply(bytes))?;
         if self.next_record != end {
             return Err(missing(self.next_record));
         }
