@@ -56,12 +56,26 @@ pub(crate) struct ChangedCell {
     pub(crate) has_conflict: bool,
 }
 
+/// A change of the slot at `position`. It is stale once that has changed again. Padding would add a third to its size.
+#[derive(Clone, Copy)]
+#[repr(Rust, packed(4))]
+struct QueuedChange {
+    sequence: u64,
+    position: u32,
+}
+
+impl QueuedChange {
+    fn slot_unless_stale(self, slots: &Slots) -> Option<&Slot> {
+        Some(slots.at(self.position)).filter(|slot| slot.sequence == self.sequence)
+    }
+}
+
 /// A deleted entry stays as a tombstone, until [`Table::remove`] builds the table again.
 pub(crate) struct Table {
     merge: MergeType,
     slots: Slots,
-    /// Sequence numbers with their slots, in order. An item is stale if its slot has changed again.
-    queue: Vec<(u64, u32)>,
+    /// In the order of their sequence numbers.
+    queue: Vec<QueuedChange>,
     /// The slots in conflict, by key.
     contested: BTreeSet<(Text, u32)>,
     /// The first slots of the keys in alphabetical order. Only listing needs it, and adds the new keys.
@@ -245,12 +259,12 @@ impl Table {
         true
     }
 
-    fn enqueue(&mut self, sequence: u64, slot: u32) {
-        self.slots.all[slot as usize].sequence = sequence;
+    fn enqueue(&mut self, sequence: u64, position: u32) {
+        self.slots.all[position as usize].sequence = sequence;
         if self.queue.len() > 2 * self.slots.all.len() {
-            self.queue.retain(|(sequence, slot)| self.slots.at(*slot).sequence == *sequence);
+            self.queue.retain(|change| change.slot_unless_stale(&self.slots).is_some());
         }
-        self.queue.push((sequence, slot));
+        self.queue.push(QueuedChange { sequence, position });
     }
 
     pub(crate) fn key_at(&self, position: u32) -> &Text {
@@ -259,10 +273,8 @@ impl Table {
 
     /// Returns the cells whose last change came after `sequence`, in that order.
     pub(crate) fn changed_after(&self, sequence: u64) -> impl Iterator<Item = &Slot> {
-        let later = &self.queue[self.queue.partition_point(|(queued, _)| *queued <= sequence)..];
-        later
-            .iter()
-            .filter_map(|(queued, slot)| Some(self.slots.at(*slot)).filter(|slot| slot.sequence == *queued))
+        let later = &self.queue[self.queue.partition_point(|change| change.sequence <= sequence)..];
+        later.iter().filter_map(|change| change.slot_unless_stale(&self.slots))
     }
 
     /// Returns the keys after `after` that have a conflict, in order.
