@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{alert_workflow::AlertWorkflow, webhook::Webhook};
 
-/// How often the outbox is polled for notifications.
+/// How often the outbox is polled while it has notifications.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The receivers of notifications.
@@ -51,8 +51,13 @@ impl AlertDelivery {
     async fn start_runs(&self) {
         while let (Some(workflow), Some(_)) = (&self.workflow, &self.webhook) {
             workflow.start_new().await;
-            task::next_tick(POLL_INTERVAL).await;
+            self.next_poll().await;
         }
+    }
+
+    async fn next_poll(&self) {
+        self.monitoring.wait_for_notification().await;
+        task::next_tick(POLL_INTERVAL).await;
     }
 
     async fn empty_outbox(&self) {
@@ -78,7 +83,7 @@ impl AlertDelivery {
                 self.monitoring.with(|monitor, _| monitor.alert_store_mut().delivered(sequence));
             }
             if next.is_none() {
-                task::next_tick(POLL_INTERVAL).await;
+                self.next_poll().await;
             }
         }
     }

@@ -13,11 +13,12 @@ use kailash_core::{
 };
 use kailash_nodes_kit::{
     policy::FileAccess,
+    pull::within_pull,
     seconds::{SECOND, Seconds},
 };
 use tokio::{
     sync::mpsc::{Receiver, Sender, channel},
-    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
+    time::{Instant, MissedTickBehavior, interval, sleep},
 };
 use tokio_util::task::AbortOnDropHandle;
 
@@ -29,8 +30,6 @@ use crate::{
     variable::{Variable, parse_variables},
 };
 
-/// The longest wait of one pull, so that the flow can stop.
-const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
 /// The pauses before a new session.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
@@ -186,7 +185,7 @@ impl Source for ReadingSource {
                 AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self.reader).watch(sender, cx.clone()))),
             )
         });
-        if let Ok(batch) = timeout(MAX_PULL_WAIT, batches.recv()).await {
+        if let Some(batch) = within_pull(out, batches.recv()).await {
             let batch = batch.ok_or_else(|| Error::internal("the task that receives readings has ended"))?;
             out.emit(0, Item::all(batch.readings)).await?;
             // Reported last, so that the node shows as failing until all variables are back.

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::FutureExt;
 use kailash_core::{
     Result, RunId, Value,
     exec::{Clock as _, SystemClock},
@@ -14,6 +15,7 @@ use kailash_core::{
 use kailash_edge::monitor::Monitoring;
 use kailash_host_base::metrics::MachineMetrics;
 use kailash_runtime::task;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::{Device, result_log::ResultLog};
@@ -21,6 +23,9 @@ use crate::uplink::{DeviceRecord, RecordBatch, RecordContent};
 
 /// How often new alerts and warnings are stored.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often a device without those checks whether a sample is due.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -36,6 +41,7 @@ pub(super) struct EventBuffer {
     /// Encoded samples and alerts about them, oldest first.
     samples: Mutex<VecDeque<Vec<u8>>>,
     warnings: Mutex<WarningQueue>,
+    warning_added: Notify,
 }
 
 #[derive(Default)]
@@ -84,6 +90,7 @@ impl EventBuffer {
         if count < MAX_WARNINGS_PER_HOUR && warnings.waiting.len() < MAX_WARNINGS_PER_HOUR as usize {
             warnings.hour = Some((start, count + 1));
             warnings.waiting.push(new_record(RecordContent::Log(line)));
+            self.warning_added.notify_one();
         }
     }
 }
@@ -161,7 +168,13 @@ impl EventCollector {
     async fn collect_forever(&self, machine: &MachineMetrics, alerts: &AlertForwarder) -> Result<()> {
         let mut sampled: Option<Instant> = None;
         loop {
-            task::next_tick(POLL_INTERVAL).await;
+            let next_poll = |()| task::next_tick(POLL_INTERVAL);
+            let needs_first_sample = sampled.is_none() && self.log.cursor().expects_hub;
+            tokio::select! {
+                () = alerts.monitoring.wait_for_notification().then(next_poll) => {}
+                () = self.events.warning_added.notified().then(next_poll) => {}
+                () = task::next_tick(if needs_first_sample { POLL_INTERVAL } else { IDLE_INTERVAL }) => {}
+            }
             alerts.copy_new().await?;
             let warnings = std::mem::take(&mut self.events.warnings.locked().waiting);
             for warning in warnings {

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::FutureExt;
 use kailash_core::{Result, exec::Timestamp, locks::MutexExt};
 use kailash_host_base::clock::{HostClock, RetentionCutoff};
 use kailash_host_runs::runs::Runs;
@@ -19,6 +20,9 @@ use super::{
 
 /// How often the log is checked for a full or failed disk.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The same while no run writes to it.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How often results expire, and a changed cursor is saved.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
@@ -80,8 +84,10 @@ impl ResultRetention {
                 self.log.save_cursor().await;
                 swept = Some(Instant::now());
             }
-            if stop.run_until_cancelled(task::next_tick(POLL_INTERVAL)).await.is_none() {
-                return Ok(());
+            tokio::select! {
+                () = self.runs.wait_for_activity().then(|()| task::next_tick(POLL_INTERVAL)) => {}
+                () = task::next_tick(if self.is_disk_full() { POLL_INTERVAL } else { IDLE_INTERVAL }) => {}
+                () = stop.cancelled() => return Ok(()),
             }
         }
     }

@@ -126,6 +126,17 @@ impl Runs {
         own.map(|summary| now.saturating_since(summary.began)).collect()
     }
 
+    /// Waits until a run starts or ends, unless one is active.
+    #[doc(hidden)]
+    pub fn wait_for_activity(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            let changed = self.0.store.changed.notified();
+            if self.0.store.state.locked().active.is_empty() {
+                changed.await;
+            }
+        })
+    }
+
     /// Waits until a run has ended, or until it is suspended after having been active.
     #[doc(hidden)]
     pub fn wait_until_done(&self, run: RunId) -> BoxFuture<'static, ()> {

@@ -17,7 +17,10 @@ use kailash_core::{
     exec::{Clock, SystemClock},
     locks::MutexExt,
 };
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::{
+    sync::Notify,
+    time::{MissedTickBehavior, interval},
+};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
@@ -49,6 +52,8 @@ struct Inner {
     /// Offset added to the clock while the clock is not set, in microseconds.
     clock_offset: i64,
     monitor: Mutex<Monitor>,
+    /// Notified when the outbox of alerts is no longer empty.
+    outbox_filled: Notify,
     /// The journal, if the monitor is persistent. The lock serializes writes.
     storage: Arc<tokio::sync::Mutex<Option<JournalHandle>>>,
     /// When the detectors were saved; `i64::MIN` if the next write must save them.
@@ -142,6 +147,10 @@ fn stop_all(watches: impl IntoIterator<Item = CollectorThread>) {
     }
 }
 
+fn has_notification(monitor: &Monitor) -> bool {
+    monitor.alert_store().outbox().waiting().len() > 0
+}
+
 impl Monitoring {
     /// Creates an in-memory monitor that persists nothing.
     #[must_use]
@@ -171,6 +180,7 @@ impl Monitoring {
             clock: Arc::new(SystemClock::default()),
             clock_offset,
             monitor: Mutex::new(monitor),
+            outbox_filled: Notify::new(),
             storage: Arc::new(tokio::sync::Mutex::new(storage)),
             detectors_saved: Mutex::new(
                 SystemClock::default().now().unix_micros().saturating_add(clock_offset),
@@ -182,7 +192,17 @@ impl Monitoring {
     /// Calls `f` with the locked monitor and the current time. Other callers block until `f` returns.
     pub fn with<T>(&self, f: impl FnOnce(&mut Monitor, i64) -> T) -> T {
         let now = self.now();
-        f(&mut self.0.monitor.locked(), now)
+        self.0.update(|monitor| f(monitor, now))
+    }
+
+    /// Waits while the outbox of alerts is empty.
+    #[doc(hidden)]
+    pub async fn wait_for_notification(&self) {
+        // Register before checking, so that no notification is lost.
+        let filled = self.0.outbox_filled.notified();
+        if !has_notification(&self.0.monitor.locked()) {
+            filled.await;
+        }
     }
 
     /// Returns the time in microseconds since the epoch. While the clock is not set, time continues from the last
@@ -312,20 +332,31 @@ impl Inner {
         saved.await.map_err(|error| Error::internal(error.to_string()))?
     }
 
+    fn update<T>(&self, change: impl FnOnce(&mut Monitor) -> T) -> T {
+        let mut monitor = self.monitor.locked();
+        let had_notification = has_notification(&monitor);
+        let result = change(&mut monitor);
+        if !had_notification && has_notification(&monitor) {
+            self.outbox_filled.notify_waiters();
+        }
+        result
+    }
+
     fn record(&self, edge_node: &str, collector: &mut Collector) {
         let now = self.now();
         let readings = collector.read(now);
-        let mut monitor = self.monitor.locked();
-        for reading in &readings {
-            let tags: Vec<_> = reading.tags.iter().map(|(tag, value)| (*tag, value.as_str())).collect();
-            let metric = reading.metric;
-            let value = reading.value;
-            let measurement = Measurement { edge_node, metric, tags: &tags, value, at: Some(now) };
-            if let Err(error) = monitor.record_metric(now, &measurement) {
-                tracing::debug!(target: "kailash_edge::monitor::host", metric, %error, "cannot record a metric of the machine");
+        self.update(|monitor| {
+            for reading in &readings {
+                let tags: Vec<_> = reading.tags.iter().map(|(tag, value)| (*tag, value.as_str())).collect();
+                let metric = reading.metric;
+                let value = reading.value;
+                let measurement = Measurement { edge_node, metric, tags: &tags, value, at: Some(now) };
+                if let Err(error) = monitor.record_metric(now, &measurement) {
+                    tracing::debug!(target: "kailash_edge::monitor::host", metric, %error, "cannot record a metric of the machine");
+                }
             }
-        }
-        monitor.tick(now);
+            monitor.tick(now);
+        });
     }
 }
 
@@ -349,8 +380,10 @@ async fn collect_loop(
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::timeout;
+
     use super::*;
-    use crate::monitor::series::Selector;
+    use crate::monitor::{FaultKind, series::Selector};
 
     fn samples(monitoring: &Monitoring) -> usize {
         let series = Selector { edge: Some("here"), ..Selector::default() };
@@ -376,6 +409,18 @@ mod tests {
         drop(monitoring);
         let (reopened, _) = open().unwrap();
         assert!(samples(&reopened) >= before, "{} of {before}", samples(&reopened));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn receiver_sleeps_until_an_alert_is_raised() {
+        let monitoring = Monitoring::temporary(MonitorSettings::default(), None);
+        let hour = Duration::from_secs(3600);
+        let mut waiting = Box::pin(monitoring.wait_for_notification());
+        assert!(timeout(hour, &mut waiting).await.is_err());
+        let kind = FaultKind { name: "jammed", tag: "belt" };
+        monitoring.with(|monitor, now| monitor.raise_fault(now, kind, "north", "it is jammed".into()));
+        timeout(hour, waiting).await.unwrap();
+        timeout(hour, monitoring.wait_for_notification()).await.unwrap();
     }
 
     #[test]

@@ -8,7 +8,7 @@ use kailash_core::{
     node::{Context, Emit, Item, Progress, Source, StageState},
     path_text, value,
 };
-use kailash_nodes_kit::fingerprint;
+use kailash_nodes_kit::{fingerprint, pull::within_pull};
 use tokio::time::{Instant, sleep_until};
 
 use super::{reader::Listing, scan::FileEntry};
@@ -16,8 +16,6 @@ use super::{reader::Listing, scan::FileEntry};
 /// The prefix of the state key of each file that was emitted.
 const FILE_PREFIX: &str = "file:";
 
-/// The longest wait of one pull, so that the flow can stop.
-const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
 /// A share that is not mounted looks like an empty folder, so files that are gone are remembered for a week.
 const MEMORY_MILLIS: i64 = 7 * 86_400_000;
 /// An empty file is usually one whose writer has not begun, so it must be unchanged for this many times as long.
@@ -141,7 +139,7 @@ impl Source for WatchSource {
         if !std::mem::replace(&mut self.is_started, true) {
             fingerprint::adopt_state(&mut self.state)?;
         }
-        sleep_until(self.list_at.min(Instant::now() + MAX_PULL_WAIT)).await;
+        within_pull(out, sleep_until(self.list_at)).await;
         let now = Instant::now();
         if now < self.list_at {
             return Ok(Progress::More);

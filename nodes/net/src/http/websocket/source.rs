@@ -19,6 +19,7 @@ use kailash_core::{
     Error, Result, Retry, Value,
     node::{Backpressure, Context, Emit, Item, Outputs, Progress, Source},
 };
+use kailash_nodes_kit::pull::within_pull;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
@@ -32,8 +33,6 @@ use super::{
 
 /// The maximum number of messages in a batch.
 const MAX_BATCH_SIZE: usize = 256;
-/// How long a pull waits for a message.
-const PULL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The policy for a message that arrives when the buffer is full, because the consumers are slower than the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -225,11 +224,9 @@ impl WebSocketSource {
         }
     }
 
-    /// Waits for a message, then buffers all that are immediately available.
+    /// Waits for a message, then buffers all that are immediately available. Cancel-safe.
     async fn fill_buffer(&mut self) {
-        let remaining = self.deadline.map_or(PULL_TIMEOUT, |deadline| {
-            deadline.saturating_duration_since(Instant::now()).min(PULL_TIMEOUT)
-        });
+        let remaining = self.deadline.map_or(Duration::MAX, |deadline| deadline - Instant::now());
         let Some(session) = &mut self.session else { return };
         let Ok(event) = timeout(remaining, session.next()).await else { return };
         self.handle_event(event);
@@ -287,7 +284,7 @@ impl Source for WebSocketSource {
             self.connect(cx).await?;
         }
         if self.buffer.is_empty() && self.is_reading() {
-            self.fill_buffer().await;
+            within_pull(out, self.fill_buffer()).await;
         }
         self.emit(out).await?;
         if !self.is_done() || !self.buffer.is_empty() {
