@@ -2,7 +2,9 @@
 
 use std::{
     io::{BufRead, BufReader, Read},
+    panic::resume_unwind,
     path::{Path, PathBuf},
+    thread,
 };
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Value, columns::Columns};
@@ -18,8 +20,11 @@ use super::{
 
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// The buffer of a reader that returns columns, one batch for each fill.
-const COLUMN_BUFFER_BYTES: usize = 256 << 10;
+/// The buffer of a reader that returns columns, two batches for each fill.
+const COLUMN_BUFFER_BYTES: usize = 1 << 20;
+
+/// A shorter text does not pay for the start of a thread.
+const MIN_SHARED_BYTES: usize = 256 << 10;
 
 /// Converts a line to its row, if it has one.
 pub(super) type LineParser = fn(&[u8]) -> Result<Option<Value>>;
@@ -36,8 +41,12 @@ pub(super) struct LineReader {
     bytes: u64,
     parse: LineParser,
     parse_columns: Option<ColumnParser>,
+    /// The columns of the next lines in the buffer, and the length of those.
+    parsed_ahead: Option<(Columns, usize)>,
     /// Set when columns have ended at a line of another form. More of those may follow, and are cheaper as rows.
     needs_rows: bool,
+    /// Whether the last text has become columns as a whole. Otherwise the next attempt is a short one.
+    is_uniform: bool,
     /// Whether a last line without a line break is invalid.
     needs_line_break: bool,
     /// Whether `line` is still to be parsed.
@@ -67,7 +76,9 @@ impl LineReader {
             parse,
             needs_line_break,
             parse_columns: None,
+            parsed_ahead: None,
             needs_rows: false,
+            is_uniform: false,
             has_line: false,
             is_at_end: false,
             is_waiting: false,
@@ -84,6 +95,7 @@ impl LineReader {
     /// # Errors
     /// Kind `Limit`, code `file.line_size`, for a line over 16 MiB. Also fails on I/O errors.
     fn advance(&mut self) -> Result<()> {
+        self.parsed_ahead = None;
         if !std::mem::take(&mut self.is_waiting) {
             self.line.clear();
             self.number += 1;
@@ -147,6 +159,38 @@ impl LineReader {
         (self.parse)(self.line())
     }
 
+    /// Parses the current line and the first half of the buffer, while a thread parses the second half ahead.
+    fn parse_buffer(&mut self, parse: ColumnParser) -> Option<Columns> {
+        let mut buffer = self.reader.buffer();
+        if !std::mem::take(&mut self.is_uniform) {
+            buffer = &buffer[..buffer.len().min(BUFFER_BYTES)];
+        }
+        let middle =
+            memchr::memrchr(b'\n', &buffer[..buffer.len() / 2]).filter(|end| *end >= MIN_SHARED_BYTES);
+        let (near, far) = buffer.split_at(middle.map_or(buffer.len(), |end| end + 1));
+        let near = [&self.line, near].concat();
+        let (parsed, ahead) = thread::scope(|scope| {
+            let helper = middle.and_then(|_| thread::Builder::new().spawn_scoped(scope, || parse(far)).ok());
+            (
+                parse(&near),
+                helper.and_then(|helper| helper.join().unwrap_or_else(|panic| resume_unwind(panic))),
+            )
+        });
+        let (columns, length) = parsed?;
+        self.parsed_ahead = ahead.filter(|_| length == near.len());
+        self.has_line = false;
+        self.consume_lines(columns.len() - 1, length - self.line.len(), near[length..].contains(&b'\n'));
+        Some(columns)
+    }
+
+    fn consume_lines(&mut self, count: usize, length: usize, has_other_line: bool) {
+        self.reader.consume(length);
+        self.bytes += length as u64;
+        self.number += count as u64;
+        self.needs_rows = has_other_line;
+        self.is_uniform = !has_other_line;
+    }
+
     fn reject(&mut self, part: LinePart, error: Error) {
         let text: &[u8] = if part == LinePart::Prefix { &[] } else { self.line() };
         self.invalid = Some(InvalidLine::new(part, text, error.at(self.location())));
@@ -180,6 +224,10 @@ impl RowReader for LineReader {
 
     fn read_columns(&mut self) -> Result<Option<Columns>> {
         let Some(parse) = self.parse_columns else { return Ok(None) };
+        if let Some((columns, length)) = self.parsed_ahead.take() {
+            self.consume_lines(columns.len(), length, self.reader.buffer()[length..].contains(&b'\n'));
+            return Ok(Some(columns));
+        }
         if std::mem::take(&mut self.needs_rows) || self.has_line || self.is_at_end || self.invalid.is_some() {
             return Ok(None);
         }
@@ -192,16 +240,7 @@ impl RowReader for LineReader {
         if !self.has_line || self.invalid.is_some() {
             return Ok(None);
         }
-        let Some((columns, length)) = parse(&[&self.line, self.reader.buffer()].concat()) else {
-            return Ok(None);
-        };
-        let buffered = length - self.line.len();
-        self.reader.consume(buffered);
-        self.bytes += buffered as u64;
-        self.number += columns.len() as u64 - 1;
-        self.has_line = false;
-        self.needs_rows = self.reader.buffer().contains(&b'\n');
-        Ok(Some(columns))
+        Ok(self.parse_buffer(parse))
     }
 
     fn take_invalid(&mut self) -> Option<InvalidLine> {

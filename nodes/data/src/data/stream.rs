@@ -277,8 +277,15 @@ pub(super) struct FileSource<R> {
 impl<R: RowReader> FileSource<R> {
     /// Creates a source that emits `rows` on output `port`.
     pub(super) fn new(rows: BlockingHandle<R>, port: usize) -> Self {
+        keep_freed_batches();
         Self { rows, port, skip: SkipPolicy::default() }
     }
+}
+
+/// glibc returns free memory to the kernel once that is twice the largest block freed so far (`M_MMAP_THRESHOLD` in
+/// mallopt(3)). Without a block of this size, each batch would fault its pages in again, for a fifth of the time.
+fn keep_freed_batches() {
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(4 << 20)));
 }
 
 #[async_trait]

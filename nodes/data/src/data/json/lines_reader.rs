@@ -191,13 +191,24 @@ mod tests {
         }
     }
 
+    /// In a batch of one row, a rating such as `Average` would be reported as a total.
+    #[test]
+    fn line_across_two_buffers_is_no_batch_of_its_own() {
+        let text = format!("{{\"n\": 1, \"rating\": \"{:200}\"}}\n", "Average").repeat(10_000);
+        let mut reader = open_lines(Box::new(std::io::Cursor::new(text)), Path::new("in"), false).unwrap();
+        let chunks = std::iter::from_fn(|| reader.read_chunk(true, usize::MAX).unwrap());
+        let sizes: Vec<_> = chunks.map(|chunk| chunk.rows()).collect();
+        assert!(sizes.len() > 2 && !sizes.contains(&1) && sizes.iter().sum::<u64>() == 10_000, "{sizes:?}");
+    }
+
     #[test]
     fn columns_keep_the_order_and_the_line_numbers_of_rows() {
         let line = |n: usize| match n {
-            20_000 => "{\"n\": 1, \"city\"\n".to_owned(),
-            30_000 => "\n".to_owned(),
-            40_000 => "{\"other\": true}\r\n".to_owned(),
-            _ => format!("{{\"n\": {n}, \"city\": \"Köln\"}}\n"),
+            // In the first half of a buffer, and in the second half of the next two.
+            2000 => "{\"n\": 1, \"city\"\n".to_owned(),
+            20_000 => "\n".to_owned(),
+            30_000 => "{\"other\": true}\r\n".to_owned(),
+            _ => format!("{{\"n\": {n}, \"city\": \"{:70}\"}}\n", "Köln"),
         };
         let text: String = (1..50_000).map(line).collect();
         let read = |wants_columns| {
@@ -219,7 +230,7 @@ mod tests {
             rows
         };
         let rows = read(true);
-        assert_eq!(rows[19_999].as_str(), Some("in line 20000"));
+        assert_eq!(rows[1999].as_str(), Some("in line 2000"));
         assert!(rows == read(false));
     }
 }
