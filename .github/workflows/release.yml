@@ -20,6 +20,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup default "$(grep -oP '^rust-version = "\K[^"]+' Cargo.toml)"
+      - run: sudo apt-get update && sudo apt-get install -y mosquitto qemu-user
       - run: .ci/archive dist
       # Fails if the tag is not the version of the program.
       - run: .ci/package "dist/kailash-${GITHUB_REF_NAME#v}-$(uname -m)-linux.tar.gz"
