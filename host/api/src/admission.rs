@@ -139,15 +139,15 @@ impl RequestGuard {
 
     async fn authenticate(&self, host: &Host, token: &str, address: IpAddr) -> Result<Arc<Key>, Problem> {
         let keys = &host.keys;
-        let checked = keys.check_quickly(token);
-        if let Ok(Some(key)) = checked {
+        if let Ok(Some(key)) = keys.check_quickly(token) {
             return Ok(key);
         }
         self.check_rate(None, address)?;
         // Another member may have created the key a moment ago.
         let may_be_new = keys.lacks_cluster_key(token) && host.cluster.has_quorum() == Some(true);
-        if !may_be_new {
-            checked.map_err(|error| unauthorized(&error))?;
+        // Its copy may have arrived since the first check.
+        if !may_be_new && let Some(key) = keys.check_quickly(token).map_err(|error| unauthorized(&error))? {
+            return Ok(key);
         }
         // Apart from that, only a key that still has an Argon2 hash gets here.
         let _queued = self.hashing_queue.try_acquire().map_err(|_| {
