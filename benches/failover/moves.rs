@@ -45,6 +45,9 @@ pub(crate) async fn measure(cluster: &mut BenchCluster, kind: MoveKind, rounds: 
         owner = other_host(owner);
         let sample = move_once(cluster, owner, kind != MoveKind::Uncompressed).await?;
         cluster.wait_for_copies(owner, has_standby).await?;
+        // The deletion of the old copy would slow the floors.
+        rustix::fs::sync();
+        sleep(QUIET_TIME).await;
         cell("pause between the items on source and target", sample.pause);
         cell("floor: a sync and a round trip", percentile(&synced_round_trips(cluster.folder(), 10)?, 0.5));
         cell("longest gap at the consumer", sample.sink_gap);
