@@ -14,7 +14,7 @@ use super::{
     encoding::without_bom,
     growth::is_pending,
     invalid_line::{InvalidLine, LinePart, leading_zeros, no_line_break_error, zero_bytes_error},
-    stream::RowReader,
+    stream::{MIN_COLUMN_ROWS, RowReader},
     table::{is_cut_off, read_error},
 };
 
@@ -163,7 +163,8 @@ impl LineReader {
     fn parse_buffer(&mut self, parse: ColumnParser) -> Option<Columns> {
         let mut buffer = self.reader.buffer();
         if !std::mem::take(&mut self.is_uniform) {
-            buffer = &buffer[..buffer.len().min(BUFFER_BYTES)];
+            let attempt_bytes = BUFFER_BYTES.max(2 * MIN_COLUMN_ROWS * self.line.len());
+            buffer = &buffer[..buffer.len().min(attempt_bytes)];
         }
         let middle =
             memchr::memrchr(b'\n', &buffer[..buffer.len() / 2]).filter(|end| *end >= MIN_SHARED_BYTES);
