@@ -180,7 +180,9 @@ impl EventCollector {
             for warning in warnings {
                 append_event(&self.log, &warning).await?;
             }
-            if self.log.cursor().expects_hub && sampled.is_none_or(|at| at.elapsed() >= SAMPLE_INTERVAL) {
+            // The last sample was taken a moment after its tick.
+            let is_due = sampled.is_none_or(|at| at.elapsed() + POLL_INTERVAL / 2 >= SAMPLE_INTERVAL);
+            if self.log.cursor().expects_hub && is_due {
                 let readings = machine.readings();
                 if !readings.is_empty() {
                     self.events.add_sample(new_record(RecordContent::Sample(readings.into())).encode()?);
