@@ -8,7 +8,7 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, Weak, mpsc},
+    sync::{Arc, Mutex, MutexGuard, Weak},
     time::Duration,
 };
 
@@ -21,11 +21,11 @@ use tokio::{
     sync::Notify,
     time::{MissedTickBehavior, interval},
 };
-use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     Detectors, Measurement, Metrics, Monitor, MonitorSettings, Query,
     collect::Collector,
+    collector_thread::{CollectorThread, stop_all},
     journal::{JournalStorage, MIN_VALID_CLOCK, RestoredMonitor},
     queries::read_batched,
     saved_detectors::SavedDetectors,
@@ -36,9 +36,6 @@ pub const LOCAL: &str = "local";
 
 /// Maximum number of edge names under which the machine is watched; each needs a thread.
 const MAX_WATCHES: usize = 16;
-
-/// Time to wait for collector threads to stop. A thread that reads an unresponsive disk may never stop.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time between two saves of the detectors, in microseconds.
 const DETECTOR_SAVE_INTERVAL: u64 = 3_600_000_000;
@@ -82,68 +79,6 @@ impl JournalHandle {
             self.journal = Some(resumed?);
         }
         self.journal.as_mut().ok_or_else(|| Error::internal("the monitor has no journal"))
-    }
-}
-
-/// A dedicated thread that collects machine metrics, so that collection does not depend on the lifetime of an executor.
-struct CollectorThread {
-    period: Duration,
-    is_permanent: bool,
-    cancel: DropGuard,
-    /// Receives a message when the thread stops; disconnects without one if the thread panics.
-    stopped: mpsc::Receiver<()>,
-}
-
-impl CollectorThread {
-    fn spawn(
-        monitoring: Weak<SyncBox<Inner>>,
-        edge: &str,
-        period: Duration,
-        is_permanent: bool,
-    ) -> Result<Self> {
-        let unavailable =
-            |error: std::io::Error| Error::new(ErrorKind::Unavailable, "monitor.watch", error.to_string());
-        let collector = Collector::new()?;
-        let cancel = CancellationToken::new();
-        let executor =
-            tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(unavailable)?;
-        let task = collect_loop(monitoring, collector, edge.to_owned(), period);
-        let task = cancel.clone().run_until_cancelled_owned(task);
-        let (sender, stopped) = mpsc::channel();
-        let thread = std::thread::Builder::new().name("monitor".to_owned());
-        let body = move || {
-            executor.block_on(task);
-            // The receiver may have been dropped.
-            sender.send(()).ok();
-        };
-        thread.spawn(body).map_err(unavailable)?;
-        Ok(Self { period, is_permanent, cancel: cancel.drop_guard(), stopped })
-    }
-
-    fn is_running(&self) -> bool {
-        matches!(self.stopped.try_recv(), Err(mpsc::TryRecvError::Empty))
-    }
-}
-
-/// Stops `watches` and waits for their threads, with a timeout.
-fn stop_all(watches: impl IntoIterator<Item = CollectorThread>) {
-    let cancel = |CollectorThread { cancel, stopped, .. }: CollectorThread| {
-        drop(cancel);
-        stopped
-    };
-    let stopping: Vec<_> = watches.into_iter().map(cancel).collect();
-    let mut timeout = SHUTDOWN_TIMEOUT;
-    for stopped in stopping {
-        match stopped.recv_timeout(timeout) {
-            Ok(()) => {}
-            Err(mpsc::RecvTimeoutError::Disconnected) => {
-                tracing::error!(target: "kailash_edge::monitor::host", "the collector of machine metrics panicked");
-            }
-            Err(mpsc::RecvTimeoutError::Timeout) => {
-                tracing::warn!(target: "kailash_edge::monitor::host", "the collector of machine metrics does not stop and is abandoned");
-                timeout = Duration::ZERO;
-            }
-        }
     }
 }
 
@@ -253,7 +188,8 @@ impl Monitoring {
             return Err(Error::new(ErrorKind::Limit, "monitor.watches", message)
                 .with_fixed_limit("use one of those names"));
         }
-        let watch = CollectorThread::spawn(Arc::downgrade(&self.0), edge, period, is_permanent)?;
+        let task = collect_loop(Arc::downgrade(&self.0), Collector::new()?, edge.to_owned(), period);
+        let watch = CollectorThread::spawn(task, period, is_permanent)?;
         let replaced = watches.insert(edge.to_owned(), watch);
         self.0.monitor.locked().set_active(true);
         drop(watches);

@@ -13,6 +13,7 @@
 pub mod alerts;
 pub mod analytics;
 pub mod collect;
+mod collector_thread;
 mod cpu_load;
 mod detector;
 mod edges;
