@@ -204,8 +204,8 @@ mod tests {
     #[test]
     fn columns_keep_the_order_and_the_line_numbers_of_rows() {
         let line = |n: usize| match n {
-            // In the first half of a buffer, and in the second half of the next two.
-            2000 => "{\"n\": 1, \"city\"\n".to_owned(),
+            // A buffer holds about 11,000 lines, so these fall into both of its halves.
+            2000 | 46_000 => "{\"n\": 1, \"city\"\n".to_owned(),
             20_000 => "\n".to_owned(),
             30_000 => "{\"other\": true}\r\n".to_owned(),
             _ => format!("{{\"n\": {n}, \"city\": \"{:70}\"}}\n", "Köln"),
@@ -231,6 +231,7 @@ mod tests {
         };
         let rows = read(true);
         assert_eq!(rows[1999].as_str(), Some("in line 2000"));
+        assert_eq!(rows[45_998].as_str(), Some("in line 46000"));
         assert!(rows == read(false));
     }
 }
