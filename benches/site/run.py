@@ -133,7 +133,7 @@ def subscribe(program: Path, links: str) -> str:
     variables = {f"c{index}": f"ns=2;s=c{index}" for index in range(REGISTERS)}
     config = {"address": address, "security": "none", "variables": variables, "every": "100ms"}
     sources = {"oven": {"type": "OPCUARead", "config": config}}
-    script = [f"{ROOT}/target/site/bin/python", f"{ROOT}/tests/site/opcua_server.py"]
+    script = [f"{ROOT}/target/site/bin/python", f"{ROOT}/tests/tools/site/opcua_server.py"]
     command = [*script, address, "--counters", str(REGISTERS)]
     with subprocess.Popen(command, stderr=subprocess.PIPE) as server, tempfile.TemporaryDirectory() as name:
         try:

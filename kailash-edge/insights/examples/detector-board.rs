@@ -1,4 +1,4 @@
-//! Runs the anomaly detector with other constants, for `tests/accuracy/detection/tune.py`.
+//! Runs the anomaly detector with other constants, for `tests/checks/accuracy/detection/tune.py`.
 //!
 //! Each line of stdin is a [`Request`] as JSON, and gets one line of JSON.
 

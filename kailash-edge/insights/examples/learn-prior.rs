@@ -2,7 +2,7 @@
 //! Each line of a trace is `app,memory_mb,m0,m1,...`, with the uses per minute.
 //!
 //! ```text
-//! cargo run --release -p kailash-insights --features learn-prior --example learn-prior -- tests/accuracy/warming/trace_a.csv > default_prior.rs
+//! cargo run --release -p kailash-insights --features learn-prior --example learn-prior -- tests/checks/accuracy/warming/trace_a.csv > default_prior.rs
 //! ```
 
 use std::error::Error;

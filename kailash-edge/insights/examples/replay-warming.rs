@@ -1,4 +1,4 @@
-//! Replays uses through the warming policy with any prior and tuning, for `tests/accuracy/warming/cross.py`.
+//! Replays uses through the warming policy with any prior and tuning, for `tests/checks/accuracy/warming/cross.py`.
 //!
 //! Each line of stdin is a [`Request`] in JSON. A use is `[key, minute, count]`, and uses are in time order.
 

@@ -14,7 +14,7 @@
 //!
 //! `forecast` predicts any series up to a week ahead from similar days. Its caller stores the history.
 //!
-//! `tests/accuracy` scores the detector, the warming policy and the forecasts on public data.
+//! `tests/checks/accuracy` scores the detector, the warming policy and the forecasts on public data.
 
 pub mod anomaly;
 mod deprecated;

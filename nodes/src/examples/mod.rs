@@ -2,7 +2,7 @@
 //!
 //! The example of a type is the file `NAME.yaml` in this folder. Its opening comment says what it does and what it
 //! needs; comment lines that start with `$` are shell commands that create its input files. Servers have loopback
-//! addresses. The tests in `tests/cli/editor_schema` run every example.
+//! addresses. The tests in `tests/integration/cli/editor_schema` run every example.
 
 macro_rules! embed {
     ($($name:ident)*) => {

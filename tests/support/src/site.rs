@@ -7,13 +7,13 @@ use crate::{
     wait::{Wait, block_until},
 };
 
-/// Starts a script of `tests/site`, and blocks until it is ready. Its first lines say what it offers.
+/// Starts a script of `tests/tools/site`, and blocks until it is ready. Its first lines say what it offers.
 pub fn python_server(script: &str, arguments: &[&str]) -> ChildProcess {
     let program = std::env::current_exe().unwrap();
     let python =
         program.ancestors().map(|folder| folder.join("site/bin/python")).find(|python| python.exists());
     let mut command = Command::new(python.expect("the servers in Python are needed: run `tests/slow tools`"));
-    command.arg(format!("{}/../site/{script}_server.py", env!("CARGO_MANIFEST_DIR"))).args(arguments);
+    command.arg(format!("{}/../tools/site/{script}_server.py", env!("CARGO_MANIFEST_DIR"))).args(arguments);
     let mut server = ChildProcess::start(&mut command);
     server.expect_line("ready");
     server

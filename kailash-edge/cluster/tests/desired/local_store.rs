@@ -223,7 +223,7 @@ async fn newer_and_damaged_entries_are_refused() {
     }
 }
 
-/// Writes the store of the frozen data set `placed-0.2`; see `tests/released/make/release_0_2.py`.
+/// Writes the store of the frozen data set `placed-0.2`; see `tests/checks/released/make/release_0_2.py`.
 #[tokio::test]
 #[ignore = "makes a data set in the folder DESIRED_STORE"]
 async fn write_frozen_store() {
@@ -237,7 +237,7 @@ async fn write_frozen_store() {
 #[tokio::test]
 async fn store_of_release_0_2_opens_whole() {
     let folder = tempfile::tempdir().unwrap();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/released/data/placed-0.2.tar.gz");
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/checks/released/data/placed-0.2.tar.gz");
     let mut tar = std::process::Command::new("tar");
     assert!(
         tar.args(["-xzf", archive, "placed-0.2/desired"]).current_dir(&folder).status().unwrap().success()

@@ -1,4 +1,4 @@
-//! The constants that trade missed anomalies against false alarms. `tests/accuracy/run tune` chooses them.
+//! The constants that trade missed anomalies against false alarms. `tests/checks/accuracy/run tune` chooses them.
 
 /// Windows and lengths count readings.
 #[derive(Debug, Clone, Copy)]

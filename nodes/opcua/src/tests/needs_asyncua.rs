@@ -1,4 +1,4 @@
-//! Tests against the oven of `tests/site/opcua_server.py`.
+//! Tests against the oven of `tests/tools/site/opcua_server.py`.
 
 use std::fs;
 

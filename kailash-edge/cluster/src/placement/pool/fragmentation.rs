@@ -12,7 +12,7 @@
 //! | a GPU model that other workloads insist on | [`scarcity`] |
 //!
 //! All are tables, so rating a host takes the same time however many kinds of demand there are. The weights were
-//! chosen on the traces that `tests/accuracy/README.md` names.
+//! chosen on the traces that `tests/checks/accuracy/README.md` names.
 
 use super::{
     curve::DemandCurve,

@@ -1,0 +1,24 @@
+//! Runs the OpenAPI tools that `tests/slow tools` installs below the target folder.
+
+use std::{path::Path, process::Command};
+
+/// Returns the command for an installed tool.
+pub(crate) fn tool(name: &str) -> Command {
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("a target folder");
+    let path = target.join("schemathesis/bin").join(name);
+    assert!(
+        path.is_file(),
+        "{} is missing. Install the tools of tests/tools/openapi/requirements.txt with `tests/slow tools`, or by hand: \
+         python3 -m venv {target}/schemathesis && {target}/schemathesis/bin/pip install --require-hashes -r tests/tools/openapi/requirements.txt",
+        path.display(),
+        target = target.display(),
+    );
+    Command::new(path)
+}
+
+/// Runs a tool, and panics with its output if it fails.
+pub(crate) fn run(command: &mut Command) {
+    let output = command.output().expect("the tool runs");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    assert!(output.status.success(), "{command:?}\n{}\n{}", text(&output.stdout), text(&output.stderr));
+}

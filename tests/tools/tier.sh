@@ -1,0 +1,113 @@
+# What the tiers tests/run, tests/slow and tests/soak share. They source it from the root of the repository, set
+# `tier`, and define a function `step_NAME` for each step.
+
+source tests/tools/install.sh
+
+export INSTA_UPDATE=no
+# A tier builds once. Incremental builds are slower then, and their caches take tens of gigabytes.
+export CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-0}"
+# Backtraces would bury the failure messages.
+export RUST_BACKTRACE=0
+
+program="$target/debug/kailash"
+reports="$target/tiers/$tier"
+
+# Prints the comment at the top of the script, and exits.
+usage() {
+  sed -n '2,/^set /s/^# \{0,1\}//p' "tests/$tier" >&2
+  exit 2
+}
+
+[ "${1:-}" != --help ] || usage
+rm -rf "$reports"
+mkdir -p "$reports/bin"
+
+# The tests start Python hundreds of times, and the shim of a version manager such as pyenv takes longer than that start.
+if python=$(python3 -c 'import sys; print(sys.executable)' 2> /dev/null); then
+  printf '#!/bin/sh\nexec "%s" "$@"\n' "$python" > "$reports/bin/python3"
+  chmod +x "$reports/bin/python3"
+fi
+PATH="$reports/bin:$PATH"
+
+# Runs cargo. With all features, clippy compiles our crates: a separate `cargo clippy` would check every crate once more.
+tier_cargo() { # ARGUMENT...
+  local wrapper=
+  [[ " $* " != *" --features $all_features "* ]] || wrapper=$(command -v clippy-driver || true)
+  RUSTC_WORKSPACE_WRAPPER=$wrapper cargo "$@"
+}
+
+# Builds the program, the tests and the examples that they run, once for all steps of a tier.
+build_tests() { # CARGO-OPTION...
+  [ ! -e "$reports/binaries.json" ] || return 0
+  [ ! -e "$reports/build-started" ] || { echo "not run: the build has failed" >&2; return 1; }
+  touch "$reports/build-started"
+  use_tool cargo-nextest
+  local examples=() file
+  for file in examples/*.rs; do examples+=(--example "$(basename "$file" .rs)"); done
+  tier_cargo build "$@" --tests "${examples[@]}" --timings
+  # With this list nextest needs no cargo, which another step may have locked.
+  tier_cargo nextest list "$@" --tests --list-type binaries-only --message-format json > "$reports/binaries.part"
+  mv "$reports/binaries.part" "$reports/binaries.json"
+}
+
+nextest() { # COMMAND PROFILE OPTION...
+  use_tool cargo-nextest
+  cargo nextest "$1" --binaries-metadata "$reports/binaries.json" --profile "${@:2}"
+}
+
+# Runs the tests of a nextest profile, and records their times.
+run_tests() { # PROFILE OPTION...
+  local junit="target/nextest/$1/junit.xml" status=0
+  rm -f "$junit"
+  nextest run "$@" --no-fail-fast || status=$?
+  sed -n 's/.*<testcase name="\([^"]*\)" classname="\([^"]*\)".* time="\([^"]*\)".*/\3 \2 \1/p' "$junit" >> "$reports/tests"
+  return "$status"
+}
+
+# Runs each step, whether or not an earlier one has failed.
+run_steps() { # STEP...
+  local step start result
+  for step; do
+    declare -F "step_$step" > /dev/null || { echo "tests/$tier has no step \`$step\`" >&2; usage; }
+  done
+  for step; do
+    printf '\n=== %s\n' "$step"
+    start=$SECONDS
+    # In a condition, bash would ignore `set -e` within the step.
+    set +e
+    (set -e; "step_$step")
+    [ $? = 0 ] && result=ok || result=FAILED
+    set -e
+    printf '%6d s  %-12s %s\n' $((SECONDS - start)) "$step" "$result" | tee -a "$reports/steps"
+  done
+}
+
+background=()
+# Runs steps at the lowest priority, in a process group of their own, and adds that to `background`.
+in_background() { # STEP...
+  set -m
+  { renice -n 19 -p "$BASHPID" > /dev/null; run_steps "$@"; } > "$reports/background-$1.log" 2>&1 < /dev/null &
+  set +m
+  background+=("-$!")
+  trap 'kill -- "${background[@]}"' EXIT
+}
+
+wait_for_background() {
+  wait
+  trap - EXIT
+  cat "$reports"/background-*.log
+}
+
+# Prints the slowest tests, the steps and the time of the tier. Fails if a step has failed.
+summarize() {
+  if [ -s "$reports/tests" ]; then
+    printf '\n=== the ten slowest of %d tests\n' "$(wc -l < "$reports/tests")"
+    LC_ALL=C sort -rn "$reports/tests" | LC_ALL=C awk 'NR <= 10 { printf "%6.1f s  %s %s\n", $1, $2, $3 }'
+  fi
+  printf '\n=== steps\n'
+  cat "$reports/steps"
+  local result=passed
+  ! grep -q 'FAILED$' "$reports/steps" || result=FAILED
+  printf '\ntests/%s %s in %d min %d s\n' "$tier" "$result" $((SECONDS / 60)) $((SECONDS % 60))
+  [ "$result" = passed ]
+}
