@@ -8,12 +8,12 @@ mod examples;
 mod faults;
 mod functions;
 mod guides;
-mod hub;
 mod language;
 mod llm;
 mod openapi;
 mod page;
 mod pipelines;
+mod repository;
 mod serve;
 #[cfg(feature = "wasm")]
 mod wasm;

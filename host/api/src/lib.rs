@@ -56,6 +56,11 @@ mod state;
 mod streams;
 mod submit;
 pub mod system;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod testing;
+#[cfg(test)]
+mod tests;
 #[cfg(feature = "redis")]
 mod worker;
 pub mod workflows;

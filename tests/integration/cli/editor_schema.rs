@@ -7,7 +7,7 @@ mod validation;
 
 use serde_json::json;
 
-use crate::cli::support::Folder;
+use crate::{cli::support::Folder, repository};
 
 /// The names of the node types of this build.
 fn type_names() -> Vec<String> {
@@ -24,7 +24,7 @@ fn rows(table: &str) -> impl Iterator<Item = Vec<&str>> {
 fn example_appears_in_every_description_of_its_type() {
     let folder = Folder::new();
     let example = folder.kailash(&["nodes", "SortNode", "--example"]).out;
-    assert_eq!(example, include_str!("../../../nodes/src/examples/Sort.yaml"));
+    assert_eq!(example, repository::read("nodes/src/examples/Sort.yaml"));
     let indented: String = example.lines().map(|line| format!("  {line}\n")).collect();
     assert!(folder.kailash(&["nodes", "Sort"]).out.ends_with(&format!("\nexample\n{indented}")));
     assert_eq!(folder.kailash(&["nodes", "Sort", "--json"]).json()["example"], example);
@@ -67,11 +67,8 @@ fn snippet_escapes_what_an_editor_would_expand() {
 fn outputs_option_prints_the_output_schema_of_a_workflow() {
     let folder = Folder::with(
         "sort.yaml",
-        format!(
-            "{}outputs:\n  orders: sort.sorted_data\n",
-            include_str!("../../../nodes/src/examples/Sort.yaml")
-        )
-        .replace("\"1.0\"", "\"1.1\""),
+        format!("{}outputs:\n  orders: sort.sorted_data\n", repository::read("nodes/src/examples/Sort.yaml"))
+            .replace("\"1.0\"", "\"1.1\""),
     );
     let schema = folder.kailash(&["schema", "--outputs", "sort.yaml"]).json();
     assert_eq!(schema["properties"].as_object().unwrap().keys().collect::<Vec<_>>(), ["orders"]);

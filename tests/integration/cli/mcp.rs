@@ -11,7 +11,7 @@ use crate::{
         serve::ServeProcess,
         support::{ADD, Folder},
     },
-    http_client,
+    http_client, repository,
 };
 
 const WORKFLOWS: [(&str, &str); 4] = [
@@ -147,7 +147,7 @@ fn workflows_are_listed_validated_run_and_inspected() {
 fn scopes_of_the_key_limit_the_tools() {
     let host = KeyedHost::start();
     let mut reader = host.connect("read");
-    let guide = include_str!("../../../guides/mcp.md");
+    let guide = repository::read("guides/mcp.md");
     for tool in reader.tools() {
         let name = tool["name"].as_str().unwrap();
         let required = tool["inputSchema"]["required"].as_array().unwrap().iter();
@@ -270,7 +270,8 @@ fn wrong_arguments_are_rejected_before_any_request() {
 /// B113.
 #[test]
 fn guide_names_exactly_the_tools_that_exist_with_their_arguments() {
-    let rows = include_str!("../../../guides/mcp.md").lines().filter(|line| line.starts_with("| `"));
+    let guide = repository::read("guides/mcp.md");
+    let rows = guide.lines().filter(|line| line.starts_with("| `"));
     let documented = rows.map(|row| {
         let cells: Vec<_> = row.split('|').map(str::trim).collect();
         (cells[1].trim_matches('`').to_owned(), cells[2].split_terminator(", ").map(str::to_owned).collect())

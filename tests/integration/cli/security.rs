@@ -11,7 +11,7 @@ use crate::{
         serve::ServeProcess,
         support::{ADD, Folder},
     },
-    http_client,
+    http_client, repository,
 };
 
 /// A host that is killed when the test ends.
@@ -227,7 +227,7 @@ mod needs_openssl {
 
     #[test]
     fn the_hardened_config_of_the_guide_opens_only_what_it_lists() {
-        let guide = include_str!("../../../guides/security.md");
+        let guide = repository::read("guides/security.md");
         let config =
             guide.split("```").find_map(|block| block.strip_prefix("toml file=hardened.toml")).unwrap();
         let folder = Folder::with("host.toml", config.replace("\"/", "\""));

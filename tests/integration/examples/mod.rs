@@ -23,6 +23,9 @@ use std::{
 
 use kailash_core::testing::reserve_address;
 use serde_json::Value;
+
+use crate::repository;
+
 #[cfg(feature = "vision")]
 use serde_json::json;
 
@@ -142,7 +145,7 @@ fn rust_examples_run() {
 
 #[test]
 fn peak_service_answers_requests_and_has_at_most_45_lines() {
-    assert!(include_str!("../../../examples/peak_service.rs").lines().count() <= 45);
+    assert!(repository::read("examples/peak_service.rs").lines().count() <= 45);
     let address = reserve_address();
     let mut command = Command::new(program("peak_service"));
     let mut service =

@@ -5,6 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use crate::repository;
+
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 fn pages() -> Vec<PathBuf> {
@@ -56,7 +58,7 @@ fn links_point_to_existing_files_and_headings() {
 
 /// The `lib.rs` files of the workspace.
 fn crate_roots() -> Vec<PathBuf> {
-    let manifest: toml::Table = include_str!("../../../Cargo.toml").parse().expect("a valid manifest");
+    let manifest: toml::Table = repository::read("Cargo.toml").parse().expect("a valid manifest");
     let members = manifest["workspace"]["members"].as_array().expect("a list of members");
     let folders = members.iter().filter_map(toml::Value::as_str).chain([""]);
     folders

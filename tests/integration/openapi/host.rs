@@ -43,7 +43,10 @@ impl TestHost {
         let mut command = kailash(folder.path());
         command
             .args(["serve", "--listen", "127.0.0.1:0", "--set", &format!("http.require_key={key_needed}")])
-            .args(["--workflows", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/openapi/workflows")]);
+            .args([
+                "--workflows",
+                concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/openapi/workflows"),
+            ]);
         let (process, url) = ChildProcess::serve(command.stdout(Stdio::null()));
         Self { process, address: url.replace("http://", ""), key, folder }
     }

@@ -1,12 +1,10 @@
 //! What an editor needs from a host: the text of a workflow, and trial runs.
 
+use kailash_test_support::http_client;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use crate::{
-    cli::{site::Site, support::Folder},
-    http_client,
-};
+use crate::cli::{site::Site, support::Folder};
 
 const BOOKING: &str = r#"
 format: "2.0"

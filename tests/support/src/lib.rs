@@ -5,6 +5,7 @@
 #![expect(clippy::expect_used, clippy::unwrap_used, reason = "a test panics if its setup fails")]
 
 pub mod certificates;
+pub mod frames;
 #[cfg(feature = "http")]
 pub mod http_client;
 pub mod otlp;

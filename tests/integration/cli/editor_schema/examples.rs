@@ -9,7 +9,7 @@ use crate::cli::support::{CommandOutput, Folder};
 
 const RESULTS: &str = include_str!("results.tsv");
 
-/// The types whose examples have tests of their own, here, in `clients`, `servers` or in `tests/integration/serve`, instead of a
+/// The types whose examples have tests of their own, here, in `clients`, `servers` or in `host/api/src/tests/serve`, instead of a
 /// row in `results.tsv`.
 const TESTED_SEPARATELY: &[&str] = &[
     "CropImage",

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     faults::{edge_data::scenario::succeeds, harness::HostProcess},
-    http_client,
+    http_client, repository,
 };
 
 async fn start(hub: &mut HostProcess) {
@@ -40,7 +40,7 @@ async fn start_hubs(root: &Path, database: &TestServer) -> [HostProcess; 2] {
 /// Returns the balancer and its URL. It sends the requests to the hubs in turn, which is the harder case.
 async fn start_balancer(root: &Path, hubs: &[HostProcess; 2]) -> (KillOnDrop, String) {
     let address = free_address();
-    let guide = include_str!("../../../../guides/hub.md");
+    let guide = repository::read("guides/hub.md");
     let servers = guide.split("```").find_map(|block| block.strip_prefix("nginx")).unwrap();
     let mut servers =
         servers.replace("hash $http_authorization consistent;", "").replace("8080", &address.to_string());

@@ -1,52 +1,19 @@
-//! Functions on real hosts, through the API and `kailash fn`.
+//! Functions on real hosts, through `kailash fn`.
 
 mod python;
 #[cfg(feature = "wasm")]
 mod wasm;
 
-use std::{path::Path, process::Command, time::Duration};
+use std::{path::Path, process::Command};
 
 use kailash::artifact::ArtifactHash;
-use kailash_test_support::wait::Wait;
+use kailash_host_api::testing::{
+    ClusterMember,
+    functions::{invoke, send, wait_for},
+    start_three,
+};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
-
-use crate::serve::{cluster::ClusterMember, support::read_response};
-
-/// Returns the status and the JSON of the response. A null `body` is not sent.
-async fn send(host: &ClusterMember, method: Method, path: &str, body: Json) -> (u16, Json) {
-    let request = host.client.request(method, format!("{}{path}", host.http));
-    let request = if body.is_null() { request } else { request.json(&body) };
-    let (status, body) = read_response(request.send().await.unwrap()).await;
-    (status.as_u16(), body)
-}
-
-async fn invoke(host: &ClusterMember, name: &str, input: Json) -> Json {
-    send(host, Method::POST, &format!("/functions/{name}/invoke"), input).await.1
-}
-
-/// Polls `path` until `is_reached` accepts the response, and returns that.
-async fn wait_for(host: &ClusterMember, path: &str, is_reached: impl Fn(&Json) -> bool) -> Json {
-    let get = async || send(host, Method::GET, path, Json::Null).await.1;
-    Wait::new(path).within(Duration::from_secs(120)).value(get, is_reached).await
-}
-
-/// Uploads `code` and starts its rollout. Returns the response.
-async fn start_rollout(host: &ClusterMember, name: &str, code: &str, mut deployment: Json) -> (u16, Json) {
-    let hash = ArtifactHash::of(code.as_bytes());
-    let upload = host.client.put(format!("{}/artifacts/{hash}", host.http)).body(code.to_owned());
-    upload.send().await.unwrap().error_for_status().unwrap();
-    deployment["hash"] = json!(hash);
-    send(host, Method::PUT, &format!("/functions/{name}"), deployment).await
-}
-
-/// Deploys `code`, and returns the status of the rollout when it has ended.
-async fn deploy(host: &ClusterMember, name: &str, code: &str, deployment: Json) -> Json {
-    let (status, started) = start_rollout(host, name, code, deployment).await;
-    assert_eq!(status, 202, "{started}");
-    let has_ended = |rollout: &Json| rollout["state"] == "completed" || rollout["state"] == "rolled_back";
-    wait_for(host, started["rollout"].as_str().unwrap(), has_ended).await
-}
 
 /// Runs `kailash fn` in `folder`, with `arguments` separated by spaces. Returns the exit status, stdout and stderr.
 fn command(host: &ClusterMember, folder: &Path, arguments: &str) -> (i32, String, String) {
@@ -60,7 +27,7 @@ fn command(host: &ClusterMember, folder: &Path, arguments: &str) -> (i32, String
 /// Deploys `file`, which converts Celsius to Fahrenheit, to three hosts, and then to one of them.
 async fn check_quick_start(file: &str, code: &str) {
     let data = tempfile::tempdir().unwrap();
-    let hosts = crate::serve::cluster::start_three(&data).await;
+    let hosts = start_three(&data).await;
     // A rollout leaves out a host that has joined but is not online yet.
     let online = |fleet: &Json| {
         fleet["hosts"].as_array().into_iter().flatten().filter(|host| host["status"] == "online").count()

@@ -1,4 +1,4 @@
-//! Tests of `EdgeAffinity` on described hosts. Those in `tests/integration/serve/edge_nodes` use real ones.
+//! Tests of `EdgeAffinity` on described hosts. Those in `host/api/src/tests/serve/edge_nodes` use real ones.
 
 use std::sync::Arc;
 

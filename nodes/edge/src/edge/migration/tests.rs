@@ -1,4 +1,4 @@
-//! Tests of the inputs and reports of `EdgeMigration`. Those in `tests/integration/serve/edge_nodes` move real workloads.
+//! Tests of the inputs and reports of `EdgeMigration`. Those in `host/api/src/tests/serve/edge_nodes` move real workloads.
 
 use std::sync::Arc;
 

@@ -2,10 +2,13 @@
 
 use std::process::Command;
 
+use kailash_host_api::testing::{
+    ClusterMember,
+    functions::{deploy, wait_for},
+};
 use serde_json::json;
 
-use super::{CONVERT, deploy, wait_for};
-use crate::serve::cluster::ClusterMember;
+use super::CONVERT;
 
 /// Runs `kailash schedule` with `arguments` separated by spaces, and returns its stdout.
 fn schedule(host: &ClusterMember, arguments: &str) -> String {

@@ -1,4 +1,4 @@
-//! Tests of `EdgeData` on one host, with the default services. `tests/integration/serve/edge_data_node.rs` has three hosts.
+//! Tests of `EdgeData` on one host, with the default services. `host/api/src/tests/serve/edge_data_node.rs` has three hosts.
 
 mod actions;
 mod default_collections;

@@ -1,0 +1,132 @@
+//! Scheduled runs on three hosts that all have the same schedule.
+
+use std::{collections::BTreeSet, fs};
+
+use kailash_host_base::keys::Scopes;
+use kailash_test_support::{free_address, http_client, wait::Wait};
+use serde_json::Value as Json;
+use tempfile::TempDir;
+
+use crate::testing::{ClusterMember, listen, stop};
+
+/// Number of runs to wait for.
+const RUNS: usize = 4;
+
+async fn start_times(member: &ClusterMember) -> Vec<String> {
+    let response =
+        http_client::new().get(format!("{}/runs?workflow=tick", member.http)).send().await.unwrap();
+    let body: Json = response.json().await.unwrap();
+    let runs = body["runs"].as_array().unwrap();
+    runs.iter().map(|run| run["began"].as_str().unwrap().to_owned()).collect()
+}
+
+#[tokio::test]
+async fn each_scheduled_time_starts_one_run_in_the_cluster() {
+    let data = TempDir::new().unwrap();
+    // Only the log has the scheduled time of a run. Other tests share it, so this schedule has a name of its own.
+    let log = data.path().join("schedules.log");
+    let subscriber = tracing_subscriber::fmt().with_env_filter("kailash::host::schedules=info");
+    subscriber.with_ansi(false).with_writer(fs::File::create(&log).unwrap()).init();
+    let folder = data.path().join("workflows");
+    fs::create_dir(&folder).unwrap();
+    let tick = r#"{"name": "tick", "nodes": {"n": {"type": "Expression", "config": {"expression": "1"}}}}"#;
+    fs::write(folder.join("tick.json"), tick).unwrap();
+    let settings = |address: &str| {
+        vec![
+            listen(address),
+            format!("workflows.folder={}", folder.display()),
+            r#"schedules.shared={workflow = "tick", cron = "* * * * * *"}"#.to_owned(),
+        ]
+    };
+    let first = free_address();
+    let mut members = vec![ClusterMember::start(&data, "edge-1", &settings(&first)).await];
+    for id in ["edge-2", "edge-3"] {
+        let mut settings = settings(&free_address());
+        settings.push(format!("cluster.join=[\"{first}\"]"));
+        members.push(ClusterMember::start(&data, id, &settings).await);
+    }
+    let count = async || {
+        let mut runs = 0;
+        for member in &members {
+            runs += start_times(member).await.len();
+        }
+        runs
+    };
+    let runs = Wait::new("runs of the schedule").every_ms(50).value(count, |runs| *runs >= RUNS).await;
+    for mut member in members {
+        member.stop.cancel();
+        stop(member.host.take().unwrap()).await;
+    }
+    let log = fs::read_to_string(log).unwrap();
+    let started = r#"a run began by the clock schedule="shared" at="#;
+    let times: Vec<_> = log.lines().filter_map(|line| Some(line.split_once(started)?.1)).collect();
+    assert!(times.len() >= runs, "not each of {runs} runs has a scheduled time:\n{log}");
+    assert_eq!(times.iter().collect::<BTreeSet<_>>().len(), times.len(), "{times:?}");
+}
+
+#[tokio::test]
+async fn host_that_cannot_run_a_workflow_leaves_its_schedule_to_the_others() {
+    let data = TempDir::new().unwrap();
+    let folder = data.path().join("workflows");
+    fs::create_dir(&folder).unwrap();
+    let tick = r#"{"name": "tick", "nodes": {"n": {"type": "Expression", "config": {"expression": "1"}}}}"#;
+    fs::write(folder.join("tick.json"), tick).unwrap();
+    fs::write(folder.join("broken.json"), "").unwrap();
+    let zoned = tick.replace(r#""tick""#, r#""zoned", "format": "1.1", "place": {"*": {"zones": "eu"}}"#);
+    fs::write(folder.join("zoned.json"), zoned).unwrap();
+    let settings = [
+        listen(&free_address()),
+        format!("workflows.folder={}", folder.display()),
+        r#"schedules.tick={workflow = "tick", cron = "* * * * * *"}"#.to_owned(),
+        r#"schedules.zoned={workflow = "zoned", cron = "* * * * * *"}"#.to_owned(),
+        r#"schedules.broken={workflow = "broken", cron = "* * * * * *"}"#.to_owned(),
+    ];
+    let mut member = ClusterMember::start(&data, "edge-1", &settings).await;
+    let has_runs = async || start_times(&member).await.len() >= 2;
+    Wait::new("runs of the valid schedule").every_ms(50).until(has_runs).await;
+    for (schedule, status) in [("tick", 200), ("broken", 404), ("zoned", 404)] {
+        let url = format!("{}/cluster/map/schedule%2F{schedule}", member.http);
+        let claim = http_client::new().get(url).send().await.unwrap();
+        assert_eq!(claim.status().as_u16(), status, "{schedule}");
+    }
+    // No other host would run the schedule of a key.
+    let (_, key) = member.host.as_ref().unwrap().keys.add("user", Scopes::all()).unwrap();
+    let request = member.client.put(format!("{}/schedules/stored", member.http)).bearer_auth(key);
+    let response =
+        request.json(&serde_json::json!({"workflow": "zoned", "every_s": 1})).send().await.unwrap();
+    assert_eq!(response.json::<Json>().await.unwrap()["code"], "place.rejected");
+    member.stop.cancel();
+    stop(member.host.take().unwrap()).await;
+}
+
+#[tokio::test]
+async fn stored_schedule_runs_each_occurrence_once_in_the_cluster() {
+    let data = TempDir::new().unwrap();
+    let folder = data.path().join("workflows");
+    fs::create_dir(&folder).unwrap();
+    let tick = r#"{"name": "tick", "nodes": {"n": {"type": "Expression", "config": {"expression": "1"}}}}"#;
+    fs::write(folder.join("tick.json"), tick).unwrap();
+    let first = free_address();
+    let workflows = format!("workflows.folder={}", folder.display());
+    let mut members = vec![ClusterMember::start(&data, "edge-1", &[listen(&first), workflows.clone()]).await];
+    for id in ["edge-2", "edge-3"] {
+        let settings = [listen(&free_address()), workflows.clone(), format!("cluster.join=[\"{first}\"]")];
+        members.push(ClusterMember::start(&data, id, &settings).await);
+    }
+    let url = |member: &ClusterMember| format!("{}/schedules/tick", member.http);
+    let definition = serde_json::json!({"workflow": "tick", "every_s": 0.1, "max_runs": RUNS});
+    let client = http_client::new();
+    let created = client.put(url(&members[1])).json(&definition).send().await.unwrap();
+    assert_eq!(created.status(), 201);
+    let get = async || client.get(url(&members[2])).send().await.unwrap().json::<Json>().await.unwrap();
+    Wait::new("the schedule completes").every_ms(50).value(get, |body| body["state"] == "completed").await;
+    let mut runs = BTreeSet::new();
+    for member in &members {
+        runs.extend(start_times(member).await);
+    }
+    assert_eq!(runs.len(), RUNS, "{runs:?}");
+    for mut member in members {
+        member.stop.cancel();
+        stop(member.host.take().unwrap()).await;
+    }
+}

@@ -1,0 +1,5 @@
+//! Functions on real hosts, through the API.
+
+mod python;
+#[cfg(feature = "wasm")]
+mod wasm;
