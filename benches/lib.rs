@@ -1,6 +1,10 @@
 //! What the bench programs share. `benches/run` starts them, and turns their figures into tables.
 
+mod process;
+
 use std::{env, fmt::Display, io, net::TcpListener, path::PathBuf};
+
+pub use process::{HostProcess, START_TIMEOUT};
 
 /// Prints one sample for each of the `cells` of a row, which are pairs of a column and a value.
 #[expect(clippy::print_stdout, reason = "a bench prints its figures")]

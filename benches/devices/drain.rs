@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::{
     counters::cpu_seconds,
     nats::{self, NatsServer},
-    process::HostProcess,
+    process::{connect, expect_results, start_device, start_hub, uplink_settings},
     workload::{FILL_CONCURRENCY, cache_pipeline, execute_all, max_running, result_record},
 };
 
@@ -60,20 +60,20 @@ pub(crate) async fn measure() -> Result<()> {
 
 async fn drain_to_hub(syncs: bool) -> Result<DrainRound> {
     let root = tempfile::tempdir()?;
-    let hub = HostProcess::hub(root.path(), syncs).await?;
-    let mut settings = hub.uplink_settings().await?;
+    let hub = start_hub(root.path(), syncs).await?;
+    let mut settings = uplink_settings(&hub).await?;
     settings.push(max_running(FILL_CONCURRENCY));
-    let device = HostProcess::device(root.path(), &settings).await?;
+    let device = start_device(root.path(), &settings).await?;
     cache_pipeline(&device).await?;
     execute_all(&device, 0..RESULTS, FILL_CONCURRENCY).await?;
-    hub.expect_results(0).await?;
+    expect_results(&hub, 0).await?;
 
-    let mut connection = device.connect().await?;
+    let mut connection = connect(&device).await?;
     let cpu_before = cpu_seconds(hub.pid())?;
     let started = Instant::now();
     connection.post("/sync", &json!({})).await?;
     let round = DrainRound::new(RESULTS, started.elapsed(), cpu_seconds(hub.pid())? - cpu_before);
-    hub.expect_results(RESULTS).await?;
+    expect_results(&hub, RESULTS).await?;
     Ok(round)
 }
 

@@ -8,14 +8,14 @@ use kailash::{
     host::uplink::{self, DeviceReport, LogPosition, RecordContent, Upload, UploadReply},
     value,
 };
-use kailash_benches::{percentile, report};
+use kailash_benches::{HostProcess, percentile, report};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
     counters::{ResidentMemory, cpu_seconds},
     http::HttpConnection,
-    process::{HostProcess, add_device},
+    process::{add_device, connect, expect_results, start_hub},
     workload::{PIPELINE, VERSION, record, result_record},
 };
 
@@ -76,14 +76,14 @@ struct SimulatedFleet {
 impl SimulatedFleet {
     async fn start() -> Result<Self> {
         let root = tempfile::tempdir()?;
-        let hub = HostProcess::hub(root.path(), true).await?;
-        hub.expect_results(0).await?;
+        let hub = start_hub(root.path(), true).await?;
+        expect_results(&hub, 0).await?;
         Ok(Self { hub, devices: Vec::new(), _root: root })
     }
 
     async fn grow_to(&mut self, size: usize) -> Result<()> {
         let add_share = async |first: usize| {
-            let mut connection = self.hub.connect().await?;
+            let mut connection = connect(&self.hub).await?;
             let mut devices = Vec::new();
             for number in (self.devices.len()..size).skip(first).step_by(CONCURRENCY) {
                 let key = add_device(&mut connection, &format!("device-{number}")).await?;
@@ -111,7 +111,7 @@ impl SimulatedFleet {
 
     async fn check_results(&self) -> Result<()> {
         let uploaded: u64 = self.devices.iter().map(|device| device.position.next).sum();
-        self.hub.expect_results(usize::try_from(uploaded)?).await
+        expect_results(&self.hub, usize::try_from(uploaded)?).await
     }
 }
 

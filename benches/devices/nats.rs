@@ -9,11 +9,9 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use kailash_benches::free_port;
+use kailash_benches::{START_TIMEOUT, free_port};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
-
-use crate::process::START_TIMEOUT;
 
 /// The number of publishes that may await their acknowledgement: the default of the Go client's `PublishAsync`.
 const WINDOW: usize = 4000;

@@ -22,7 +22,7 @@ use kailash_benches::report;
 
 use crate::{
     counters::cpu_seconds,
-    process::HostProcess,
+    process::{connect, start_device},
     workload::{self, PIPELINE, SyncedBlocks},
 };
 
@@ -105,12 +105,12 @@ async fn execute_until(device: Device, end: Instant) -> Result<usize> {
 }
 
 async fn run_over_http(root: &Path, concurrency: usize) -> Result<RunRate> {
-    let device = HostProcess::device(root, &[]).await?;
+    let device = start_device(root, &[]).await?;
     workload::cache_pipeline(&device).await?;
 
     let end = Instant::now() + ROUND_TIME;
     let caller = async |_| {
-        let mut connection = device.connect().await?;
+        let mut connection = connect(&device).await?;
         let mut runs = 0;
         while Instant::now() < end {
             workload::execute(&mut connection, runs).await?;
@@ -119,7 +119,7 @@ async fn run_over_http(root: &Path, concurrency: usize) -> Result<RunRate> {
         anyhow::Ok(runs)
     };
     let (rate, runs) = time_callers(device.pid(), try_join_all((0..concurrency).map(caller))).await?;
-    let status = device.connect().await?.get("/status").await?;
+    let status = connect(&device).await?.get("/status").await?;
     ensure!(status["pending_results"] == runs, "the outbox should have {runs} results: {status}");
     Ok(rate)
 }

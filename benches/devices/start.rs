@@ -10,7 +10,7 @@ use kailash_benches::{program, report};
 
 use crate::{
     counters::ResidentMemory,
-    process::HostProcess,
+    process::{connect, start_device, start_hub, uplink_settings},
     workload::{FILL_CONCURRENCY, cache_pipeline, execute, execute_all, max_running},
 };
 
@@ -25,19 +25,19 @@ const SETTLING_TIME: Duration = Duration::from_millis(300);
 pub(crate) async fn measure() -> Result<()> {
     let root = tempfile::tempdir()?;
     // The hub stops at once, so the device finds none.
-    let mut settings = HostProcess::hub(root.path(), true).await?.uplink_settings().await?;
+    let mut settings = uplink_settings(&start_hub(root.path(), true).await?).await?;
     settings.push("edge.auto_sync=true".into());
 
     for backlog in BACKLOGS {
-        let device = HostProcess::device(root.path(), &[max_running(FILL_CONCURRENCY)]).await?;
+        let device = start_device(root.path(), &[max_running(FILL_CONCURRENCY)]).await?;
         cache_pipeline(&device).await?;
         execute_all(&device, 0..backlog, FILL_CONCURRENCY).await?;
         drop(device);
 
         for number in 0..STARTS {
             let started = Instant::now();
-            let device = HostProcess::device(root.path(), &settings).await?;
-            execute(&mut device.connect().await?, number).await?;
+            let device = start_device(root.path(), &settings).await?;
+            execute(&mut connect(&device).await?, number).await?;
             let millis = started.elapsed().as_secs_f64() * 1e3;
             tokio::time::sleep(SETTLING_TIME).await;
             let anonymous = ResidentMemory::of(device.pid())?.anonymous;

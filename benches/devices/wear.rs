@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::{
     counters::{disk_write_bytes, process_write_bytes},
-    process::HostProcess,
+    process::{connect, expect_results, start_device, start_hub, uplink_settings},
     workload::{SyncedBlocks, cache_pipeline, execute},
 };
 
@@ -24,10 +24,10 @@ pub(crate) async fn measure() -> Result<()> {
     let root = tempfile::tempdir()?;
     // The writes of the hub must not reach the disk whose counter is read.
     let hub_root = tempfile::tempdir_in("/dev/shm")?;
-    let hub = HostProcess::hub(hub_root.path(), true).await?;
-    let device = HostProcess::device(root.path(), &hub.uplink_settings().await?).await?;
+    let hub = start_hub(hub_root.path(), true).await?;
+    let device = start_device(root.path(), &uplink_settings(&hub).await?).await?;
     cache_pipeline(&device).await?;
-    let mut connection = device.connect().await?;
+    let mut connection = connect(&device).await?;
 
     println!("\nBytes written for each of {RESULTS} results; the block device counts other processes too\n");
     println!("| | process | block device |\n|---|---|---|");
@@ -43,7 +43,7 @@ pub(crate) async fn measure() -> Result<()> {
         };
         print_row(name, device.pid(), root.path(), run_all).await?;
     }
-    hub.expect_results(RESULTS * UPLOAD_PERIODS.len()).await?;
+    expect_results(&hub, RESULTS * UPLOAD_PERIODS.len()).await?;
 
     let blocks = SyncedBlocks::allocate(root.path(), RESULTS)?;
     print_row("floor: one `fdatasync` of 4 KiB", std::process::id(), root.path(), async {

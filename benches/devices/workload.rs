@@ -9,9 +9,10 @@ use kailash::{
     exec::Timestamp,
     host::uplink::{DeviceRecord, RecordContent, RunResult},
 };
+use kailash_benches::HostProcess;
 use serde_json::{Value as Json, json};
 
-use crate::{http::HttpConnection, process::HostProcess};
+use crate::{http::HttpConnection, process::connect};
 
 pub(crate) const PIPELINE: &str = "cold-room";
 pub(crate) const VERSION: &str = "1.0.0";
@@ -74,7 +75,7 @@ pub(crate) fn result_record(number: usize) -> Result<DeviceRecord> {
 
 pub(crate) async fn cache_pipeline(device: &HostProcess) -> Result<()> {
     let body = json!({ "name": PIPELINE, "config": document(), "version": VERSION });
-    device.connect().await?.post("/pipelines", &body).await.map(drop)
+    connect(device).await?.post("/pipelines", &body).await.map(drop)
 }
 
 /// Runs the pipeline and checks its output.
@@ -91,7 +92,7 @@ pub(crate) async fn execute_all(
     connections: usize,
 ) -> Result<()> {
     let client = async |first: usize| {
-        let mut connection = device.connect().await?;
+        let mut connection = connect(device).await?;
         for number in numbers.clone().skip(first).step_by(connections) {
             execute(&mut connection, number).await?;
         }

@@ -1,21 +1,19 @@
 //! Three hosts that are processes of this program, and the flow on them.
 
 use std::{
-    fs::{self, File},
-    net::TcpListener,
+    fs,
+    net::{SocketAddr, TcpListener},
     path::{Path, PathBuf},
-    process::Stdio,
+    process::Command,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use kailash_benches::HostProcess;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
-use tokio::{
-    process::{Child, Command},
-    time::sleep,
-};
+use tokio::time::sleep;
 
 use crate::arrivals::ArrivalReader;
 
@@ -35,15 +33,12 @@ pub(crate) fn other_host(index: usize) -> usize {
     3 - index
 }
 
-struct BenchHost {
-    api_address: String,
-    cluster_address: String,
-    child: Option<Child>,
-}
-
 /// A cluster in a temporary folder.
 pub(crate) struct BenchCluster {
-    hosts: Vec<BenchHost>,
+    /// The process of each host, while it runs.
+    hosts: [Option<HostProcess>; 3],
+    api_addresses: Vec<SocketAddr>,
+    cluster_addresses: Vec<SocketAddr>,
     http: reqwest::Client,
     pub(crate) arrivals: ArrivalReader,
     root: TempDir,
@@ -55,14 +50,11 @@ impl BenchCluster {
         let root = tempfile::tempdir()?;
         let listeners = (0..6).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
         let addresses = listeners.into_iter().map(|free| free.local_addr()).collect::<Result<Vec<_>, _>>()?;
-        let hosts = addresses.chunks(2).map(|pair| BenchHost {
-            api_address: pair[0].to_string(),
-            cluster_address: pair[1].to_string(),
-            child: None,
-        });
+        let (api_addresses, cluster_addresses) = addresses.chunks(2).map(|pair| (pair[0], pair[1])).unzip();
         let http = reqwest::Client::builder().no_proxy().timeout(WAIT_TIMEOUT).build()?;
         let arrivals = ArrivalReader::create(&root.path().join("arrivals"))?;
-        let mut cluster = Self { hosts: hosts.collect(), http, arrivals, root };
+        let mut cluster =
+            Self { hosts: [None, None, None], api_addresses, cluster_addresses, http, arrivals, root };
         (0..3).try_for_each(|index| cluster.start_host(index))?;
         if let Err(error) = cluster.wait_for_members().await {
             cluster.print_diagnostics().await;
@@ -81,44 +73,37 @@ impl BenchCluster {
     }
 
     pub(crate) fn start_host(&mut self, index: usize) -> Result<()> {
-        let host = &self.hosts[index];
+        let address = self.api_addresses[index];
         let data = self.data_folder(index);
         let settings = [
             format!("identity.id={}", host_name(index)),
-            format!("cluster.listen={}", host.cluster_address),
+            format!("cluster.listen={}", self.cluster_addresses[index]),
             "placement.rebalance=false".to_owned(),
             "placement.report_cpu=false".to_owned(),
             match index {
                 GATEWAY => "cluster.bootstrap_wait_ms=0".to_owned(),
-                _ => format!("cluster.join=[{:?}]", self.hosts[GATEWAY].cluster_address),
+                _ => format!("cluster.join=[\"{}\"]", self.cluster_addresses[GATEWAY]),
             },
         ];
-        let log = File::options().create(true).append(true).open(data.with_extension("log"))?;
         let mut command = Command::new(std::env::current_exe()?);
-        command.args(["serve", "--listen", &host.api_address, "--data"]).arg(&data);
+        command.args(["serve", "--listen", &address.to_string(), "--data"]).arg(&data);
         command.args(settings.iter().flat_map(|setting| ["--set", setting]));
-        command.kill_on_drop(true).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        self.hosts[index].child = Some(command.spawn()?);
+        self.hosts[index] =
+            Some(HostProcess::spawn(&mut command, address.port(), &data.with_extension("log"))?);
         Ok(())
     }
 
     pub(crate) fn pid(&self, index: usize) -> Result<u32> {
-        self.hosts[index].child.as_ref().and_then(Child::id).context("the host does not run")
+        self.hosts[index].as_ref().map(HostProcess::pid).context("the host does not run")
     }
 
     /// Kills a host as `kill -9` does, and waits until its process is gone.
-    pub(crate) async fn kill(&mut self, index: usize) -> Result<()> {
-        if let Some(mut child) = self.hosts[index].child.take() {
-            child.kill().await?;
-        }
-        Ok(())
+    pub(crate) fn kill(&mut self, index: usize) {
+        self.hosts[index] = None;
     }
 
-    pub(crate) async fn kill_all(&mut self) -> Result<()> {
-        for index in 0..self.hosts.len() {
-            self.kill(index).await?;
-        }
-        Ok(())
+    pub(crate) fn kill_all(&mut self) {
+        self.hosts = [None, None, None];
     }
 
     /// Sends a request to a host. Returns null for an empty response.
@@ -130,7 +115,7 @@ impl BenchCluster {
         body: Option<Json>,
     ) -> Result<Json> {
         let mut request =
-            self.http.request(method.clone(), format!("http://{}{path}", self.hosts[index].api_address));
+            self.http.request(method.clone(), format!("http://{}{path}", self.api_addresses[index]));
         if let Some(body) = body {
             request = request.json(&body);
         }

@@ -72,7 +72,7 @@ async fn fail_over(cluster: &mut BenchCluster, owner: usize) -> Result<FailoverS
     ensure!(has_lease(cluster, standby, owner).await?, "the owner has no lease before the kill");
 
     let killed_ns = monotonic_ns();
-    cluster.kill(owner).await?;
+    cluster.kill(owner);
     wait_until("the lease is gone", POLL_INTERVAL, async || Ok(!has_lease(cluster, standby, owner).await?))
         .await?;
     let detection = millis_between(killed_ns, monotonic_ns());

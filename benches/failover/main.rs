@@ -82,7 +82,7 @@ async fn run(arguments: &[String]) -> Result<()> {
         if measured.is_err() {
             cluster.print_diagnostics().await;
         }
-        cluster.kill_all().await?;
+        cluster.kill_all();
         measured.with_context(|| format!("section `{section}`"))?;
     }
     Ok(())

@@ -1,9 +1,9 @@
 //! `kailash apply` on a single host.
 
-use kailash_test_support::wait::Wait;
+use kailash_test_support::{host::HostProcess, wait::Wait};
 use serde_json::json;
 
-use crate::cli::{site::Site, support::Folder};
+use crate::cli::{site, support::Folder};
 
 const PRICE: &str = r#"
 format: "2.0"
@@ -23,8 +23,8 @@ nodes:
 
 const MANIFEST: &str = "vars: { rate: 2 }\nschedules:\n  yearly: { workflow: price, cron: 0 0 1 1 * }\n";
 
-fn plant() -> Site {
-    let site = Site::start(Folder::new(), &[]);
+fn plant() -> HostProcess {
+    let site = site::start(&Folder::new(), &[]);
     std::fs::create_dir(site.folder.path("plant")).unwrap();
     for (name, text) in [
         ("price.yaml", PRICE),
@@ -37,11 +37,11 @@ fn plant() -> Site {
     site
 }
 
-fn euros(site: &Site) -> String {
+fn euros(site: &HostProcess) -> String {
     site.ok("workflow run price --output euros").trim().to_owned()
 }
 
-fn cron(site: &Site) -> serde_json::Value {
+fn cron(site: &HostProcess) -> serde_json::Value {
     site.json("schedule show yearly")["cron"].take()
 }
 
@@ -64,7 +64,7 @@ fn folder_is_applied_changed_and_undone_as_a_whole() {
     assert_eq!((euros(&site).as_str(), cron(&site)), ("30", json!("0 0 2 1 *")));
     assert_eq!(site.json("flow status ticks")["since"], started, "an unchanged flow keeps running");
 
-    let site = site.restarted(&[]);
+    let site = site::restarted(site, &[]);
     site.ok("rollout undo set/plant --wait");
     assert_eq!((euros(&site).as_str(), cron(&site)), ("20", json!("0 0 1 1 *")));
     site.ok("rollout remove set/plant");
@@ -224,7 +224,7 @@ fn time_that_an_item_has_lain_dead_is_no_latency() {
 
 #[test]
 fn function_changes_and_leaves_with_its_set() {
-    let site = Site::start(Folder::new(), &[]);
+    let site = site::start(&Folder::new(), &[]);
     let caller = "{ format: '2.0', outputs: { euros: call.output }, nodes: { call: { type: Function, config: { function: rate, input: [10] } } } }";
     site.folder.write("plant/price.yaml", caller);
     site.folder.write("plant/kailash.yaml", "functions: [rate.py]");
@@ -237,7 +237,7 @@ fn function_changes_and_leaves_with_its_set() {
         assert!(site.expect(2, line).err.contains("belongs to the set `plant`"));
     }
 
-    let site = site.restarted(&[]);
+    let site = site::restarted(site, &[]);
     site.ok("rollout undo set/plant --wait");
     assert!(site.ok("fn list").contains("rate"));
     site.folder.write("plant/rate.py", "def handler(");

@@ -8,12 +8,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kailash_test_support::{process::signal, wait::Wait};
+use kailash_test_support::{host::HostProcess, wait::Wait};
 use reqwest::Client;
 use serde_json::{Value, json};
 
 use crate::{
-    cli::serve::{ServeProcess, folder},
+    cli::serve::{folder, serve_flows},
     http_client,
 };
 
@@ -90,7 +90,7 @@ impl GatedServer {
     }
 }
 
-async fn execute(client: &Client, serving: &ServeProcess, url: &str, mode: &str) -> Value {
+async fn execute(client: &Client, serving: &HostProcess, url: &str, mode: &str) -> Value {
     let body = json!({"inputs": {"ask": {"url": url}}, "mode": mode});
     let request = client.post(format!("{}/workflows/act/execute", serving.url)).json(&body);
     let response = request.send().await.unwrap();
@@ -98,8 +98,8 @@ async fn execute(client: &Client, serving: &ServeProcess, url: &str, mode: &str)
     response.json().await.unwrap()
 }
 
-fn anonymous_mb(serving: &ServeProcess) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", serving.child.id())).unwrap();
+fn anonymous_mb(serving: &HostProcess) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", serving.pid())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
     line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() / 1024
 }
@@ -116,7 +116,7 @@ async fn backlog_of_a_thousand_runs_resumes_gradually_and_does_not_block_new_run
     let folder = folder();
     let client = http_client::new();
     let first_gate = GatedServer::default();
-    let mut serving = ServeProcess::with(&folder, &client, &settings);
+    let mut serving = serve_flows(&folder, &settings);
     let gate = GatedServer::default();
     let first_address = first_gate.listen();
     let address = gate.listen();
@@ -134,12 +134,11 @@ async fn backlog_of_a_thousand_runs_resumes_gradually_and_does_not_block_new_run
         .until(async || first_gate.with(|state| state.held) == MAX_RUNNING)
         .await;
     assert!(gate.with(|state| state.arrivals.is_empty()), "the host does not exceed `runs.max_running`");
-    serving.child.kill().unwrap();
-    serving.child.wait().unwrap();
+    serving.kill_and_wait();
     first_gate.release();
 
     let started = Instant::now();
-    let mut serving = ServeProcess::with(&folder, &client, &settings);
+    let serving = serve_flows(&folder, &settings);
     let startup_time = started.elapsed();
     let share = MAX_RUNNING / 2;
     Wait::new("recovered runs have their share of the slots")
@@ -183,6 +182,5 @@ async fn backlog_of_a_thousand_runs_resumes_gradually_and_does_not_block_new_run
     let (max_held, paths) = gate.with(|state| (state.max_held, state.paths.len()));
     assert!(max_held <= MAX_RUNNING, "{max_held} runs were in flight at once");
     assert_eq!((paths, count("failed").await), (RUNS + 50, 0), "every run sent its request");
-    signal(&serving.child, "-TERM");
-    assert!(serving.child.wait().unwrap().success());
+    serving.stop_blocking();
 }

@@ -3,10 +3,11 @@
 
 use std::{fs, net::TcpListener, os::unix::fs::symlink, path::Path, process::Command};
 
+use Damage::{Directory, Empty, Garbage, Truncated, Unreadable, Zeros};
 use futures_util::future::join_all;
 use kailash_test_support::{
+    host::{HostProcess, SERVE},
     http_client::ApiClient,
-    process::{ChildProcess, SERVE},
     wait::eventually,
 };
 use reqwest::Method;
@@ -24,8 +25,6 @@ enum Damage {
     Unreadable,
     Directory,
 }
-
-use Damage::{Directory, Empty, Garbage, Truncated, Unreadable, Zeros};
 
 const ALL: &[Damage] = &[Empty, Truncated, Zeros, Garbage, Unreadable, Directory];
 /// A truncated id is still valid, and a truncated log looks like a write that a power loss interrupted.
@@ -95,7 +94,7 @@ impl Damage {
 }
 
 /// The folder of a host that has run, with every kind of file.
-struct HostFixture {
+struct UsedFolder {
     folder: Folder,
     key: String,
     restricted_key: String,
@@ -105,7 +104,7 @@ fn one_node(name: &str, kind: &str, config: &Value) -> Value {
     json!({"format": "1.0", "name": name, "nodes": {"a": {"type": kind, "config": config}}})
 }
 
-impl HostFixture {
+impl UsedFolder {
     async fn new() -> Self {
         let folder = Folder::with("host.toml", CONFIG);
         fs::create_dir(folder.path("documents")).unwrap();
@@ -161,9 +160,10 @@ impl HostFixture {
         files.map(|file| file.path().strip_prefix(&root).unwrap().display().to_string()).collect()
     }
 
-    fn start(&self, extra_args: &[&str]) -> ChildProcess {
-        ChildProcess::start(
-            &mut self.folder.command(&[&SERVE[..], &["--config", "host.toml"], extra_args].concat()),
+    fn start(&self, extra_args: &[&str]) -> HostProcess {
+        HostProcess::spawn(
+            &self.folder,
+            &self.folder.command(&[&SERVE[..], &["--config", "host.toml"], extra_args].concat()),
         )
     }
 }
@@ -174,7 +174,7 @@ async fn findings(api: &ApiClient) -> String {
     findings.to_string()
 }
 
-async fn damage_all_files(site: HostFixture, damage: Damage) {
+async fn damage_all_files(site: UsedFolder, damage: Damage) {
     site.folder.write("webhook.pem", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n");
     site.folder.write("webhook.token", "token");
     fs::create_dir_all(site.folder.path("data/resumed")).unwrap();
@@ -225,13 +225,13 @@ async fn damage_all_files(site: HostFixture, damage: Damage) {
 
 #[tokio::test]
 async fn a_host_starts_without_its_damaged_files_and_reports_each() {
-    let site = HostFixture::new().await;
+    let site = UsedFolder::new().await;
     join_all(ALL.iter().map(|damage| damage_all_files(site.copy(), *damage))).await;
 }
 
 #[tokio::test]
 async fn damaged_key_files_never_open_the_api_and_are_reloaded_once_repaired() {
-    let site = &HostFixture::new().await;
+    let site = &UsedFolder::new().await;
     let cases = ["data/keys.json", "data/key-restrictions.json"]
         .map(|file| ALL.iter().map(move |damage| (file, *damage)));
     join_all(cases.into_iter().flatten().map(|(file, damage)| async move {
@@ -261,7 +261,7 @@ async fn damaged_key_files_never_open_the_api_and_are_reloaded_once_repaired() {
 
 #[tokio::test]
 async fn damaged_raft_state_stops_the_start_or_is_reported() {
-    let site = &HostFixture::new().await;
+    let site = &UsedFolder::new().await;
     let files = site.files();
     for (prefix, damages) in
         [("data/cluster/member", ALL), ("data/cluster/vote", ALL), ("data/cluster/0", EXCEPT_TRUNCATED)]
@@ -271,7 +271,7 @@ async fn damaged_raft_state_stops_the_start_or_is_reported() {
             let copy = site.copy();
             damage.apply(&copy.folder.path(file));
             let mut host = copy.start(&[]);
-            if host.line("kailash serves ").await.is_some() {
+            if host.starts_serving().await {
                 assert!(
                     findings(&host.api().await.with_key(&site.key)).await.contains(file),
                     "{file} {damage:?}"
@@ -291,7 +291,7 @@ async fn files_where_folders_are_expected_are_renamed() {
     let names = ["audit", "flows", "journal", "monitor", "resources", "resumed", "warming", "workflows"];
     names.iter().for_each(|name| folder.write(&format!("data/{name}"), name));
     let mut host =
-        ChildProcess::start(&mut folder.command(&[&SERVE[..], &["--workflows", "unmounted"]].concat()));
+        HostProcess::spawn(&folder, &folder.command(&[&SERVE[..], &["--workflows", "unmounted"]].concat()));
     let api = host.api().await;
     api.post("/workflows", one_node("new", "Expression", &json!({"expression": "1"}))).await;
     api.post("/workflows/new/execute", json!({})).await;
@@ -302,8 +302,9 @@ async fn files_where_folders_are_expected_are_renamed() {
 #[tokio::test]
 async fn corrupt_journal_is_salvaged_unless_the_config_forbids_it() {
     let folder = Folder::new();
-    let start =
-        |extra_args: &[&str]| ChildProcess::start(&mut folder.command(&[&SERVE[..], extra_args].concat()));
+    let start = |extra_args: &[&str]| {
+        HostProcess::spawn(&folder, &folder.command(&[&SERVE[..], extra_args].concat()))
+    };
     let waiting = json!({"workflow": one_node("waiting", "SignalWait", &json!({"signal_name": "go"}))});
     let mut host = start(&[]);
     let api = host.api().await;

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use crate::cli::{site::Site, support::Folder};
+use crate::cli::{site, support::Folder};
 
 #[test]
 fn doctor_names_a_taken_port_a_dead_broker_and_a_broken_document_with_their_repairs() {
@@ -35,7 +35,7 @@ fn doctor_names_a_taken_port_a_dead_broker_and_a_broken_document_with_their_repa
 
 #[test]
 fn port_of_the_running_host_is_no_problem() {
-    let site = Site::start(Folder::new(), &[]);
+    let site = site::start(&Folder::new(), &[]);
     let report = site.kailash(&format!("doctor --listen {}", site.url.trim_start_matches("http://"))).out;
     assert!(report.contains("is in use, and the host is running") && !report.contains("✗ ports"), "{report}");
 }

@@ -1,15 +1,11 @@
 //! `kailash apply` at a hub, with devices in processes of their own.
 
-use std::{
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::{path::Path, process::Command};
 
-use kailash_core::testing::reserve_address;
-use kailash_test_support::{process::ChildProcess, wait::Wait};
+use kailash_test_support::{free_address, host::HostProcess, wait::Wait};
 
 use crate::cli::{
-    site::Site,
+    site,
     support::{CommandOutput, Folder},
 };
 
@@ -35,42 +31,28 @@ pub(crate) const NORTH: &str = "devices: { labels: { fleet: north } }\n";
 /// A device with the label `fleet=north`.
 pub(crate) struct Van {
     pub(crate) folder: Folder,
-    pub(crate) process: ChildProcess,
-    program: PathBuf,
-    address: String,
+    pub(crate) process: HostProcess,
 }
 
 impl Van {
-    fn enrol(hub: &Site, name: &str, config: &str) -> Self {
+    fn enrol(hub: &HostProcess, name: &str, config: &str) -> Self {
         Self::enrol_program(hub, name, config, Path::new(env!("CARGO_BIN_EXE_kailash")))
     }
 
-    pub(crate) fn enrol_program(hub: &Site, name: &str, config: &str, program: &Path) -> Self {
+    pub(crate) fn enrol_program(hub: &HostProcess, name: &str, config: &str, program: &Path) -> Self {
         let folder = Folder::with("data/config.toml", config);
         let code = hub.ok(&format!("hub code {name} --label fleet=north"));
         assert_eq!(folder.kailash(&["edge", "-d", "data", "enrol", &hub.url, code.trim()]).code, 0);
-        let address = reserve_address().to_string();
-        let process = Self::start(program, &folder, &address);
-        hub.wait_for(&format!("hub devices {name}"), "release");
-        Self { folder, process, program: program.to_owned(), address }
-    }
 
-    fn start(program: &Path, folder: &Folder, address: &str) -> ChildProcess {
         let mut command = Command::new(program);
-        command
-            .args(["edge", "-d", "data", "start", "--sync-interval", "1"])
-            .env("KAILASH_HTTP__LISTEN", address);
-        ChildProcess::serve(command.current_dir(folder.path(""))).0
-    }
-
-    pub(crate) fn restart(&mut self) {
-        self.process.kill_and_wait();
-        self.process = Self::start(&self.program, &self.folder, &self.address);
+        command.args(["edge", "-d", "data", "start", "--sync-interval", "1"]).current_dir(folder.path(""));
+        let process = HostProcess::serve(&folder, command.env("KAILASH_HTTP__LISTEN", free_address()));
+        hub.wait_for(&format!("hub devices {name}"), "release");
+        Self { folder, process }
     }
 
     fn kailash(&self, line: &str) -> CommandOutput {
-        let url = format!("--url=http://{}", self.address);
-        self.folder.kailash(&Vec::from_iter(line.split(' ').chain([url.as_str()])))
+        self.process.kailash_with_url(&Vec::from_iter(line.split(' ')))
     }
 
     fn greeting(&self) -> String {
@@ -88,14 +70,14 @@ impl Van {
 }
 
 /// Starts a hub, with a folder `cold` for the devices in the north.
-pub(crate) fn hub() -> Site {
-    let hub = Site::start(Folder::with("cold/ticks.yaml", TICKS), &["--set", "devices.keep_days=1"]);
+pub(crate) fn hub() -> HostProcess {
+    let hub = site::start(&Folder::with("cold/ticks.yaml", TICKS), &["--set", "devices.keep_days=1"]);
     hub.folder.write("cold/kailash.yaml", NORTH);
     hub
 }
 
 /// Runs a command that must exit with `code`, and name `cause`.
-pub(crate) fn assert_fails(hub: &Site, code: i32, line: &str, cause: &str) {
+pub(crate) fn assert_fails(hub: &HostProcess, code: i32, line: &str, cause: &str) {
     let output = hub.expect(code, line).err;
     assert!(output.contains(cause), "{output}");
 }
@@ -131,7 +113,7 @@ fn device_gets_functions_and_files_and_keeps_them_without_its_hub() {
     assert_eq!(std::fs::read(&written).unwrap(), b"a result");
 
     drop(hub);
-    van.restart();
+    van.process.restart();
     van.ticks_on();
     assert!(van.greeting().contains("hello Ada"));
 }
@@ -165,19 +147,17 @@ fn policy_and_signers_of_a_device_have_the_last_word() {
         "data/config.toml",
         format!("[artifacts]\nrequire_signature = true\ntrusted_keys = ['{}']", key.trim()),
     );
-    van.restart();
+    van.process.restart();
     hub.ok("apply cold --observe 0");
     hub.folder.write("cold/kailash.yaml", format!("{NORTH}functions: [greet.py]"));
     hub.folder.write("cold/greet.py", "def handler(): pass");
     assert_fails(&hub, 1, "apply cold", "has no signature");
-    let hub = hub.restarted(&[
-        "--set",
-        "devices.keep_days=1",
-        "--set",
-        &format!("artifacts.trusted_keys=['{}']", key.trim()),
-    ]);
+    let hub = site::restarted(
+        hub,
+        &["--set", "devices.keep_days=1", "--set", &format!("artifacts.trusted_keys=['{}']", key.trim())],
+    );
     assert_eq!(van.folder.kailash(&["edge", "-d", "data", "config", "set", "cloud_url", &hub.url]).code, 0);
-    van.restart();
+    van.process.restart();
     hub.ok("apply cold --sign key --observe 0");
     van.ticks_on();
 }

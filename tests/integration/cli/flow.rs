@@ -6,7 +6,9 @@ use std::{
 };
 
 use kailash_test_support::{
-    process::{ChildProcess, KillOnDrop, signal},
+    free_address,
+    host::HostProcess,
+    process::{KillOnDrop, signal},
     wait::block_until,
 };
 use serde_json::Value;
@@ -123,38 +125,22 @@ fn stopped_flow_leaves_no_process_and_resumes_from_its_position() {
     run_to_end(&folder);
 }
 
-/// An engine process, which is killed when this is dropped.
-struct EngineProcess {
-    child: ChildProcess,
-    address: String,
-}
-
-impl EngineProcess {
-    /// Starts an engine at `address` that stores its data in `data` and uses the Redis at `redis`.
-    fn start(folder: &Folder, data: &str, address: &str, redis: &str) -> Self {
-        let arguments = ["engine", "--data", data, "--listen", address];
-        let mut command = folder.command(&arguments);
-        let (child, url) = ChildProcess::serve(command.env("KAILASH_REDIS", redis));
-        Self { child, address: url.replace("http://", "") }
-    }
-
-    /// Kills the engine and restarts it at the same address.
-    fn restart(mut self, folder: &Folder, data: &str, redis: &str) -> Self {
-        self.child.kill_and_wait();
-        Self::start(folder, data, &self.address, redis)
-    }
+/// Starts an engine that stores its data in `data` and uses the Redis at `redis`. It keeps its address in a restart.
+fn start_engine(folder: &Folder, data: &str, redis: &str) -> HostProcess {
+    let mut command = folder.command(&["engine", "--data", data, "--listen", &free_address()]);
+    HostProcess::serve(folder, command.env("KAILASH_REDIS", redis))
 }
 
 #[test]
 fn engine_restarts_node_processes_that_die() {
     let folder = Folder::with("ticks.yaml", TICKS);
-    let engine = EngineProcess::start(&folder, "data", "127.0.0.1:0", "");
-    let url = format!("http://{}", engine.address);
+    let engine = start_engine(&folder, "data", "");
+    let url = engine.url.clone();
     let deploy = || folder.kailash(&["flow", "deploy", "ticks.yaml", "--url", &url, "--isolate", "process"]);
     let logs = || folder.kailash(&["flow", "logs", "ticks", "--url", &url]).out;
     assert_eq!(deploy().code, 0);
     for node in ["pass", "clock", "log"] {
-        kill_node(&folder, &engine.child, node);
+        kill_node(&folder, engine.child(), node);
     }
     wait_for_more_ticks(&folder);
     assert!(!logs().contains("failed"), "no other node was restarted: {}", logs());
@@ -200,8 +186,8 @@ fn nodes_on_a_cycle_share_a_process_and_host_local_nodes_run_in_the_parent() {
 #[test]
 fn changed_document_reloads_only_the_changed_nodes() {
     let folder = Folder::with("ticks.yaml", TICKS);
-    let engine = EngineProcess::start(&folder, "data", "127.0.0.1:0", "");
-    let url = format!("http://{}", engine.address);
+    let engine = start_engine(&folder, "data", "");
+    let url = engine.url.clone();
     let watch = ["flow", "deploy", "ticks.yaml", "--url", &url, "--watch"];
     let _watching = KillOnDrop(folder.command(&watch).stderr(Stdio::null()).spawn().unwrap());
     let logs = || folder.kailash(&["flow", "logs", "ticks", "--url", &url]).out;
@@ -225,20 +211,19 @@ fn engines_that_share_a_flow_may_be_killed_and_every_item_arrives_once() {
 /// Deploys one flow across two engines, and kills each of them once.
 fn run_on_two_engines(redis: &str, extra_args: &[&str], carrier: &str) {
     let folder = Folder::with("ticks.yaml", TICKS);
-    let [mut first, mut second] =
-        ["first", "second"].map(|data| EngineProcess::start(&folder, data, "127.0.0.1:0", redis));
-    let engines = format!("{},{}", first.address, second.address);
+    let [mut first, mut second] = ["first", "second"].map(|data| start_engine(&folder, data, redis));
+    let engines = format!("{},{}", first.address(), second.address());
     let flow = |command: &str| folder.kailash(&["flow", command, "ticks", "--engines", &engines]);
-    let placement = format!("clock={}", second.address);
+    let placement = format!("clock={}", second.address());
     let deploy =
         [&["flow", "deploy", "ticks.yaml", "--engines", &engines, "--at", &placement], extra_args].concat();
     let deployed = folder.kailash(&deploy);
     assert_eq!(deployed.code, 0, "{deployed:?}");
 
     wait_for_more_ticks(&folder);
-    first = first.restart(&folder, "first", redis);
+    first.restart();
     wait_for_more_ticks(&folder);
-    second = second.restart(&folder, "second", redis);
+    second.restart();
     wait_for_more_ticks(&folder);
     let top = flow("top");
     assert!(["clock", "pass", "log"].iter().all(|node| top.out.contains(node)), "{top:?}");
@@ -259,7 +244,7 @@ fn carrier_of<'t>(top: &'t str, link: &str) -> Option<&'t str> {
 }
 
 mod needs_redis {
-    use kailash_test_support::{free_address, http_client::ApiClient, redis::RedisServer};
+    use kailash_test_support::{http_client::ApiClient, redis::RedisServer};
     use reqwest::Method;
     use serde_json::json;
 
@@ -269,9 +254,8 @@ mod needs_redis {
     async fn link_uses_redis_only_if_its_host_is_unreachable() {
         let redis = RedisServer::start();
         let folder = Folder::with("ticks.yaml", TICKS);
-        let [first, second] =
-            ["first", "second"].map(|data| EngineProcess::start(&folder, data, "127.0.0.1:0", &redis.url()));
-        let [first_url, second_url] = [&first, &second].map(|engine| format!("http://{}", engine.address));
+        let [first, second] = ["first", "second"].map(|data| start_engine(&folder, data, &redis.url()));
+        let [first_url, second_url] = [&first, &second].map(|engine| engine.url.clone());
         // The second engine reaches the first, which starts later. The first has an address at which nothing listens.
         let closed = format!("http://{}", free_address());
         let shares = [

@@ -3,7 +3,8 @@
 use std::process::{Command, Stdio};
 
 use kailash_test_support::{
-    process::{ChildProcess, SERVE},
+    host::{HostProcess, SERVE},
+    process::ChildProcess,
     wait::eventually,
 };
 use serde_json::{Value, json};
@@ -31,7 +32,7 @@ async fn host_keeps_draining_after_further_sighups_and_one_sigterm() {
     let folder = Folder::new();
     // Without a journal a waiting run stays in memory, and the drain waits for it.
     let arguments = [&SERVE[..], &["--set", "journal.enabled=false", "--set", "host.drain_s=600"]].concat();
-    let mut host = ChildProcess::start(&mut in_terminal(&folder, &arguments));
+    let mut host = HostProcess::spawn(&folder, &in_terminal(&folder, &arguments));
     let api = host.api().await;
     let run = api
         .post(
@@ -40,7 +41,7 @@ async fn host_keeps_draining_after_further_sighups_and_one_sigterm() {
         )
         .await;
     host.signal("-HUP");
-    assert!(host.line("stopping").await.is_some(), "{}", host.log());
+    host.wait_for_line("stopping").await;
     host.signal("-HUP");
     host.signal("-TERM");
     eventually("the drain", async || (api.get("/ready").await.1["status"] == "stopping").then_some(())).await;
@@ -51,7 +52,7 @@ async fn host_keeps_draining_after_further_sighups_and_one_sigterm() {
 #[tokio::test]
 async fn a_host_under_nohup_keeps_serving() {
     let folder = Folder::new();
-    let mut host = ChildProcess::start(&mut via_launcher(&["nohup"], &folder, &SERVE));
+    let mut host = HostProcess::spawn(&folder, &via_launcher(&["nohup"], &folder, &SERVE));
     let api = host.api().await;
     host.signal("-HUP");
     for _ in 0..20 {

@@ -1,6 +1,9 @@
 //! Log filters, and commands whose log cannot be written.
 
-use kailash_test_support::process::{ChildProcess, SERVE};
+use kailash_test_support::{
+    host::{HostProcess, SERVE},
+    process::ChildProcess,
+};
 use serde_json::json;
 
 use crate::cli::support::Folder;
@@ -12,7 +15,7 @@ async fn the_filter_kailash_edge_covers_the_cluster_and_the_insights() {
     std::fs::create_dir_all(folder.path("data/warming")).unwrap();
     folder.write("data/warming/policy", "");
     let settings = ["--set", "telemetry.log=kailash_edge=debug", "--set", "cluster.listen=127.0.0.1:0"];
-    let mut host = ChildProcess::start(&mut folder.command(&[&SERVE[..], &settings].concat()));
+    let mut host = HostProcess::spawn(&folder, &folder.command(&[&SERVE[..], &settings].concat()));
     let api = host.api().await;
     assert_eq!(api.send(reqwest::Method::PUT, "/cluster/map/a", Some(json!({"value": 1}))).await.0, 200);
     let log = host.stop().await;

@@ -2,16 +2,16 @@
 
 use std::{collections::BTreeSet, net::TcpListener};
 
-use kailash_test_support::{process::ChildProcess, wait::block_until};
+use kailash_test_support::{host::HostProcess, wait::block_until};
 use serde_json::{Value, json};
 
 use crate::{
     cli::{
         mcp_client::McpClient,
-        serve::ServeProcess,
+        serve::serve_flows,
         support::{ADD, Folder},
     },
-    http_client, repository,
+    repository,
 };
 
 const WORKFLOWS: [(&str, &str); 4] = [
@@ -38,38 +38,26 @@ nodes: {clock: {type: Timer, config: {every: 0.1}}, count: {type: Counter}}
 connections: [{from: clock.ticks, to: count.data, stream: reliable}]
 ";
 
-/// A host named `gate` with [`WORKFLOWS`], and a key in a file for each set of scopes.
-struct KeyedHost {
-    _process: ChildProcess,
-    url: String,
-    folder: Folder,
+/// Starts a host named `gate` with [`WORKFLOWS`], and writes a key to a file for each set of scopes.
+fn start_host() -> HostProcess {
+    let folder = Folder::new();
+    std::fs::create_dir(folder.path("flows")).unwrap();
+    for (name, document) in WORKFLOWS {
+        folder.write(&format!("flows/{name}.json"), document);
+    }
+    for (name, scopes) in [("all", "read,execute,manage"), ("read", "read"), ("execute", "execute")] {
+        folder.write(name, folder.kailash(&["keys", "--data", "data", "add", name, "--scopes", scopes]).out);
+    }
+    let settings = ["--set", "identity.id=gate", "--set", "identity.labels.site=berlin"];
+    serve_flows(&folder, &settings)
 }
 
-impl KeyedHost {
-    fn start() -> Self {
-        let folder = Folder::new();
-        std::fs::create_dir(folder.path("flows")).unwrap();
-        for (name, document) in WORKFLOWS {
-            folder.write(&format!("flows/{name}.json"), document);
-        }
-        for (name, scopes) in [("all", "read,execute,manage"), ("read", "read"), ("execute", "execute")] {
-            folder.write(
-                name,
-                folder.kailash(&["keys", "--data", "data", "add", name, "--scopes", scopes]).out,
-            );
-        }
-        let settings = ["--set", "identity.id=gate", "--set", "identity.labels.site=berlin"];
-        let ServeProcess { child, url, .. } = ServeProcess::with(&folder, &http_client::new(), &settings);
-        Self { _process: child, url, folder }
-    }
-
-    /// Connects with all logs enabled, since none of them may reach stdout.
-    fn connect(&self, key: &str) -> McpClient {
-        let mut command =
-            self.folder.command(&["-vvv", "mcp", "--url", &self.url, "--key", &format!("file:{key}")]);
-        command.stderr(std::process::Stdio::null());
-        McpClient::start(command)
-    }
+/// Connects with all logs enabled, since none of them may reach stdout.
+fn connect(host: &HostProcess, key: &str) -> McpClient {
+    let mut command =
+        host.folder.command(&["-vvv", "mcp", "--url", &host.url, "--key", &format!("file:{key}")]);
+    command.stderr(std::process::Stdio::null());
+    McpClient::start(command)
 }
 
 /// Connects to a server that closes every connection without a response.
@@ -88,8 +76,8 @@ fn column<'a>(list: &'a Value, field: &str) -> Vec<&'a str> {
 
 #[test]
 fn workflows_are_listed_validated_run_and_inspected() {
-    let host = KeyedHost::start();
-    let mut client = host.connect("all");
+    let host = start_host();
+    let mut client = connect(&host, "all");
     let page = client.call("list_workflows", &json!({ "limit": 2.0, "after": null })).unwrap();
     assert_eq!((column(&page["workflows"], "name"), &page["next"]), (vec!["add", "ask"], &json!("ask")));
     let schema = client.call("get_workflow_schema", &json!({ "name": "divide" })).unwrap();
@@ -145,8 +133,8 @@ fn workflows_are_listed_validated_run_and_inspected() {
 
 #[test]
 fn scopes_of_the_key_limit_the_tools() {
-    let host = KeyedHost::start();
-    let mut reader = host.connect("read");
+    let host = start_host();
+    let mut reader = connect(&host, "read");
     let guide = repository::read("guides/mcp.md");
     for tool in reader.tools() {
         let name = tool["name"].as_str().unwrap();
@@ -175,7 +163,7 @@ fn scopes_of_the_key_limit_the_tools() {
     }
     assert_eq!(reader.call("list_runs", &json!({})).unwrap()["runs"], json!([]));
 
-    let started = host.connect("execute").call("run_workflow", &json!({ "name": "add" })).unwrap();
+    let started = connect(&host, "execute").call("run_workflow", &json!({ "name": "add" })).unwrap();
     assert_eq!(started["wait_error"]["code"], "key.scope");
     let id = json!({ "run_id": started["run_id"] });
     block_until("the run completes", || reader.call("get_run", &id).unwrap()["status"] == "completed");
@@ -183,7 +171,7 @@ fn scopes_of_the_key_limit_the_tools() {
 
 #[test]
 fn functions_rollouts_and_hosts_are_those_of_the_host() {
-    let host = KeyedHost::start();
+    let host = start_host();
     for (version, factor) in [("1", 2), ("2", 3)] {
         // As an editor on Windows saves it.
         host.folder
@@ -193,7 +181,7 @@ fn functions_rollouts_and_hosts_are_those_of_the_host() {
             host.folder.kailash(&[&deploy[..], &["--url", &host.url, "--key", "file:all"]].concat());
         assert_eq!(deployed.code, 0, "{deployed:?}");
     }
-    let mut client = host.connect("all");
+    let mut client = connect(&host, "all");
     let call = json!({ "name": "scale", "input": [7] });
     assert_eq!(client.call("invoke_function", &call).unwrap()["output"], 21);
     assert_eq!(column(&client.call("list_functions", &json!({})).unwrap()["functions"], "version"), ["2"]);
@@ -222,12 +210,12 @@ fn functions_rollouts_and_hosts_are_those_of_the_host() {
 
 #[test]
 fn flow_is_listed_stopped_and_restarted() {
-    let host = KeyedHost::start();
+    let host = start_host();
     host.folder.write("ticks.yaml", TICKS);
     let deployed =
         host.folder.kailash(&["flow", "deploy", "ticks.yaml", "--url", &host.url, "--key", "file:all"]);
     assert_eq!(deployed.code, 0, "{deployed:?}");
-    let mut client = host.connect("all");
+    let mut client = connect(&host, "all");
     let flow = json!({ "name": "ticks" });
     assert_eq!(column(&client.call("list_flows", &json!({})).unwrap()["flows"], "name"), ["ticks"]);
     for (tool, status) in [("stop_flow", "stopped"), ("restart_flow", "running")] {

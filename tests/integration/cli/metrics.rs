@@ -60,7 +60,8 @@ mod needs_redis {
             )
         };
         while workers().json() == json!([]) {}
-        let (_host, host_url) = start_host(&folder, &redis, &[]);
+        let host = start_host(&folder, &redis, &[]);
+        let host_url = &host.url;
         let run = async |node: Value| {
             let workflow = json!({"format": "1.0", "name": "one", "nodes": {"node": node}});
             let url = format!("{host_url}/execute");

@@ -8,12 +8,9 @@ use std::{
 use kailash_test_support::process::KillOnDrop;
 use serde_json::Value;
 
-use crate::{
-    cli::{
-        serve::{ServeProcess, folder},
-        support::Folder,
-    },
-    http_client,
+use crate::cli::{
+    serve::{folder, serve_flows},
+    support::Folder,
 };
 
 /// Returns whether a report contains the usage of `resource`.
@@ -58,8 +55,8 @@ fn json_reports_are_printed_periodically() {
 #[test]
 fn remote_machine_is_reported_by_its_host() {
     let folder = folder();
-    let ServeProcess { child: host, url, .. } =
-        ServeProcess::with(&folder, &http_client::new(), &["--set", "monitor.every_s=1"]);
+    let host = serve_flows(&folder, &["--set", "monitor.every_s=1"]);
+    let url = host.url.clone();
     // CPU usage is available after the second sample.
     let report = loop {
         let output = folder.kailash(&["monitor", "--once", "--json", "--url", &url]);

@@ -1,10 +1,10 @@
 //! The commands that operate a host: `workflow`, `runs`, `schedule`, `flow`, `alert` and `status`.
 
-use kailash_test_support::{process::KillOnDrop, wait::Wait};
-use serde_json::json;
+use kailash_test_support::{host::HostProcess, process::KillOnDrop, wait::Wait};
+use serde_json::{Value, json};
 
 use crate::cli::{
-    site::Site,
+    site,
     support::{CommandOutput, Folder},
 };
 
@@ -23,15 +23,27 @@ nodes:
   share: { type: Expression, after: log, config: { expression: "12 // parts" } }
 "#;
 
+/// Returns the member `field` of each listed run.
+fn listed(site: &HostProcess, filters: &str, field: &str) -> Value {
+    let runs = site.json(format!("runs list {filters}").trim_end());
+    runs.as_array().unwrap().iter().map(|run| run[field].clone()).collect()
+}
+
+/// Returns the member `field` of each record in the audit log of the workflows.
+fn audited(site: &HostProcess, field: &str) -> Vec<Value> {
+    let log = site.folder.read("log.jsonl");
+    log.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()[field].take()).collect()
+}
+
 #[test]
 fn workflow_is_deployed_listed_shown_run_and_removed() {
-    let site = Site::with(SHARES, &[]);
+    let site = site::with_workflow(SHARES, &[]);
     assert_eq!(site.ok("workflow deploy w.yaml"), "shares: version 1 is unchanged\n");
     assert!(site.ok("workflow list").ends_with("3      Divides a bill\n"));
     site.folder.write("shown.yaml", site.ok("workflow show shares"));
     assert_eq!(site.ok("workflow deploy shown.yaml"), "shares: version 1 is unchanged\n");
     assert_eq!(site.ok("workflow run shares --param parts=4 --param guest=42 --output share"), "3\n");
-    assert_eq!(site.audited("actor")[0], "42", "a declared string stays text");
+    assert_eq!(audited(&site, "actor")[0], "42", "a declared string stays text");
     assert!(
         site.expect(1, "workflow run shares --param parts=4 --output typo").err.contains("no value `typo`")
     );
@@ -44,19 +56,19 @@ fn workflow_is_deployed_listed_shown_run_and_removed() {
 
 #[test]
 fn runs_are_found_by_status_time_trigger_and_error_also_after_a_restart() {
-    let site = Site::with(SHARES, &[]);
+    let site = site::with_workflow(SHARES, &[]);
     site.expect(1, "workflow run shares");
     site.ok("schedule add yearly --workflow shares --cron 0~0~1~1~* --param parts=2");
     site.ok("schedule run yearly");
-    let site = site.restarted(&[]);
-    assert_eq!(site.listed("", "trigger"), json!(["schedule yearly", "api"]));
+    let site = site::restarted(site, &[]);
+    assert_eq!(listed(&site, "", "trigger"), json!(["schedule yearly", "api"]));
     for filters in ["--status failed", "--trigger api", "--error expression.", "--error calculate --since 1h"]
     {
-        assert_eq!(site.listed(filters, "status"), json!(["failed"]), "{filters}");
+        assert_eq!(listed(&site, filters, "status"), json!(["failed"]), "{filters}");
     }
-    assert_eq!(site.listed("--trigger schedule", "status"), json!(["completed"]));
+    assert_eq!(listed(&site, "--trigger schedule", "status"), json!(["completed"]));
     for filters in ["--until 1h", "--trigger sched", "--error other", "--workflow share"] {
-        assert_eq!(site.listed(filters, "status"), json!([]), "{filters}");
+        assert_eq!(listed(&site, filters, "status"), json!([]), "{filters}");
     }
     let cut = site.expect(0, "runs list --limit 1");
     assert_eq!((cut.out.lines().count(), cut.err.as_str()), (2, "there are more; raise --limit\n"));
@@ -64,13 +76,13 @@ fn runs_are_found_by_status_time_trigger_and_error_also_after_a_restart() {
 
 #[test]
 fn retry_repeats_no_side_effect_unless_asked_and_happens_once() {
-    let site = Site::with(SHARES, &[]);
+    let site = site::with_workflow(SHARES, &[]);
     let first = site.expect(1, "workflow run shares --json").json()["run_id"].as_str().unwrap().to_owned();
     let changed = site.expect(1, "runs retry last --param parts=3 --param guest=Bob");
     assert!(changed.err.contains("retry.changed") && changed.err.contains("--repeat log"), "{changed:?}");
     assert_eq!(site.ok("runs retry last --param guest=Ada --output share"), "4\n");
-    assert_eq!(site.audited("actor"), ["Ada"]);
-    let site = site.restarted(&[]);
+    assert_eq!(audited(&site, "actor"), ["Ada"]);
+    let site = site::restarted(site, &[]);
     assert!(site.expect(2, &format!("runs retry {first}")).err.contains("retry.exists"));
     assert!(site.expect(2, "runs retry last").err.contains("retry.status"));
     let second = site.json(&format!("runs show {first}"))["retried_by"].as_str().unwrap().to_owned();
@@ -82,7 +94,7 @@ fn retry_repeats_no_side_effect_unless_asked_and_happens_once() {
 
 #[test]
 fn all_failed_runs_are_retried_on_the_repaired_version() {
-    let site = Site::with(SHARES, &[]);
+    let site = site::with_workflow(SHARES, &[]);
     site.expect(1, "workflow run shares");
     site.expect(1, "workflow run shares --param guest=Bob");
     assert_eq!(site.expect(1, "runs retry --all").out.matches("failed: expression.eval").count(), 2);
@@ -90,7 +102,7 @@ fn all_failed_runs_are_retried_on_the_repaired_version() {
     site.ok("workflow deploy w.yaml");
     assert_eq!(site.ok("runs retry --all --workflow shares --dry-run").lines().count(), 3);
     assert_eq!(site.ok("runs retry --all --workflow shares").matches("completed").count(), 2);
-    assert_eq!((site.ok("runs retry --all").as_str(), site.audited("actor").len()), ("", 2));
+    assert_eq!((site.ok("runs retry --all").as_str(), audited(&site, "actor").len()), ("", 2));
 }
 
 #[test]
@@ -99,7 +111,7 @@ fn run_shows_what_python_printed_before_it_failed() {
     let document = format!(
         "format: '2.0'\nname: py\nnodes: {{ code: {{ type: PythonCode, config: {{ code: {code} }} }} }}"
     );
-    let site = Site::with(&document, &[]);
+    let site = site::with_workflow(&document, &[]);
     site.expect(1, "workflow run py");
     let shown = site.ok("runs show last");
     assert!(shown.contains("= printed: reading 7") && shown.contains("ZeroDivisionError"), "{shown}");
@@ -107,7 +119,7 @@ fn run_shows_what_python_printed_before_it_failed() {
 
 #[test]
 fn suspended_run_is_awaited_with_a_limit_signalled_and_cancelled() {
-    let site = Site::with(
+    let site = site::with_workflow(
         "format: '2.0'\nname: ask\nnodes: { wait: { type: SignalWait, config: { signal_name: go } } }",
         &[],
     );
@@ -119,33 +131,33 @@ fn suspended_run_is_awaited_with_a_limit_signalled_and_cancelled() {
     site.ok("runs cancel last");
     site.expect(1, "runs wait last");
     site.ok("runs remove last");
-    assert_eq!(site.listed("", "status"), json!(["completed"]));
+    assert_eq!(listed(&site, "", "status"), json!(["completed"]));
 }
 
 #[test]
 fn only_the_last_attempt_of_a_schedule_is_retried_and_a_retry_replaces_the_next_attempt() {
-    let site = Site::with(SHARES, &[]);
+    let site = site::with_workflow(SHARES, &[]);
     site.ok("schedule add twice --workflow shares --every 1h --attempts 2");
-    let has_failed_twice = || site.listed("--status failed", "status") == json!(["failed", "failed"]);
+    let has_failed_twice = || listed(&site, "--status failed", "status") == json!(["failed", "failed"]);
     Wait::new("both attempts have failed").blocking(|| has_failed_twice().then_some(()));
     site.ok("runs retry --all --param parts=1");
-    assert_eq!(site.listed("--status completed", "status"), json!(["completed"]));
+    assert_eq!(listed(&site, "--status completed", "status"), json!(["completed"]));
 
-    let site = Site::with(SHARES, &[]);
+    let site = site::with_workflow(SHARES, &[]);
     site.ok("schedule add paused --workflow shares --every 1h --attempts 99 --max-runs 1");
     site.wait_for("schedule list", "failing");
     site.ok("schedule pause paused");
     Wait::new("the last attempt is retried")
         .blocking(|| (site.kailash("runs retry last --param parts=1").code == 0).then_some(()));
-    let runs = site.listed("", "status");
+    let runs = listed(&site, "", "status");
     site.ok("schedule resume paused");
     site.wait_for("schedule list", "completed");
-    assert_eq!(site.listed("", "status"), runs);
+    assert_eq!(listed(&site, "", "status"), runs);
 }
 
 #[test]
 fn past_times_of_a_schedule_are_filled_once_and_each_run_knows_its_time() {
-    let site = Site::with(SHARES, &[]);
+    let site = site::with_workflow(SHARES, &[]);
     site.ok(
         "schedule add daily --workflow shares --cron 0~12~1-3~1~* --timezone Europe/Vienna --param parts=2",
     );
@@ -159,7 +171,7 @@ fn past_times_of_a_schedule_are_filled_once_and_each_run_knows_its_time() {
         site.ok("schedule fill daily --since 2026-01-01 --until 2026-02-01").matches("before").count(),
         2
     );
-    assert_eq!(site.audited("action"), ["2026-01-02", "2026-01-03", "2026-01-01"]);
+    assert_eq!(audited(&site, "action"), ["2026-01-02", "2026-01-03", "2026-01-01"]);
 }
 
 #[test]
@@ -172,7 +184,7 @@ nodes:
   note: { type: AuditLog, config: { file_path: log.jsonl } }
   broken: { type: Expression, after: note, config: { expression: "1 // ([]|length)" } }
 "#;
-    let site = Site::with(SHARES, &["--set", "monitor.workflow=tell"]);
+    let site = site::with_workflow(SHARES, &["--set", "monitor.workflow=tell"]);
     site.ok("status");
     site.expect(1, "workflow run shares");
     // The alert waits for its workflow, whose absence is an alert too.
@@ -180,7 +192,7 @@ nodes:
     site.folder.write("tell.yaml", TELL);
     site.ok("workflow deploy tell.yaml");
     site.wait_for("alert list", "`tell` failed in node `broken`");
-    let notes = site.audited("action");
+    let notes = audited(&site, "action");
     assert!(notes[1].as_str().unwrap().contains("`shares` failed in node `share`"), "{notes:?}");
     assert_eq!(site.expect(1, "status").out.matches('✗').count(), 2);
     site.ok("runs retry --all --workflow shares --param parts=1");
@@ -188,7 +200,7 @@ nodes:
     assert_eq!(active.as_array().unwrap().len(), 1, "{active}");
     site.ok(&format!("alert acknowledge {}", active[0]["alert_id"]));
     assert!(site.ok("status").contains("acknowledged alerts: 1"));
-    assert_eq!(site.listed("--trigger alert", "workflow_id"), json!(["tell"]));
+    assert_eq!(listed(&site, "--trigger alert", "workflow_id"), json!(["tell"]));
 }
 
 #[test]
@@ -200,7 +212,7 @@ nodes:
   clock: { type: Timer, config: { every: 0.2 } }
   scale: { type: Expression, from: clock, config: { expression: "1 // (tick * 0)" } }
 "#;
-    let site = Site::with(SHARES, &[]);
+    let site = site::with_workflow(SHARES, &[]);
     site.folder.write("line.yaml", FLOW);
     site.ok("flow deploy line.yaml");
     assert!(site.expect(2, "schedule add never --workflow line --every 1h").err.contains("schedule.flow"));
@@ -225,7 +237,7 @@ nodes:
 fn flow_is_awaited_and_started_again() {
     let flow = "format: '2.0'\nname: three\nnodes:\n  clock: { type: Timer, config: { every: 0.01, count: 3 } }\n  \
                 log: { type: JSONLinesLog, from: clock, config: { folder: log } }";
-    let site = Site::start(Folder::with("three.yaml", flow), &[]);
+    let site = site::start(&Folder::with("three.yaml", flow), &[]);
     site.ok("flow deploy three.yaml");
     site.ok("flow wait three");
     assert_eq!(site.folder.logged("log").len(), 3);
@@ -244,7 +256,7 @@ fn flow_is_awaited_and_started_again() {
 
 #[test]
 fn key_in_the_environment_is_sent_only_to_the_host_that_it_is_for() {
-    let site = Site::start(Folder::new(), &[]);
+    let site = site::start(&Folder::new(), &[]);
     let token = site.ok("keys add ada --data kailash-data");
     let list = |named: Option<&str>| {
         let mut command = site.folder.command(&["workflow", "list", "--url", &site.url]);
@@ -282,7 +294,7 @@ nodes:
   clock: { type: Timer, config: { every: 0.005 } }
   login: { type: Expression, from: clock, config: { expression: "{'tick': item.tick, 'pass' ~ 'word': 'hush'}" } }
 "#;
-    let site = Site::start(Folder::with("line.yaml", flow), &[]);
+    let site = site::start(&Folder::with("line.yaml", flow), &[]);
     site.ok("flow deploy line.yaml");
     let items = site.ok("flow tap line login.result --limit 2");
     assert_eq!((items.matches(r#""password":"***""#).count(), items.contains("hush")), (2, false), "{items}");
@@ -296,10 +308,10 @@ nodes:
 fn stored_schedule_may_overlap_and_skip_missed_times() {
     let waits =
         "format: '2.0'\nname: ask\nnodes: { wait: { type: SignalWait, config: { signal_name: go } } }";
-    let site = Site::with(waits, &[]);
+    let site = site::with_workflow(waits, &[]);
     site.ok("schedule add many --workflow ask --every 0.1 --overlap allow --max-runs 3");
     site.wait_for("schedule list", "completed");
-    assert_eq!(site.listed("", "trigger").as_array().unwrap().len(), 3);
+    assert_eq!(listed(&site, "", "trigger").as_array().unwrap().len(), 3);
     assert!(
         site.expect(2, "schedule add odd --workflow ask --every 1h --missed skip")
             .err
@@ -313,21 +325,23 @@ fn schedule_of_the_config_waits_for_its_run_and_makes_up_for_a_missed_time() {
         "format: '2.0'\nname: ask\nnodes: { wait: { type: SignalWait, config: { signal_name: go } } }";
     let table =
         "schedules.slow={ workflow = 'ask', cron = '* * * * * *', overlap = 'wait', missed = 'latest' }";
-    let site = Site::with(waits, &["--set", table]);
+    let site = site::with_workflow(waits, &["--set", table]);
     site.wait_for("runs list", "suspended");
-    let first = site.listed("", "time")[0].as_str().unwrap().parse::<jiff::Timestamp>().unwrap();
+    let first = listed(&site, "", "time")[0].as_str().unwrap().parse::<jiff::Timestamp>().unwrap();
     let later = first + jiff::SignedDuration::from_millis(1100);
     Wait::new("the next time").blocking(|| (jiff::Timestamp::now() > later).then_some(()));
-    assert_eq!(site.listed("", "status"), json!(["suspended"]));
+    assert_eq!(listed(&site, "", "status"), json!(["suspended"]));
     site.ok("runs signal last go yes");
     site.wait_for("runs list --status suspended", "ask");
 
     // No time of this pattern lies after the restart, so only a missed one can start a run.
-    let missed = site.listed("", "time")[0].as_str().unwrap().parse::<jiff::Timestamp>().unwrap()
+    let missed = listed(&site, "", "time")[0].as_str().unwrap().parse::<jiff::Timestamp>().unwrap()
         + jiff::SignedDuration::from_secs(1);
     Wait::new("the missed time").blocking(|| (jiff::Timestamp::now() > missed).then_some(()));
     let pattern = missed.strftime("%-S %-M %-H * * *").to_string();
-    let site =
-        site.restarted(&["--set", &table.replace("* * * * * *", &pattern).replace("'wait'", "'allow'")]);
-    Wait::new("its run").blocking(|| (site.listed("", "time")[0] == missed.to_string()).then_some(()));
+    let site = site::restarted(
+        site,
+        &["--set", &table.replace("* * * * * *", &pattern).replace("'wait'", "'allow'")],
+    );
+    Wait::new("its run").blocking(|| (listed(&site, "", "time")[0] == missed.to_string()).then_some(()));
 }

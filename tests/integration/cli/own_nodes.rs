@@ -3,7 +3,8 @@
 use std::{path::Path, process::Command};
 
 use kailash_test_support::{
-    process::{ChildProcess, SERVE},
+    host::{HostProcess, SERVE},
+    process::ChildProcess,
     wait::block_until,
 };
 use reqwest::Method;
@@ -54,8 +55,8 @@ impl ToolProject {
         output
     }
 
-    fn serve(&self, arguments: &[&str]) -> ChildProcess {
-        ChildProcess::start(&mut self.command(&[&SERVE[..], arguments].concat()))
+    fn serve(&self, arguments: &[&str]) -> HostProcess {
+        HostProcess::spawn(&self.0, &self.command(&[&SERVE[..], arguments].concat()))
     }
 
     fn document(&self) -> Value {

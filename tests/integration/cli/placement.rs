@@ -4,8 +4,9 @@ use std::{process::Stdio, time::Duration};
 
 use kailash_test_support::{
     free_address,
+    host::{HostProcess, SERVE},
     http_client::ApiClient,
-    process::{ChildProcess, SERVE},
+    process::ChildProcess,
     wait::eventually,
 };
 use reqwest::Method;
@@ -31,7 +32,7 @@ connections:
 
 /// The hosts edge-1, edge-2 and edge-3. The first two are in the zone `gdpr`.
 struct ThreeHosts {
-    processes: Vec<ChildProcess>,
+    processes: Vec<HostProcess>,
     /// The URL of edge-1, which gets all requests.
     url: String,
     api: ApiClient,
@@ -43,7 +44,6 @@ impl ThreeHosts {
         let folder = Folder::with("counter.yaml", COUNTER);
         let first = free_address();
         let mut processes = Vec::new();
-        let mut urls = Vec::new();
         for (id, zones) in [("edge-1", r#"["gdpr"]"#), ("edge-2", r#"["gdpr"]"#), ("edge-3", "[]")] {
             let mut settings = vec![format!("identity.id={id}"), format!("identity.zones={zones}")];
             settings.extend(
@@ -56,11 +56,10 @@ impl ThreeHosts {
             });
             let mut command = folder.command(&["serve", "--data", id, "--listen", "127.0.0.1:0"]);
             command.args(settings.iter().flat_map(|setting| ["--set", setting]));
-            let mut process = ChildProcess::start(&mut command);
-            urls.push(process.line("kailash serves ").await.unwrap_or_else(|| panic!("{}", process.log())));
-            processes.push(process);
+            processes.push(HostProcess::serve(&folder, &command));
         }
-        let cluster = Self { processes, api: ApiClient::at(urls[0].clone()), url: urls.remove(0), folder };
+        let url = processes[0].url.clone();
+        let cluster = Self { processes, api: ApiClient::at(url.clone()), url, folder };
         cluster
             .wait_for("/cluster", |status| count(&status["members"], |member| member["voter"] == true) == 3)
             .await;
@@ -79,7 +78,7 @@ impl ThreeHosts {
     }
 
     fn kailash(&self, line: &str) -> CommandOutput {
-        self.folder.kailash(&line.split(' ').chain(["--url", &self.url]).collect::<Vec<_>>())
+        self.processes[0].kailash_with_url(&Vec::from_iter(line.split(' ')))
     }
 
     fn succeed(&self, line: &str) -> CommandOutput {
@@ -132,7 +131,7 @@ async fn every_member_copies_the_code_of_a_placed_python_node() {
     cluster.folder.write("tick.yaml", format!("format: '2.0'\nnodes: {{ tick: {node} }}"));
     cluster.succeed("flow deploy tick.yaml --place tick.hosts=edge-2");
     cluster.wait_for("/flows/tick", |flow| flow["nodes"][0]["given"].as_u64() > Some(0)).await;
-    let bystander = ApiClient::at(cluster.processes[2].find_line("kailash serves ").unwrap());
+    let bystander = ApiClient::at(cluster.processes[2].url.clone());
     let hash = kailash::artifact::ArtifactHash::of(code.as_bytes()).to_string();
     eventually("the copy", async || {
         bystander.get("/artifacts").await.1.to_string().contains(&hash).then_some(())
@@ -392,9 +391,8 @@ async fn host_without_a_cluster_refuses_to_place_and_to_migrate() {
         "placed.yaml",
         COUNTER.replace("1.0", "1.1").replace("0.02", "0.02, count: 3") + "place: {}\n",
     );
-    let mut host = ChildProcess::start(&mut folder.command(&SERVE));
-    let url = host.line("kailash serves ").await.unwrap();
-    let kailash = |line: &str| folder.kailash(&line.split(' ').chain(["--url", &url]).collect::<Vec<_>>());
+    let host = HostProcess::serve(&folder, &folder.command(&SERVE));
+    let kailash = |line: &str| host.kailash_with_url(&Vec::from_iter(line.split(' ')));
     for (line, reason) in [
         ("flow deploy --place counter.yaml", "place.no_cluster"),
         ("flow deploy placed.yaml", "place.no_cluster"),

@@ -9,7 +9,7 @@ use kailash_test_support::{
 use serde_json::{Value, json};
 
 use crate::cli::{
-    site::Site,
+    site,
     support::{CommandOutput, Folder},
 };
 
@@ -407,7 +407,7 @@ fn folder_reaches_a_host_without_its_hidden_files_and_runs_under_a_policy() {
     author.write("probe/labels.txt", "");
     let folder = Folder::new();
     std::fs::create_dir(folder.path("nodes")).unwrap();
-    let site = Site::start(folder, &["--set", "nodes.write=[\"nodes\"]", "--set", "host.folder=nodes"]);
+    let site = site::start(&folder, &["--set", "nodes.write=[\"nodes\"]", "--set", "host.folder=nodes"]);
     site.ok(&format!("flow deploy {}", author.path("flow.json").display()));
     site.ok("flow wait chain --timeout 1m");
     assert_eq!(site.folder.logged("nodes/out"), [json!(["__init__.py", "labels.txt"])]);
@@ -451,7 +451,7 @@ fn policy_must_list_the_variables_of_a_program() {
     let policy =
         "nodes={ types = ['Program', 'JSONLinesLog'], programs = ['true'], write = ['out', 'errors'] }";
     ["out", "errors"].iter().for_each(|name| std::fs::create_dir(folder.path(name)).unwrap());
-    let refused = Site::start(folder, &["--set", policy]).kailash("flow deploy flow.json");
+    let refused = site::start(&folder, &["--set", policy]).kailash("flow deploy flow.json");
     assert!(refused.code != 0 && refused.err.contains("`BASH_ENV` is not listed"), "{refused:?}");
 }
 

@@ -1,6 +1,6 @@
 //! Test helpers: worker and host processes that use a private Redis.
 
-use kailash_test_support::{process::ChildProcess, redis::RedisServer};
+use kailash_test_support::{host::HostProcess, process::ChildProcess, redis::RedisServer};
 
 use crate::cli::support::Folder;
 
@@ -27,14 +27,10 @@ impl WorkerProcess {
     }
 }
 
-/// Starts a host in `folder` that sends nodes to workers, and returns it with its URL.
-pub(crate) fn start_host(
-    folder: &Folder,
-    redis: &RedisServer,
-    settings: &[String],
-) -> (ChildProcess, String) {
+/// Starts a host in `folder` that sends nodes to workers.
+pub(crate) fn start_host(folder: &Folder, redis: &RedisServer, settings: &[String]) -> HostProcess {
     let mut command =
         folder.command(&["serve", "--listen", "127.0.0.1:0", "--set", "runs.runtime=distributed"]);
     command.args(settings.iter().flat_map(|setting| ["--set", setting]));
-    ChildProcess::serve(command.env("KAILASH_REDIS", redis.url()))
+    HostProcess::serve(folder, command.env("KAILASH_REDIS", redis.url()))
 }

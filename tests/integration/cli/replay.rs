@@ -6,7 +6,7 @@ use kailash_test_support::{process::ChildProcess, wait::Wait};
 use serde_json::{Value, json};
 
 use super::{
-    site::Site,
+    site,
     support::{CommandOutput, Folder},
 };
 
@@ -97,7 +97,7 @@ nodes:
   python: { type: Python, from: clock, config: { path: node.py, sandbox_mode: trusted } }
   shell: { type: Program, from: python, config: { command: [sh, node.sh] } }
 "#;
-    let site = Site::start(Folder::with("flow.yaml", document), &[]);
+    let site = site::start(&Folder::with("flow.yaml", document), &[]);
     let folder = &site.folder;
     folder.write("node.py", "def same(item):\n    return item\n");
     folder.write("node.sh", "while read -r line; do echo {}; done\n");
@@ -291,7 +291,7 @@ nodes:
 
 #[test]
 fn host_records_a_running_flow_whose_earlier_state_is_unknown() {
-    let site = Site::start(Folder::with("flow.yaml", COUNTING), &[]);
+    let site = site::start(&Folder::with("flow.yaml", COUNTING), &[]);
     let folder = &site.folder;
     site.ok("flow deploy flow.yaml");
     site.ok("flow tap counting count --limit 1");

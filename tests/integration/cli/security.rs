@@ -2,50 +2,35 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use kailash_test_support::{certificates::openssl, process::signal, wait::Wait};
+use kailash_test_support::{certificates::openssl, host::HostProcess, wait::Wait};
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::{
     cli::{
-        serve::ServeProcess,
+        serve::serve_flows,
         support::{ADD, Folder},
     },
-    http_client, repository,
+    repository,
 };
 
-/// A host that is killed when the test ends.
-struct HostProcess(ServeProcess);
+fn start_host(folder: &Folder, arguments: &[&str]) -> HostProcess {
+    std::fs::create_dir_all(folder.path("flows")).unwrap();
+    serve_flows(folder, arguments)
+}
 
-impl HostProcess {
-    fn start(folder: &Folder, arguments: &[&str]) -> Self {
-        std::fs::create_dir_all(folder.path("flows")).unwrap();
-        Self(ServeProcess::with(folder, &http_client::new(), arguments))
+/// Returns the response as text, in which the tests search. Each request names its own key.
+async fn send(host: &HostProcess, method: Method, path: &str, key: Option<&str>, body: &str) -> String {
+    let mut request = host.request(method, path).header("content-type", "application/json");
+    if let Some(key) = key {
+        request = request.bearer_auth(key);
     }
+    request.body(body.to_owned()).send().await.unwrap().text().await.unwrap()
+}
 
-    async fn send(&self, method: Method, path: &str, key: Option<&str>, body: &str) -> String {
-        let mut request = http_client::new().request(method, format!("{}{path}", self.0.url));
-        if let Some(key) = key {
-            request = request.bearer_auth(key);
-        }
-        let request = request.header("content-type", "application/json").body(body.to_owned());
-        request.send().await.unwrap().text().await.unwrap()
-    }
-
-    async fn get(&self, path: &str) -> String {
-        self.send(Method::GET, path, None, "").await
-    }
-
-    async fn wait_for_text(&self, path: &str, text: &str) -> String {
-        Wait::new(&format!("{text} in {path}"))
-            .value(async || self.get(path).await, |body| body.contains(text))
-            .await
-    }
-
-    fn stop(mut self) {
-        signal(&self.0.child, "-TERM");
-        assert!(self.0.child.wait().unwrap().success());
-    }
+async fn wait_for_text(host: &HostProcess, path: &str, text: &str) -> String {
+    let get = async || send(host, Method::GET, path, None, "").await;
+    Wait::new(&format!("{text} in {path}")).value(get, |body| body.contains(text)).await
 }
 
 fn parse(text: &str) -> Value {
@@ -58,38 +43,39 @@ async fn runs_that_were_running_at_two_crashes_wait_to_be_resumed_or_cancelled()
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/", silent.local_addr().unwrap());
     let folder = Folder::new();
-    let start = || HostProcess::start(&folder, &["--set", "runs.slow_start_s=0"]);
+    let start = || start_host(&folder, &["--set", "runs.slow_start_s=0"]);
     let host = start();
     let document = json!({"format": "1.0", "nodes": {"ask": {"type": "HTTPRequest", "config": {"url": url, "idempotent": true}}}});
-    host.send(Method::PUT, "/workflows/hang", None, &document.to_string()).await;
+    send(&host, Method::PUT, "/workflows/hang", None, &document.to_string()).await;
     let mut runs = Vec::new();
     for _ in 0..2 {
-        let started = host.send(Method::POST, "/workflows/hang/execute", None, r#"{"mode": "async"}"#).await;
+        let started =
+            send(&host, Method::POST, "/workflows/hang/execute", None, r#"{"mode": "async"}"#).await;
         runs.push(parse(&started)["run_id"].as_str().unwrap().to_owned());
     }
     drop(host);
     let host = start();
-    host.wait_for_text("/ready", r#""running":2"#).await;
+    wait_for_text(&host, "/ready", r#""running":2"#).await;
     drop(host);
 
     // A further restart changes nothing.
-    start().stop();
+    start().stop_blocking();
     let host = start();
-    host.wait_for_text("/metrics", "kailash_runs_quarantined 2").await;
+    wait_for_text(&host, "/metrics", "kailash_runs_quarantined 2").await;
     for run in &runs {
-        let status = parse(&host.wait_for_text(&format!("/runs/{run}"), r#""quarantined":true"#).await);
+        let status = parse(&wait_for_text(&host, &format!("/runs/{run}"), r#""quarantined":true"#).await);
         assert_eq!(status["status"], "suspended");
-        host.wait_for_text("/security", &format!("kailash runs resume {run}")).await;
+        wait_for_text(&host, "/security", &format!("kailash runs resume {run}")).await;
     }
-    let command = |action: &str, run: &str| folder.kailash(&["runs", action, run, "--url", &host.0.url]);
+    let command = |action: &str, run: &str| folder.kailash(&["runs", action, run, "--url", &host.url]);
     assert_eq!(command("cancel", &runs[0]).out, format!("{} cancelled\n", runs[0]));
     assert!(command("resume", &runs[0]).err.contains("is not quarantined"));
     assert_eq!(command("resume", &runs[1]).code, 0);
-    host.wait_for_text(&format!("/runs/{}", runs[1]), r#""status":"running""#).await;
-    assert!(host.get("/metrics").await.contains("kailash_runs_quarantined 0"));
+    wait_for_text(&host, &format!("/runs/{}", runs[1]), r#""status":"running""#).await;
+    assert!(send(&host, Method::GET, "/metrics", None, "").await.contains("kailash_runs_quarantined 0"));
 
     drop(host);
-    start().wait_for_text(&format!("/runs/{}", runs[1]), r#""quarantined":true"#).await;
+    wait_for_text(&start(), &format!("/runs/{}", runs[1]), r#""quarantined":true"#).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -106,8 +92,8 @@ async fn the_audit_log_names_key_route_run_and_address_and_no_secret() {
         let printed = folder.kailash(&[&["audit", "--data", "data", "--json"], arguments].concat());
         printed.out.lines().map(parse).collect()
     };
-    let host = HostProcess::start(&folder, &[]);
-    host.send(Method::POST, "/workflows?token=hunter2", admin_token, ADD).await;
+    let host = start_host(&folder, &[]);
+    send(&host, Method::POST, "/workflows?token=hunter2", admin_token, ADD).await;
     // A change is persisted before its response is sent.
     drop(host);
     let changes = audit(&["--changes"]);
@@ -120,12 +106,12 @@ async fn the_audit_log_names_key_route_run_and_address_and_no_secret() {
         (&admin["id"], &json!("/workflows/add?version=1"))
     );
 
-    let host = HostProcess::start(&folder, &[]);
+    let host = start_host(&folder, &[]);
     let body = r#"{"inputs": {"a": "hunter2", "b": "!"}}"#;
     let run =
-        parse(&host.send(Method::POST, "/workflows/add/execute", shop_token, body).await)["run_id"].clone();
-    host.send(Method::DELETE, "/workflows/add", shop_token, "").await;
-    host.stop();
+        parse(&send(&host, Method::POST, "/workflows/add/execute", shop_token, body).await)["run_id"].clone();
+    send(&host, Method::DELETE, "/workflows/add", shop_token, "").await;
+    host.stop_blocking();
     let entries = audit(&["--key", "shop", "--since", "1h"]);
     let origin =
         json!({"key": shop["id"], "address": "127.0.0.1", "route": "POST /workflows/{name}/execute"});
@@ -136,8 +122,8 @@ async fn the_audit_log_names_key_route_run_and_address_and_no_secret() {
     assert_eq!((entries.len(), &entries[0]["run"], &entries[1]["status"]), (2, &run, &json!(403)));
     assert_eq!(audit(&["--run", run.as_str().unwrap()]), entries[..1]);
 
-    let host = HostProcess::start(&folder, &[]);
-    let status = host.send(Method::GET, &format!("/runs/{}", run.as_str().unwrap()), shop_token, "").await;
+    let host = start_host(&folder, &[]);
+    let status = send(&host, Method::GET, &format!("/runs/{}", run.as_str().unwrap()), shop_token, "").await;
     assert_eq!(parse(&status)["started_by"], origin);
     let stored = folder.read("data/audit/changes.jsonl") + &folder.read("data/audit/activity.jsonl");
     for secret in
@@ -152,14 +138,14 @@ async fn data_is_private_in_a_folder_that_stays_open() {
     let folder = Folder::new();
     std::fs::create_dir_all(folder.path("data/compiled")).unwrap();
     std::fs::set_permissions(folder.path("data"), PermissionsExt::from_mode(0o1777)).unwrap();
-    let host = HostProcess::start(&folder, &[]);
+    let host = start_host(&folder, &[]);
     let model = json!({"name": "patient", "key": "name", "fields": [{"name": "name", "type": "text"}]});
     let config = json!({"model": model, "operation": "create", "record": {"name": "ada"}});
     let admit =
         json!({"workflow": {"format": "1.0", "nodes": {"n": {"type": "EdgeModel", "config": config}}}});
-    let response = host.send(Method::POST, "/execute", None, &admit.to_string()).await;
+    let response = send(&host, Method::POST, "/execute", None, &admit.to_string()).await;
     assert!(folder.path("data/models.sqlite").exists(), "{response}");
-    host.stop();
+    host.stop_blocking();
     for entry in std::fs::read_dir(folder.path("data")).unwrap().flatten() {
         assert_eq!(entry.metadata().unwrap().permissions().mode() & 0o077, 0, "{entry:?}");
     }
@@ -172,7 +158,7 @@ fn keys_add_warns_until_a_host_has_used_the_folder() {
         folder.kailash(&["keys", "--data", "data", "add", name]).err.contains("no host has used")
     };
     assert!(warns("first") && warns("second"));
-    HostProcess::start(&folder, &[]).stop();
+    start_host(&folder, &[]).stop_blocking();
     assert!(!warns("third"));
 }
 

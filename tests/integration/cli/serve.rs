@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    process::{Child, Command},
     sync::{
         Arc, Mutex,
         atomic::{AtomicU32, Ordering},
@@ -11,7 +10,8 @@ use std::{
 };
 
 use kailash_test_support::{
-    process::{ChildProcess, signal},
+    host::{HostProcess, SERVE},
+    http_client::ApiClient,
     wait::Wait,
 };
 use reqwest::Client;
@@ -28,36 +28,14 @@ const CLIENTS: u32 = 24;
 /// Timeout for a shutdown, and for suspended runs to complete.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A host process with a workflow `act`, which sends a request to `url` and then evaluates an expression.
-pub(crate) struct ServeProcess {
-    pub(crate) child: ChildProcess,
-    pub(crate) url: String,
-    client: Client,
+/// Starts a host with the workflows in `flows`, and with additional arguments.
+pub(crate) fn serve_flows(folder: &Folder, arguments: &[&str]) -> HostProcess {
+    HostProcess::serve(folder, folder.command(&SERVE).args(["--workflows", "flows"]).args(arguments))
 }
 
-impl ServeProcess {
-    fn start(folder: &Folder, client: &Client) -> Self {
-        // These hosts are killed so often that innocent runs would be quarantined.
-        Self::with(folder, client, &["--set", "runs.max_crashes=0"])
-    }
-
-    /// Starts a host with additional arguments.
-    pub(crate) fn with(folder: &Folder, client: &Client, arguments: &[&str]) -> Self {
-        let base_args = ["serve", "--data", "data", "--listen", "127.0.0.1:0", "--workflows", "flows"];
-        let arguments = [&base_args, arguments].concat();
-        Self::spawn(folder.command(&arguments), client)
-    }
-
-    /// Starts the host that `command` describes.
-    pub(crate) fn spawn(mut command: Command, client: &Client) -> Self {
-        let (child, url) = ChildProcess::serve(&mut command);
-        Self { child, url, client: client.clone() }
-    }
-
-    async fn status(&self, run: &str) -> Value {
-        let response = self.client.get(format!("{}/status/{run}", self.url)).send().await.unwrap();
-        response.json().await.unwrap()
-    }
+fn start(folder: &Folder) -> HostProcess {
+    // These hosts are killed so often that innocent runs would be quarantined.
+    serve_flows(folder, &["--set", "runs.max_crashes=0"])
 }
 
 /// Creates a folder with a workflow `act`, which sends a request and then evaluates an expression.
@@ -111,12 +89,13 @@ impl SubmittedRuns {
     }
 
     /// Waits until every accepted run is completed. Fails if a run has another outcome or is unknown.
-    async fn assert_all_complete(&self, server: &ServeProcess) {
+    async fn assert_all_complete(&self, server: &HostProcess) {
+        let api = ApiClient::at(server.url.clone());
         let wait = Wait::new("the end of all runs").within(WAIT_TIMEOUT).every_ms(5);
         for (number, run) in self.runs() {
             let Some(run) = run else { continue };
             loop {
-                let reply = server.status(&run).await;
+                let reply = api.get(&format!("/status/{run}")).await.1;
                 if reply["status"] == "completed" {
                     assert_eq!(reply["outputs"]["after"]["result"], 201, "run {number}: {reply}");
                     break;
@@ -133,24 +112,24 @@ impl SubmittedRuns {
 
 /// Puts the host under load until `requests` more have reached the sink, calls `stop`, and waits for all clients.
 async fn under_load(
-    server: &mut ServeProcess,
+    (server, client): (&mut HostProcess, &Client),
     (sink, address): (&EffectSink, &str),
     (submitted, next): (&SubmittedRuns, &Arc<AtomicU32>),
     requests: u32,
-    stop: impl FnOnce(&mut Child),
+    stop: impl FnOnce(&mut HostProcess),
 ) {
     let count = || sink.requests().values().sum::<u32>();
     let before = count();
     let clients: Vec<_> = (0..CLIENTS)
         .map(|_| {
-            let client = server.client.clone();
+            let client = client.clone();
             let host = server.url.clone();
             let sink = address.to_owned();
             tokio::spawn(submitted.clone().generate_load(client, host, sink, Arc::clone(next)))
         })
         .collect();
     Wait::new("requests at the sink").every_ms(1).until(async || count() >= before + requests).await;
-    stop(&mut server.child);
+    stop(server);
     for client in clients {
         client.await.unwrap();
     }
@@ -164,26 +143,25 @@ async fn sigterm_under_load_completes_or_suspends_every_run() {
     let submitted = SubmittedRuns::default();
     let next = Arc::default();
     let client = http_client::new();
-    let mut server = ServeProcess::start(&folder, &client);
+    let mut server = start(&folder);
     let mut started = Instant::now();
-    let stop = |child: &mut Child| {
-        signal(child, "-TERM");
+    let stop = |host: &mut HostProcess| {
+        host.signal("-TERM");
         started = Instant::now();
     };
-    under_load(&mut server, (&sink, &address), (&submitted, &next), 200, stop).await;
-    let exit_status = tokio::task::spawn_blocking(move || server.child.wait().unwrap()).await.unwrap();
+    under_load((&mut server, &client), (&sink, &address), (&submitted, &next), 200, stop).await;
+    let exit_status = tokio::task::spawn_blocking(move || server.block_until_exit()).await.unwrap();
     println!("stopped after {:?}", started.elapsed());
     assert!(exit_status.success(), "{exit_status}");
     assert!(started.elapsed() < WAIT_TIMEOUT);
 
-    let mut server = ServeProcess::start(&folder, &client);
+    let server = start(&folder);
     submitted.assert_all_complete(&server).await;
     let accepted = submitted.runs().values().flatten().count();
     assert!(accepted >= 150, "only {accepted} runs were accepted");
     let effects = sink.effects_by_path();
     assert!(effects.values().all(|count| *count == 1), "{effects:?}");
-    signal(&server.child, "-TERM");
-    assert!(server.child.wait().unwrap().success());
+    server.stop_blocking();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -196,14 +174,17 @@ async fn repeated_kills_under_load_lose_no_run_and_duplicate_no_effect() {
     let next = Arc::default();
     let client = http_client::new();
     for round in 0..ROUNDS {
-        let mut server = ServeProcess::start(&folder, &client);
-        under_load(&mut server, (&sink, &address), (&submitted, &next), 40 + 7 * round, |child| {
-            child.kill().unwrap();
-        })
+        let mut server = start(&folder);
+        under_load(
+            (&mut server, &client),
+            (&sink, &address),
+            (&submitted, &next),
+            40 + 7 * round,
+            HostProcess::kill_and_wait,
+        )
         .await;
-        server.child.wait().unwrap();
     }
-    let mut server = ServeProcess::start(&folder, &client);
+    let server = start(&folder);
     submitted.assert_all_complete(&server).await;
     // Clients that received no response retry with the same keys.
     let unanswered: Vec<u32> =
@@ -218,6 +199,5 @@ async fn repeated_kills_under_load_lose_no_run_and_duplicate_no_effect() {
     assert!(unanswered.len() as u32 >= ROUNDS, "requests were in flight at the kills");
     assert_eq!(effects.len(), submitted.len(), "every run had its effect");
     assert!(effects.values().all(|count| *count == 1), "each effect happened once: {effects:?}");
-    signal(&server.child, "-TERM");
-    assert!(server.child.wait().unwrap().success());
+    server.stop_blocking();
 }

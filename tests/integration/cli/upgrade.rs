@@ -11,15 +11,13 @@ use std::{
 };
 
 use flate2::{Compression, write::GzEncoder};
-use kailash_test_support::{process::ChildProcess, wait::Wait};
+use kailash_test_support::{folder::WorkFolder, process::ChildProcess, wait::Wait};
 use tempfile::TempDir;
 
 use crate::cli::{
     fleet::{NORTH, Van, assert_fails, hub},
-    support::{CommandOutput, Folder},
+    support::{CommandOutput, Folder, PROGRAM},
 };
-
-const PROGRAM: &str = env!("CARGO_BIN_EXE_kailash");
 
 /// A link to the program, which an upgrade may replace.
 struct TestInstallation {
@@ -50,12 +48,12 @@ fn is_original(program: impl AsRef<Path>) -> bool {
     fs::metadata(program).unwrap().ino() == fs::metadata(PROGRAM).unwrap().ino()
 }
 
-fn keygen(folder: &Folder, name: &str) -> String {
+fn keygen(folder: &WorkFolder, name: &str) -> String {
     folder.kailash(&["artifact", "keygen", name]).out.trim().to_owned()
 }
 
 /// Writes `new.tar.gz`, signed with the file `key`.
-fn pack(folder: &Folder, label: &str, program: impl Read, len: u64) {
+fn pack(folder: &WorkFolder, label: &str, program: impl Read, len: u64) {
     let file = File::create(folder.path("new.tar.gz")).unwrap();
     let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::fast()));
     let mut header = tar::Header::new_gnu();
@@ -66,7 +64,7 @@ fn pack(folder: &Folder, label: &str, program: impl Read, len: u64) {
 }
 
 /// Packs a script that runs `lines`, and then the real program.
-fn pack_script(folder: &Folder, label: &str, lines: &str) {
+fn pack_script(folder: &WorkFolder, label: &str, lines: &str) {
     let script = format!("#!/bin/sh\n{lines}\nexec '{PROGRAM}' \"$@\"\n");
     pack(folder, label, script.as_bytes(), script.len() as u64);
 }
@@ -150,7 +148,7 @@ fn device_keeps_its_program_without_consent_and_after_a_failed_trial() {
     assert_fails(&hub, 1, "apply cold", "edge.upgrade_keys");
 
     van.folder.write("data/config.toml", format!("edge.upgrade_keys = ['{key}']"));
-    van.restart();
+    van.process.restart();
     assert_fails(&hub, 1, "apply cold", "exit status: 3");
     // It starts, but cannot sync.
     pack_script(&hub.folder, &later(), "export KAILASH_EDGE__API_KEY=wrong");
@@ -181,8 +179,8 @@ mod soak {
         Wait::new("the end of the orphan")
             .blocking(|| (van.process.log().matches("host stopped").count() > 1).then_some(()));
 
-        van.restart();
-        let running = format!("/proc/{}/exe", van.process.id());
+        van.process.restart();
+        let running = format!("/proc/{}/exe", van.process.pid());
         hub.ok("rollout status devices/cold --wait");
         assert!(!is_original(&installation.program) && !is_original(&running));
         hub.ok("rollout undo devices/cold --wait");

@@ -1,14 +1,9 @@
 //! Documents that would exhaust the memory fail with a clear error, in a real host and in `kailash run`.
 
+use kailash_test_support::host::{HostProcess, SERVE};
 use serde_json::{Map, Value, json};
 
-use crate::{
-    cli::{
-        serve::ServeProcess,
-        support::{ADD, CommandOutput, Folder},
-    },
-    http_client,
-};
+use crate::cli::support::{ADD, CommandOutput, Folder};
 
 /// Address space limit of the processes. If a value limit is missing, the process dies instead of the machine.
 const ADDRESS_SPACE_MIB: u64 = 2048;
@@ -44,29 +39,20 @@ fn run(document: &Value) -> CommandOutput {
     CommandOutput::from_output(folder.limited(ADDRESS_SPACE_MIB, &arguments).output().unwrap())
 }
 
-/// A host that is killed when the test ends.
-struct LimitedHost(ServeProcess);
+fn start_host(folder: &Folder, arguments: &[&str]) -> HostProcess {
+    HostProcess::serve(folder, folder.limited(ADDRESS_SPACE_MIB, &SERVE).args(arguments))
+}
 
-impl LimitedHost {
-    fn start(folder: &Folder, settings: &[&str]) -> Self {
-        let arguments = [&["serve", "--data", "data", "--listen", "127.0.0.1:0"], settings].concat();
-        Self(ServeProcess::spawn(folder.limited(ADDRESS_SPACE_MIB, &arguments), &http_client::new()))
-    }
+/// Registers `document`, runs it and returns the response.
+async fn execute(host: &HostProcess, name: &str, document: &Value) -> Value {
+    let (status, registered) = host.register(name, document).await;
+    assert!((200..300).contains(&status), "{name}: {registered}");
+    host.post(&format!("/workflows/{name}/execute"), &json!({})).await.1
+}
 
-    /// Registers `document`, runs it and returns the response.
-    async fn execute(&self, name: &str, document: &Value) -> Value {
-        let url = format!("{}/workflows/{name}", self.0.url);
-        let registered = http_client::new().put(&url).json(document).send().await.unwrap();
-        assert!(registered.status().is_success(), "{name}: {}", registered.text().await.unwrap());
-        let response =
-            http_client::new().post(format!("{url}/execute")).json(&json!({})).send().await.unwrap();
-        response.json().await.unwrap()
-    }
-
-    async fn assert_responsive(&self) {
-        let response = self.execute("add", &serde_json::from_str(ADD).unwrap()).await;
-        assert_eq!(response["outputs"]["sum"]["result"], 3, "{response}");
-    }
+async fn assert_responsive(host: &HostProcess) {
+    let response = execute(host, "add", &serde_json::from_str(ADD).unwrap()).await;
+    assert_eq!(response["outputs"]["sum"]["result"], 3, "{response}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,7 +63,7 @@ async fn host_fails_runs_that_would_exhaust_its_memory_and_stays_responsive() {
         json!({"format": "1.0", "nodes": {"fill": {"type": "Template", "config": {"template": template}}}})
     };
     let folder = Folder::new();
-    let host = LimitedHost::start(&folder, &[]);
+    let host = start_host(&folder, &[]);
     for (name, document, code) in [
         ("joined", looped("{% set ns.v = ns.v ~ ns.v %}"), "template.memory"),
         ("block", looped("{% set ns.v %}{{ ns.v }}{{ ns.v }}{% endset %}"), "template.text"),
@@ -86,28 +72,28 @@ async fn host_fails_runs_that_would_exhaust_its_memory_and_stays_responsive() {
         ("repeated", chain("[1] * 99999999", "", 0), "expression.memory"),
         ("doubled", chain("'x' * 1000", "[x, x]", 60), "value.repeated"),
     ] {
-        let response = host.execute(name, &document).await;
+        let response = execute(&host, name, &document).await;
         let error = &response["errors"][0];
         assert_eq!((&error["kind"], &error["code"]), (&json!("limit"), &json!(code)), "{name}: {error}");
         assert!(error["node"].is_string() && error["hint"].is_string(), "{name}: {error}");
         assert!(response.to_string().len() < 10_000, "{name}");
-        host.assert_responsive().await;
+        assert_responsive(&host).await;
     }
     drop(host);
-    LimitedHost::start(&folder, &[]).assert_responsive().await;
+    assert_responsive(&start_host(&folder, &[])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn host_applies_its_limit_to_runs_and_their_responses() {
     let folder = Folder::new();
-    let host = LimitedHost::start(&folder, &["--set", &format!("runs.max_value_bytes={MAX_VALUE_BYTES}")]);
-    let response = host.execute("copies", &chain("'x' * 3000000", "x ~ '!'", 5)).await;
+    let host = start_host(&folder, &["--set", &format!("runs.max_value_bytes={MAX_VALUE_BYTES}")]);
+    let response = execute(&host, "copies", &chain("'x' * 3000000", "x ~ '!'", 5)).await;
     let error = &response["errors"][0];
     assert_eq!((&error["node"], &error["code"]), (&json!("n2"), &json!("value.memory")), "{error}");
     assert!(error["message"].as_str().unwrap().contains("8 MiB"), "{error}");
     assert!(error["hint"].as_str().unwrap().contains("runs.max_value_bytes"), "{error}");
 
-    let response = host.execute("passed", &chain("'x' * 3000000", "x", 5)).await;
+    let response = execute(&host, "passed", &chain("'x' * 3000000", "x", 5)).await;
     assert_eq!(
         (&response["status"], &response["errors"][0]["code"]),
         (&json!("completed"), &json!("run.outputs"))

@@ -6,74 +6,34 @@ use std::{
     process::{ChildStderr, ChildStdout, Output, Stdio},
 };
 
-use kailash_test_support::process::{KillOnDrop, signal};
+use kailash_test_support::{
+    host::HostProcess,
+    process::{KillOnDrop, signal},
+};
 use serde_json::{Value, json};
 
 use crate::cli::support::{CommandOutput, Folder};
 
-/// A host process, which is killed when this is dropped.
-struct WatchedHost {
-    child: KillOnDrop,
-    stderr: BufReader<ChildStderr>,
-    /// Its stderr up to the line with its address.
-    startup_log: String,
-    address: String,
+fn start_host(folder: &Folder, arguments: &[&str]) -> HostProcess {
+    let mut command = folder.command(&[&["serve", "--set", "host.drain_s=1"], arguments].concat());
+    if !arguments.contains(&"--listen") {
+        command.args(["--listen", "127.0.0.1:0"]);
+    }
+    HostProcess::serve(folder, &command)
 }
 
-impl WatchedHost {
-    fn start(folder: &Folder, arguments: &[&str]) -> Self {
-        let mut command = folder.command(&[&["serve", "--set", "host.drain_s=1"], arguments].concat());
-        if !arguments.contains(&"--listen") {
-            command.args(["--listen", "127.0.0.1:0"]);
-        }
-        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
-        let mut stderr = BufReader::new(child.stderr.take().unwrap());
-        let startup_log = read_until(&mut stderr, "kailash serves http://");
-        let address = startup_log.rsplit("http://").next().unwrap();
-        let address = address.split(['"', '\n']).next().unwrap().to_owned();
-        Self { child: KillOnDrop(child), stderr, startup_log, address }
-    }
+/// Sends a `POST` that must succeed, and returns the response body.
+fn post(host: &HostProcess, path: &str, headers: &str, content: &Value) -> String {
+    let (head, body) = host.send_blocking(&format!("POST {path}"), headers, &content.to_string());
+    assert!(head.starts_with("HTTP/1.1 20"), "{head}\n{body}");
+    body
+}
 
-    fn url(&self) -> String {
-        format!("http://{}", self.address)
-    }
-
-    /// Sends a request that must succeed, and returns the response body.
-    fn request(&self, method: &str, path: &str, headers: &str, content: &str) -> String {
-        let head = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {}\r\nContent-Type: application/json\r\nConnection: close\r\n\
-             Content-Length: {}\r\n{headers}\r\n",
-            self.address,
-            content.len()
-        );
-        let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.write_all((head + content).as_bytes()).unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
-        assert!(response.starts_with("HTTP/1.1 20"), "{response}");
-        response.split_once("\r\n\r\n").unwrap().1.to_owned()
-    }
-
-    /// Starts an asynchronous run of `document` and returns the run id.
-    fn execute(&self, document: &Value) -> String {
-        self.execute_with_headers("", document)
-    }
-
-    fn execute_with_headers(&self, headers: &str, document: &Value) -> String {
-        let content = json!({"workflow": document, "mode": "async"}).to_string();
-        let response: Value =
-            serde_json::from_str(&self.request("POST", "/execute", headers, &content)).unwrap();
-        response["run_id"].as_str().unwrap().to_owned()
-    }
-
-    /// Stops the host with SIGTERM and returns the rest of its stderr.
-    fn stop(mut self) -> String {
-        signal(&self.child.0, "-TERM");
-        let mut rest = String::new();
-        self.stderr.read_to_string(&mut rest).unwrap();
-        assert_eq!(self.child.0.wait().unwrap().code(), Some(0), "{rest}");
-        rest
-    }
+/// Starts an asynchronous run of `document` and returns the run id.
+fn start_run(host: &HostProcess, headers: &str, document: &Value) -> String {
+    let response = post(host, "/execute", headers, &json!({"workflow": document, "mode": "async"}));
+    let response: Value = serde_json::from_str(&response).unwrap();
+    response["run_id"].as_str().unwrap().to_owned()
 }
 
 /// Reads and returns all lines up to the first one that contains `marker`.
@@ -97,8 +57,8 @@ struct WatchProcess {
 }
 
 impl WatchProcess {
-    fn start(folder: &Folder, host: &WatchedHost, arguments: &[&str]) -> Self {
-        let url = host.url();
+    fn start(folder: &Folder, host: &HostProcess, arguments: &[&str]) -> Self {
+        let url = host.url.clone();
         let mut command = folder.command(&[&["runs", "watch", "--url", &url], arguments].concat());
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let out = BufReader::new(child.stdout.take().unwrap());
@@ -160,15 +120,15 @@ fn pair(event_type: &str, unit: &str) -> (String, String) {
 #[test]
 fn watched_run_determines_the_exit_status() {
     let folder = Folder::new();
-    let host = WatchedHost::start(&folder, &[]);
+    let host = start_host(&folder, &[]);
     let (document, gate) = blocking_workflow();
-    let run = host.execute(&document);
+    let run = start_run(&host, "", &document);
     let request = accept_request(&gate);
     let watcher = WatchProcess::start(&folder, &host, &[&run]);
     // The watcher must not receive events of another run.
     let failing =
         json!({"format": "1.0", "nodes": {"bad": {"type": "Expression", "config": {"expression": "1 / 0"}}}});
-    let failed = host.execute(&failing);
+    let failed = start_run(&host, "", &failing);
     respond(request);
     let output = watcher.wait();
     assert_eq!(output.code, 0, "{output:?}");
@@ -176,7 +136,7 @@ fn watched_run_determines_the_exit_status() {
     let after = [pair("node.finished", "get"), pair("node.started", "after"), pair("node.finished", "after")];
     assert_eq!(received, [&after[..], &[pair("run.finished", "")]].concat());
     // Watching a run that has ended prints no events, but the exit status still shows its outcome.
-    let url = host.url();
+    let url = host.url.clone();
     for (name, code) in [(run.as_str(), 0), (failed.as_str(), 1), ("last", 1), (&run[24..], 0)] {
         let output = folder.kailash(&["runs", "watch", name, "--url", &url, "--json"]);
         assert_eq!((output.code, output.out.as_str()), (code, ""), "{name}: {output:?}");
@@ -186,25 +146,25 @@ fn watched_run_determines_the_exit_status() {
 #[test]
 fn cancelled_run_exits_with_1_and_interrupted_watcher_with_130() {
     let folder = Folder::new();
-    let host = WatchedHost::start(&folder, &["--set", "runs.timeout_s=1"]);
+    let host = start_host(&folder, &["--set", "runs.timeout_s=1"]);
     let (document, gate) = blocking_workflow();
-    let run = host.execute(&document);
+    let run = start_run(&host, "", &document);
     let _request = accept_request(&gate);
     let stopped = WatchProcess::start(&folder, &host, &[&run]);
     signal(&stopped.child.0, "-INT");
     assert_eq!(stopped.wait().code, 130);
     // The run times out.
-    let output = folder.kailash(&["runs", "watch", &run, "--url", &host.url()]);
+    let output = folder.kailash(&["runs", "watch", &run, "--url", &host.url]);
     assert_eq!(output.code, 1, "{output:?}");
 }
 
 #[test]
 fn events_of_all_runs_are_printed_one_per_line_until_the_watcher_is_stopped() {
     let folder = Folder::new();
-    let host = WatchedHost::start(&folder, &[]);
+    let host = start_host(&folder, &[]);
     let mut watcher = WatchProcess::start(&folder, &host, &[]);
     let add: Value = serde_json::from_str(crate::cli::support::ADD).unwrap();
-    let run = host.execute(&add);
+    let run = start_run(&host, "", &add);
     let lines = read_until(&mut watcher.out, "run.finished");
     assert!(lines.lines().all(|line| line.contains(&run)), "{lines}");
     let received = events(&lines);
@@ -217,18 +177,17 @@ fn events_of_all_runs_are_printed_one_per_line_until_the_watcher_is_stopped() {
 #[test]
 fn watcher_reconnects_to_a_restarted_host_and_follows_the_run_to_its_end() {
     let folder = Folder::new();
-    let mut host = WatchedHost::start(&folder, &[]);
+    let mut host = start_host(&folder, &[]);
     let document = json!({"format": "1.0", "name": "waits", "nodes": {
         "wait": {"type": "SignalWait", "config": {"signal_name": "go"}}}});
-    let run = host.execute(&document);
+    let run = start_run(&host, "", &document);
     let mut watcher = WatchProcess::start(&folder, &host, &[&run]);
-    host.child.0.kill().unwrap();
-    host.child.0.wait().unwrap();
+    host.kill_and_wait();
     read_until(&mut watcher.err, "retrying in ");
-    let host = WatchedHost::start(&folder, &["--listen", &host.address]);
-    assert!(host.startup_log.contains("runs were recovered"), "{}", host.startup_log);
+    let host = start_host(&folder, &["--listen", host.address()]);
+    assert!(host.startup_log().contains("runs were recovered"), "{}", host.startup_log());
     read_until(&mut watcher.err, "watching http://");
-    host.request("POST", &format!("/runs/{run}/signal"), "", &json!({"name": "go"}).to_string());
+    post(&host, &format!("/runs/{run}/signal"), "", &json!({"name": "go"}));
     let output = watcher.wait();
     assert_eq!(output.code, 0, "{output:?}");
     let received = events(&output.out);
@@ -255,8 +214,8 @@ fn invalid_url_key_or_run_is_rejected_with_a_hint() {
     let added = folder.kailash(&["keys", "add", "look", "--scopes", "execute"]);
     folder.write("key", &added.out);
     folder.write("wrong", added.out.trim().chars().rev().collect::<String>());
-    let host = WatchedHost::start(&folder, &["--set", "http.require_key=true"]);
-    let url = host.url();
+    let host = start_host(&folder, &["--set", "http.require_key=true"]);
+    let url = host.url.clone();
     refused(&["--url", &url], "key.none", "--key env:NAME");
     refused(&["--url", &url, "--key", "file:wrong"], "key.wrong", "--key env:NAME");
     refused(&["--url", &url, "--key", "file:key"], "key.scope", "--scopes read");
@@ -281,26 +240,26 @@ fn server_that_is_not_a_host_is_detected() {
 #[test]
 fn host_logs_lifecycle_events_unless_configured_otherwise() {
     let folder = Folder::new();
-    let host = WatchedHost::start(&folder, &[]);
+    let host = start_host(&folder, &[]);
     assert!(
-        host.startup_log.contains("INFO") && host.startup_log.contains("the host is up"),
+        host.startup_log().contains("INFO") && host.startup_log().contains("the host is up"),
         "{}",
-        host.startup_log
+        host.startup_log()
     );
-    let rest = host.stop();
+    let startup_length = host.startup_log().len();
+    let rest = host.stop_blocking().split_off(startup_length);
     assert!(rest.contains("stopping") && rest.contains("host stopped"), "{rest}");
-    let quiet = WatchedHost::start(&folder, &["--set", "telemetry.log=warn"]);
-    assert_eq!(quiet.startup_log.lines().count(), 1, "{}", quiet.startup_log);
+    let quiet = start_host(&folder, &["--set", "telemetry.log=warn"]);
+    assert_eq!(quiet.startup_log().lines().count(), 1, "{}", quiet.startup_log());
     drop(quiet);
-    let host = WatchedHost::start(
+    let host = start_host(
         &folder,
         &["--set", "telemetry.log_format=json", "--set", "telemetry.log=info,kailash::run=debug"],
     );
     let add: Value = serde_json::from_str(crate::cli::support::ADD).unwrap();
     let parent = "traceparent: 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01\r\n";
-    let run = host.execute_with_headers(parent, &add);
-    let startup_log = host.startup_log.clone();
-    let log = startup_log + &host.stop();
+    let run = start_run(&host, parent, &add);
+    let log = host.stop_blocking();
     let lines: Vec<Value> = log.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
     let message =
         |text: &str| lines.iter().any(|line| line["message"].as_str().is_some_and(|m| m.contains(text)));

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     clocks::with_fake_clock,
-    harness::{HostProcess, Launcher, TestCluster},
+    harness::{self, HostProcess, Launcher, TestCluster},
 };
 use crate::http_client;
 
@@ -89,7 +89,7 @@ fn start_standalone(root: &Path, settings: &[String], time: &str) -> ([HostProce
     let clock = root.join("clock");
     set_clock(&clock, time);
     let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
-    let mut host = HostProcess::standalone(root, &settings, with_fake_clock(&clock));
+    let mut host = harness::standalone(root, &settings, with_fake_clock(&clock));
     host.start();
     ([host], clock)
 }

@@ -6,15 +6,14 @@
 use std::process::Command;
 
 use kailash_core::testing::reserve_address;
-use kailash_test_support::wait::Wait;
+use kailash_test_support::{host::HostProcess, wait::Wait};
 use serde_json::{Value, json};
 
-use self::{host::TestHost, mcp_client::McpClient};
 use crate::{
-    cli::mcp_client,
+    cli::mcp_client::McpClient,
     functions::world::{World, text},
     http_client,
-    page::host,
+    page::host::start_host,
 };
 
 /// The code of every function. No case calls a function on a real host.
@@ -23,7 +22,7 @@ const FUNCTION: &str = "def handler(a, b):\n    return a + b\n";
 #[derive(Default)]
 pub(crate) struct McpOps {
     /// The host that answers, and then the nodes. They start at the first operation that needs them.
-    hosts: Vec<TestHost>,
+    hosts: Vec<HostProcess>,
 }
 
 impl McpOps {
@@ -51,13 +50,12 @@ impl McpOps {
         let nodes = world.cluster.list_nodes(None);
         let settings =
             ["identity.id=control", &format!("cluster.listen={first}"), "cluster.bootstrap_wait_ms=0"];
-        self.hosts.push(TestHost::with_settings(&[], &settings));
+        self.hosts.push(start_host(&[], &settings));
         for node in &nodes {
             let id = format!("identity.id={}", node.id);
             let listen = format!("cluster.listen={}", reserve_address());
             let join = format!(r#"cluster.join=["{first}"]"#);
-            self.hosts
-                .push(TestHost::with_settings(&[], &[&id, &listen, &join, "identity.labels.role=node"]));
+            self.hosts.push(start_host(&[], &[&id, &listen, &join, "identity.labels.role=node"]));
         }
         Wait::new("a cluster").until(async || self.online_hosts().await == self.hosts.len()).await;
         let mut functions: Vec<_> =
@@ -72,13 +70,14 @@ impl McpOps {
 
     async fn online_hosts(&self) -> usize {
         let client = http_client::new();
-        let fleet: Value = client.get(self.hosts[0].url("fleet")).send().await.unwrap().json().await.unwrap();
+        let fleet: Value =
+            client.get(self.hosts[0].url_of("fleet")).send().await.unwrap().json().await.unwrap();
         fleet["hosts"].as_array().into_iter().flatten().filter(|host| host["status"] == "online").count()
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kailash"));
-        command.args(arguments).args(["--url", &self.hosts[0].url("")]).env_remove("RUST_LOG");
+        command.args(arguments).args(["--url", &self.hosts[0].url_of("")]).env_remove("RUST_LOG");
         command
     }
 

@@ -1,9 +1,10 @@
 //! Validates the OpenAPI document and fuzzes a host against it with schemathesis.
 
+use kailash_test_support::host::HostProcess;
 use serde_json::{Value as Json, json};
 
 use crate::openapi::{
-    host::TestHost,
+    host::{call, openapi_document, start_host},
     strict_schemas::make_strict,
     tools::{run, tool},
 };
@@ -28,18 +29,18 @@ fn remove_causal_tokens(document: &mut Json) {
 }
 
 /// Creates the collections that schemathesis.toml lists, each with the entry `bolt`.
-fn define_sample_collections(host: &TestHost) {
+fn define_sample_collections(host: &HostProcess) {
     for (name, merge, value) in [("stock", "counter", json!(7)), ("products", "map", json!({ "cents": 25 }))]
     {
-        host.put(&format!("/data/{name}"), &json!({ "merge": merge }));
-        let written = host.put(&format!("/data/{name}/entries/bolt"), &value);
+        call(host, &format!("PUT /data/{name}"), &json!({ "merge": merge }));
+        let written = call(host, &format!("PUT /data/{name}/entries/bolt"), &value);
         assert_eq!(written["version"], 1, "{written}");
     }
 }
 
 /// Starts four runs and returns their ids as a list: one completes, one fails, one waits for a signal and one for a
 /// timer.
-fn start_sample_runs(host: &TestHost) -> String {
+fn start_sample_runs(host: &HostProcess) -> String {
     let requests = [
         ("completed", json!({ "workflow": "add" })),
         ("failed", json!({ "workflow": "add", "inputs": { "a": "x" } })),
@@ -47,7 +48,7 @@ fn start_sample_runs(host: &TestHost) -> String {
         ("suspended", json!({ "workflow": "later" })),
     ];
     let ids = requests.iter().map(|(status, request)| {
-        let response = host.post("/execute", request);
+        let response = call(host, "POST /execute", request);
         assert!([&response["status"], &response["run_status"]].contains(&&json!(status)), "{response}");
         response["run_id"].to_string()
     });
@@ -60,9 +61,9 @@ mod needs_schemathesis {
     #[test]
     fn document_is_valid_openapi_with_and_without_keys() {
         for key_needed in [true, false] {
-            let host = TestHost::start(key_needed);
-            let file = host.folder().join("openapi.json");
-            std::fs::write(&file, host.get("/openapi.json").to_string()).expect("a file");
+            let host = start_host(key_needed);
+            let file = host.folder.path("openapi.json");
+            std::fs::write(&file, openapi_document(&host).to_string()).expect("a file");
             run(tool("openapi-spec-validator").args(["--schema", "3.1"]).arg(file));
         }
     }
@@ -71,14 +72,14 @@ mod needs_schemathesis {
     /// streams do not end.
     #[test]
     fn responses_to_generated_requests_match_the_document() {
-        let host = TestHost::start(true);
+        let mut host = start_host(true);
         let (examples, seed) = examples_and_seed();
         define_sample_collections(&host);
-        let mut document = host.get("/openapi.json");
+        let mut document = openapi_document(&host);
         make_strict(&mut document);
         remove_causal_tokens(&mut document);
-        let file = host.folder().join("openapi.json");
-        let config = host.folder().join("schemathesis.toml");
+        let file = host.folder.path("openapi.json");
+        let config = host.folder.path("schemathesis.toml");
         std::fs::write(&file, document.to_string()).expect("a file");
         std::fs::write(&config, include_str!("schemathesis.toml").replace("[]", &start_sample_runs(&host)))
             .expect("a file");
@@ -87,8 +88,13 @@ mod needs_schemathesis {
             .arg(&config)
             .arg("run")
             .arg(&file)
-            .current_dir(host.folder())
-            .args(["--url", &host.url(), "--header", &format!("Authorization: Bearer {}", host.key)])
+            .current_dir(host.folder.path(""))
+            .args([
+                "--url",
+                &host.url,
+                "--header",
+                &format!("Authorization: Bearer {}", host.key.as_ref().expect("a key")),
+            ])
             .args([
                 "--checks",
                 "all",
@@ -100,7 +106,9 @@ mod needs_schemathesis {
                 "10",
             ])
             .args(["--generation-database", "none", "--max-failures", "10", "--no-color"]));
-        let log = host.stop();
+        assert!(host.is_running(), "the host has exited: {}", host.log());
+        host.kill_and_wait();
+        let log = host.log();
         assert!(!log.contains("panicked"), "{log}");
     }
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::page::{
     browser::Browser,
     execute,
-    host::TestHost,
+    host::start_host,
     open_workflow, press_execute,
     workflows::{APPROVAL, ORDERS, REPORT, SEARCH},
 };
@@ -70,7 +70,7 @@ pub(crate) fn wait_for_plot(browser: &mut Browser, name: &str) {
 
 #[test]
 fn every_page_is_readable_in_both_themes_on_desktop_and_phone() {
-    let host = TestHost::with(&[REPORT, APPROVAL, ORDERS, SEARCH]);
+    let host = start_host(&[REPORT, APPROVAL, ORDERS, SEARCH], &[]);
     let mut browser = Browser::start();
     open_workflow(&mut browser, &host, "approval");
     press_execute(&mut browser, "suspended");
@@ -112,9 +112,9 @@ fn every_page_is_readable_in_both_themes_on_desktop_and_phone() {
 
 #[test]
 fn workflow_can_be_executed_with_the_keyboard_alone() {
-    let host = TestHost::with(&[SEARCH]);
+    let host = start_host(&[SEARCH], &[]);
     let mut browser = Browser::start();
-    browser.open(&host.url("#/workflows"));
+    browser.open(&host.url_of("#/workflows"));
     browser.wait_until("document.querySelector('.card')");
     browser.press("Tab", 9);
     assert_eq!(browser.js("document.activeElement.id"), "skip");

@@ -7,7 +7,7 @@ use crate::page::{
     appearance::{assert_readable, record_sample, wait_for_plot},
     browser::Browser,
     flows::wait_for_api,
-    host::TestHost,
+    host::start_host,
 };
 
 /// A key that is markup, and that a path must encode.
@@ -36,10 +36,10 @@ fn conflict_is_shown_side_by_side_and_settled_with_a_click() {
     let join = format!(r#"cluster.join=["{first}"]"#);
     let shop_settings = ["identity.id=shop", &shop_listen, "cluster.bootstrap_wait_ms=0"];
     let van_settings = ["identity.id=van", &van_listen, &join];
-    let mut shop = TestHost::with_settings(&[], &shop_settings);
-    let mut van = TestHost::with_settings(&[], &van_settings);
+    let mut shop = start_host(&[], &shop_settings);
+    let mut van = start_host(&[], &van_settings);
     let mut browser = Browser::start();
-    browser.open(&shop.url(""));
+    browser.open(&shop.url_of(""));
     wait_for_api(
         &mut browser,
         "/hosts",
@@ -53,20 +53,20 @@ fn conflict_is_shown_side_by_side_and_settled_with_a_click() {
     assert_eq!(browser.js(loaded), 1);
     send(&mut browser, "PUT", "/data/products", &json!({}));
     browser.wait_until("document.querySelector('.card').innerText.includes('shop, van')");
-    browser.open(&van.url(""));
+    browser.open(&van.url_of(""));
     wait_for_api(&mut browser, "/data/products", "body.peers?.shop?.staleness_ms != null");
 
     // Each host writes while the other is down.
-    shop.kill();
+    shop.kill_and_wait();
     put_price(&mut browser, 18);
-    van.kill();
-    shop.start(&shop_settings);
-    browser.open(&shop.url("#/data/products"));
+    van.kill_and_wait();
+    shop.restart();
+    browser.open(&shop.url_of("#/data/products"));
     put_price(&mut browser, 25);
     browser.wait_until("document.querySelector('[data-peer=van] .fault')");
     record_sample(&mut browser, "data_pending", &json!({ "collection": "products" }));
     browser.reload();
-    van.start(&van_settings);
+    van.restart();
 
     browser.wait_until("document.querySelectorAll('.version').length === 2");
     browser.wait_until("document.querySelector('[data-peer=van] .badge').innerText === 'in sync'");
@@ -99,7 +99,7 @@ fn conflict_is_shown_side_by_side_and_settled_with_a_click() {
     browser.click("#entries .pair button");
     browser.wait_until("document.querySelectorAll('#entries tbody tr').length === 2");
     assert_eq!(browser.take_errors(), [""; 0]);
-    browser.open(&van.url(""));
+    browser.open(&van.url_of(""));
     wait_for_api(
         &mut browser,
         "/data/products/entries",

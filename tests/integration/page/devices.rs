@@ -6,9 +6,10 @@ use kailash::host::{
     uplink::{SetPhase, SetReport},
 };
 use kailash_host_base::service::HostPurpose;
+use kailash_test_support::host::HostProcess;
 use serde_json::{Value, json};
 
-use crate::page::{appearance::assert_readable, browser::Browser, host::TestHost};
+use crate::page::{appearance::assert_readable, browser::Browser, host::start_host};
 
 const MARKUP: &str = "<img src=x onerror=hacked=1>";
 
@@ -28,11 +29,11 @@ fn add_device(browser: &mut Browser, name: &str, site: &str) -> String {
 }
 
 /// Starts a device that writes a setting, reports a failed set, and syncs once.
-fn write_on_device(hub: &TestHost, key: &str) {
+fn write_on_device(hub: &HostProcess, key: &str) {
     let data = tempfile::tempdir().unwrap();
     let settings = [
         format!("host.data={}", data.path().display()),
-        format!("edge.cloud_url=http://{}", hub.address),
+        format!("edge.cloud_url={}", hub.url),
         format!("edge.api_key={key}"),
         "edge.auto_sync=false".to_owned(),
     ];
@@ -51,9 +52,9 @@ fn write_on_device(hub: &TestHost, key: &str) {
 
 #[test]
 fn devices_are_shown_with_their_results_as_text_and_a_conflict_is_settled() {
-    let hub = TestHost::with_settings(&[], &["devices.keep_days=90"]);
+    let hub = start_host(&[], &["devices.keep_days=90"]);
     let mut browser = Browser::start();
-    browser.open(&hub.url(""));
+    browser.open(&hub.url_of(""));
     browser.click("nav a[href='#/devices']");
     browser.wait_for_text("No device is enrolled yet");
     let van = add_device(&mut browser, "van", MARKUP);

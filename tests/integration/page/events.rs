@@ -3,15 +3,15 @@
 use crate::page::{
     browser::Browser,
     execute,
-    host::TestHost,
+    host::start_host,
     workflows::{REPORT, SEARCH},
 };
 
 #[test]
 fn events_are_shown_and_the_page_reconnects() {
-    let mut host = TestHost::with(&[REPORT, SEARCH]);
+    let mut host = start_host(&[REPORT, SEARCH], &[]);
     let mut browser = Browser::start();
-    browser.open(&host.url("#/events"));
+    browser.open(&host.url_of("#/events"));
     browser.wait_until("document.querySelector('#stream').innerText === 'live'");
     browser.wait_for_text("No matching events since this page was opened.");
     execute(&mut browser, "threshold-search", "{}");
@@ -36,7 +36,7 @@ fn events_are_shown_and_the_page_reconnects() {
     browser.wait_until("document.querySelector('.happening').innerText.includes('daily-report')");
     assert_eq!(browser.take_errors(), [""; 0]);
 
-    host.kill();
+    host.kill_and_wait();
     browser.wait_until("/reconnecting|connecting/.test(document.querySelector('#stream').innerText)");
     browser.wait_until("document.querySelector('#standing').innerText.includes('unreachable')");
     browser.screenshot("unreachable");
@@ -52,9 +52,9 @@ fn events_are_shown_and_the_page_reconnects() {
 
 #[test]
 fn dropped_events_are_reported() {
-    let host = TestHost::with(&[SEARCH]);
+    let host = start_host(&[SEARCH], &[]);
     let mut browser = Browser::start();
-    browser.open(&host.url("#/events"));
+    browser.open(&host.url_of("#/events"));
     browser.wait_until("document.querySelector('#stream').innerText === 'live'");
     browser.wait_for_text("No matching events");
     // The host sends `lagged` only when a reader is thousands of events behind, so the test fakes that response.

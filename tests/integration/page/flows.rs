@@ -1,9 +1,9 @@
 //! Tests of the view of flows: where nodes run, and moving one to another host.
 
-use kailash_test_support::free_address;
+use kailash_test_support::{free_address, host::HostProcess};
 use serde_json::{Value, json};
 
-use crate::page::{appearance::assert_readable, browser::Browser, host::TestHost};
+use crate::page::{appearance::assert_readable, browser::Browser, host::start_host};
 
 const COUNTER: (&str, &str) = (
     "counter.yaml",
@@ -23,7 +23,7 @@ connections:
 const COUNT_HAS_A_RATE: &str = "parseFloat(document.querySelector('[data-node=count] .note').innerText) > 0";
 
 /// Starts edge-1, edge-2 and edge-3 as a cluster.
-pub(crate) fn start_cluster() -> [TestHost; 3] {
+pub(crate) fn start_cluster() -> [HostProcess; 3] {
     let first = free_address();
     [1, 2, 3].map(|number| {
         let [listen, join] = match number {
@@ -31,7 +31,7 @@ pub(crate) fn start_cluster() -> [TestHost; 3] {
             _ => [format!("cluster.listen={}", free_address()), format!(r#"cluster.join=["{first}"]"#)],
         };
         let id = format!("identity.id=edge-{number}");
-        TestHost::with_settings(
+        start_host(
             &[COUNTER],
             &[&id, &listen, &join, "placement.rebalance=false", "placement.report_cpu=false"],
         )
@@ -81,7 +81,7 @@ fn move_count_to(browser: &mut Browser, host: &str) {
 fn node_of_a_placed_flow_moves_with_a_click() {
     let hosts = start_cluster();
     let mut browser = Browser::start();
-    browser.open(&hosts[0].url(""));
+    browser.open(&hosts[0].url_of(""));
     wait_for_api(&mut browser, "/cluster", "body.members?.filter((member) => member.voter).length === 3");
     wait_for_api(&mut browser, "/hosts", "body.hosts?.filter((host) => !host.unavailable).length === 3");
     deploy(
@@ -126,9 +126,9 @@ fn node_of_a_placed_flow_moves_with_a_click() {
 
 #[test]
 fn view_is_loaded_on_demand_and_shows_a_flow_of_one_host() {
-    let host = TestHost::with(&[COUNTER]);
+    let host = start_host(&[COUNTER], &[]);
     let mut browser = Browser::start();
-    browser.open(&host.url("#/workflows"));
+    browser.open(&host.url_of("#/workflows"));
     browser.wait_until("document.querySelector('.card')");
     let loaded =
         "performance.getEntriesByType('resource').filter(({ name }) => name.includes('/page/flows.')).length";

@@ -2,24 +2,24 @@
 
 use std::process::Command;
 
+use kailash_test_support::host::HostProcess;
 use serde_json::json;
 
 use crate::page::{
     appearance::{assert_readable, record_sample, wait_for_plot},
     browser::Browser,
     flows::{start_cluster, wait_for_api},
-    host::TestHost,
 };
 
 const MARKUP: &str = "<img src=x onerror=hacked=1>";
 const FAHRENHEIT: &str = "def handler(celsius):\n    return celsius * 9 / 5 + 32\n";
 
 /// Runs the command line against `host`, in a folder that has `code` as `convert.py`.
-fn kailash(host: &TestHost, code: &str, arguments: &str) {
+fn kailash(host: &HostProcess, code: &str, arguments: &str) {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("convert.py"), code).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_kailash"));
-    command.current_dir(folder.path()).args(arguments.split(' ')).args(["--url", &host.url("")]);
+    command.current_dir(folder.path()).args(arguments.split(' ')).args(["--url", &host.url_of("")]);
     let output = command.output().unwrap();
     assert!(output.status.success(), "{arguments}: {output:?}");
 }
@@ -37,7 +37,7 @@ fn canary_and_rollback_are_drawn_host_by_host() {
     let hosts = start_cluster();
     let host = &hosts[0];
     let mut browser = Browser::start();
-    browser.open(&host.url(""));
+    browser.open(&host.url_of(""));
     wait_for_api(&mut browser, "/fleet", "body.hosts?.filter((host) => host.healthy).length === 3");
     browser.click("nav a[href='#/functions']");
     browser.wait_for_text("No function is deployed yet");

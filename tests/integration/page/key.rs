@@ -4,17 +4,17 @@ use serde_json::json;
 
 use crate::page::{
     browser::Browser,
-    host::TestHost,
+    host::start_host,
     open_workflow,
     workflows::{APPROVAL, REPORT},
 };
 
 #[test]
 fn key_is_prompted_for_and_stored_only_for_the_tab() {
-    let host = TestHost::with_settings(&[REPORT], &["http.require_key=true"]);
-    let key = host.add_key("read,execute");
+    let host = start_host(&[REPORT], &["http.require_key=true"]);
+    let key = host.add_key("page", "read,execute");
     let mut browser = Browser::start();
-    browser.open(&host.url("#/workflows"));
+    browser.open(&host.url_of("#/workflows"));
     browser.wait_until("document.querySelector('dialog').open");
     assert!(browser.text("#key-why").contains("This host requires an API key"));
     browser.screenshot("key");
@@ -49,10 +49,10 @@ fn key_is_prompted_for_and_stored_only_for_the_tab() {
 
 #[test]
 fn missing_scope_is_shown() {
-    let host = TestHost::with_settings(&[APPROVAL], &["http.require_key=true"]);
-    let key = host.add_key("read");
+    let host = start_host(&[APPROVAL], &["http.require_key=true"]);
+    let key = host.add_key("page", "read");
     let mut browser = Browser::start();
-    browser.open(&host.url("#/workflows/approval"));
+    browser.open(&host.url_of("#/workflows/approval"));
     browser.enter("#key-input", &key);
     browser.press("Enter", 13);
     browser.click("#execute button[type=submit]");
@@ -61,9 +61,9 @@ fn missing_scope_is_shown() {
 
 #[test]
 fn home_page_shows_the_security_findings() {
-    let host = TestHost::with_settings(&[REPORT], &["http.execute_overrides_config=true"]);
+    let host = start_host(&[REPORT], &["http.execute_overrides_config=true"]);
     let mut browser = Browser::start();
-    browser.open(&host.url(""));
+    browser.open(&host.url_of(""));
     browser.wait_until("document.querySelector('#open')");
     let findings = browser.text("#open");
     assert!(

@@ -21,7 +21,7 @@ mod video;
 mod workflows;
 
 use browser::Browser;
-use host::TestHost;
+use kailash_test_support::host::HostProcess;
 
 /// Executes a workflow through the API and waits until the run ends.
 fn execute(browser: &mut Browser, name: &str, inputs: &str) {
@@ -32,8 +32,8 @@ fn execute(browser: &mut Browser, name: &str, inputs: &str) {
 }
 
 /// Opens the page of a workflow and waits for its graph.
-fn open_workflow(browser: &mut Browser, host: &TestHost, name: &str) {
-    browser.open(&host.url(&format!("#/workflows/{name}")));
+fn open_workflow(browser: &mut Browser, host: &HostProcess, name: &str) {
+    browser.open(&host.url_of(&format!("#/workflows/{name}")));
     browser.wait_until("document.querySelector('.node')");
 }
 

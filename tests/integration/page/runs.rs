@@ -5,16 +5,16 @@ use serde_json::json;
 use crate::page::{
     browser::Browser,
     execute,
-    host::TestHost,
+    host::start_host,
     open_workflow, press_execute,
     workflows::{APPROVAL, ORDERS, REPORT, SEARCH, WEATHER},
 };
 
 #[test]
 fn run_started_from_the_page_shows_its_outputs_and_timeline() {
-    let host = TestHost::with(&[REPORT, SEARCH]);
+    let host = start_host(&[REPORT, SEARCH], &[]);
     let mut browser = Browser::start();
-    browser.open(&host.url(""));
+    browser.open(&host.url_of(""));
     browser.wait_for_text("No matching runs.");
     browser.click("nav a[href='#/workflows']");
     browser.wait_until("document.querySelectorAll('.card').length === 2");
@@ -51,7 +51,7 @@ fn run_started_from_the_page_shows_its_outputs_and_timeline() {
 
 #[test]
 fn inputs_are_sent_verbatim_and_errors_appear_next_to_their_field() {
-    let host = TestHost::with(&[REPORT]);
+    let host = start_host(&[REPORT], &[]);
     let mut browser = Browser::start();
     open_workflow(&mut browser, &host, "daily-report");
     browser.click("form summary");
@@ -91,7 +91,7 @@ fn inputs_are_sent_verbatim_and_errors_appear_next_to_their_field() {
 
 #[test]
 fn failed_run_shows_its_error_and_hint() {
-    let host = TestHost::with(&[ORDERS]);
+    let host = start_host(&[ORDERS], &[]);
     let mut browser = Browser::start();
     open_workflow(&mut browser, &host, "import-orders");
     press_execute(&mut browser, "failed");
@@ -106,7 +106,7 @@ fn failed_run_shows_its_error_and_hint() {
 
 #[test]
 fn suspended_run_can_be_signalled_or_cancelled() {
-    let host = TestHost::with(&[APPROVAL]);
+    let host = start_host(&[APPROVAL], &[]);
     let mut browser = Browser::start();
     open_workflow(&mut browser, &host, "approval");
     press_execute(&mut browser, "suspended");
@@ -126,9 +126,9 @@ fn suspended_run_can_be_signalled_or_cancelled() {
 
 #[test]
 fn run_list_filters_pages_and_updates() {
-    let host = TestHost::with(&[ORDERS, SEARCH]);
+    let host = start_host(&[ORDERS, SEARCH], &[]);
     let mut browser = Browser::start();
-    browser.open(&host.url("#/runs"));
+    browser.open(&host.url_of("#/runs"));
     browser.wait_for_text("No matching runs.");
     for _ in 0..3 {
         execute(&mut browser, "import-orders", "{}");
@@ -145,14 +145,14 @@ fn run_list_filters_pages_and_updates() {
     browser.screenshot("runs");
     browser.click("#older");
     browser.wait_until("document.querySelectorAll('.runs tbody tr').length === 5");
-    browser.open(&host.url("#/runs?status=failed"));
+    browser.open(&host.url_of("#/runs?status=failed"));
     browser.wait_until("document.querySelectorAll('.runs tbody tr').length === 3");
     browser.wait_until(
         "[...document.querySelectorAll('.runs tbody tr')].every((row) => row.innerText.includes('failed'))",
     );
-    browser.open(&host.url("#/runs?workflow=ORDER&error=directory&hours=1"));
+    browser.open(&host.url_of("#/runs?workflow=ORDER&error=directory&hours=1"));
     browser.wait_until("document.querySelector('#by-error').value && document.querySelectorAll('.runs tbody tr').length === 3");
-    browser.open(&host.url("#/runs?status=failed"));
+    browser.open(&host.url_of("#/runs?status=failed"));
     browser.wait_until("document.querySelector('#by-status').value === 'failed'");
     browser.enter("#by-workflow", "threshold-search");
     browser.press("Enter", 13);
@@ -169,7 +169,7 @@ fn run_list_filters_pages_and_updates() {
 
 #[test]
 fn declared_inputs_become_form_fields() {
-    let host = TestHost::with(&[WEATHER]);
+    let host = start_host(&[WEATHER], &[]);
     let mut browser = Browser::start();
     open_workflow(&mut browser, &host, "weather");
     let labels =

@@ -5,14 +5,14 @@ use serde_json::json;
 use crate::page::{
     browser::Browser,
     execute,
-    host::TestHost,
+    host::start_host,
     open_workflow, press_execute,
     workflows::{APPROVAL, HOSTILE, HOSTILE_FAILURE},
 };
 
 #[test]
 fn hostile_text_is_shown_as_text() {
-    let host = TestHost::with(&[HOSTILE, HOSTILE_FAILURE, APPROVAL]);
+    let host = start_host(&[HOSTILE, HOSTILE_FAILURE, APPROVAL], &[]);
     let mut browser = Browser::start();
     open_workflow(&mut browser, &host, "hostile");
     browser.screenshot("hostile-workflow");
@@ -21,7 +21,7 @@ fn hostile_text_is_shown_as_text() {
         "hostile",
         r#"{ '<img src=x onerror=hacked=1>': { item: { '<b onclick=hacked=1>': '<script>hacked=1</script><svg onload=hacked=1>' } } }"#,
     );
-    browser.open(&host.url("#/runs"));
+    browser.open(&host.url_of("#/runs"));
     browser.click(".runs a");
     browser.wait_for_text("<script>hacked=1</script><svg onload=hacked=1>");
     browser.wait_for_text("<b onclick=hacked=1>: ");
@@ -40,7 +40,7 @@ fn hostile_text_is_shown_as_text() {
     browser.enter("#value", "\"<img src=x onerror=hacked=1>\"");
     browser.click("form.pair button");
     browser.wait_for_text("approved by <img src=x onerror=hacked=1>");
-    browser.open(&host.url("#/workflows/%3Cimg%20src%3Dx%20onerror%3Dhacked%3D1%3E"));
+    browser.open(&host.url_of("#/workflows/%3Cimg%20src%3Dx%20onerror%3Dhacked%3D1%3E"));
     browser.wait_for_text("there is no workflow");
     assert_eq!(browser.js("typeof hacked"), "undefined");
     assert_eq!(browser.js("document.querySelectorAll('main img, main script, main b').length"), 0);
@@ -50,7 +50,7 @@ fn hostile_text_is_shown_as_text() {
 
 #[test]
 fn security_policy_blocks_injection_and_reports_violations() {
-    let host = TestHost::with(&[APPROVAL]);
+    let host = start_host(&[APPROVAL], &[]);
     let mut browser = Browser::start();
     open_workflow(&mut browser, &host, "approval");
     assert_eq!(browser.take_errors(), [""; 0], "neither the page nor its diagram violates the policy");
@@ -82,9 +82,9 @@ fn security_policy_blocks_injection_and_reports_violations() {
             try { document.body.append(script); } catch { /* rejected before it is inserted */ }
         })()");
     assert_eq!(browser.js("try { document.body.innerHTML = '<p>'; 'taken' } catch { 'refused' }"), "refused");
-    let other = TestHost::with(&[]);
+    let other = start_host(&[], &[]);
     let cross_origin_fetch =
-        format!("fetch('{}').then(() => 'answered', () => 'refused')", other.url("health"));
+        format!("fetch('{}').then(() => 'answered', () => 'refused')", other.url_of("health"));
     assert_eq!(browser.js(&cross_origin_fetch), "refused");
     assert_eq!(browser.js("typeof hacked"), "undefined");
     let log = browser.take_errors();

@@ -1,9 +1,9 @@
 //! Whole tasks of an operator in the web UI: find a fault, repair the document, deploy it, and repeat the work.
 
-use kailash_test_support::wait::Wait;
+use kailash_test_support::{host::HostProcess, wait::Wait};
 use serde_json::json;
 
-use crate::page::{appearance::assert_readable, browser::Browser, host::TestHost, press_execute};
+use crate::page::{appearance::assert_readable, browser::Browser, host::start_host, press_execute};
 
 /// Its first three items fail, and no fourth comes.
 const PRESS: &str = r#"format: "2.0"
@@ -25,8 +25,8 @@ nodes:
 "#;
 
 /// Without the alerts about the load of the machine that runs the test.
-fn quiet_host() -> TestHost {
-    TestHost::with_settings(&[], &["monitor.interval_s=0"])
+fn quiet_host() -> HostProcess {
+    start_host(&[], &["monitor.interval_s=0"])
 }
 
 /// Replaces `old` in the editor by typing `new` over it.
@@ -60,10 +60,10 @@ fn review(browser: &mut Browser) {
 fn failing_node_is_found_and_repaired_and_its_dead_letters_are_sent_again() {
     let host = quiet_host();
     let mut browser = Browser::start();
-    browser.open(&host.url(""));
+    browser.open(&host.url_of(""));
     browser.wait_for_text("Nothing is wrong");
-    std::fs::write(host.path("press.yaml"), PRESS).unwrap();
-    host.command("flow deploy press.yaml");
+    std::fs::write(host.folder.path("press.yaml"), PRESS).unwrap();
+    host.ok("flow deploy press.yaml");
     browser.wait_for_text("press has 3 dead letters");
     assert_eq!(browser.text("#failing"), "1 failing flow");
     assert_readable(&mut browser, "problems");
@@ -86,7 +86,7 @@ fn failing_node_is_found_and_repaired_and_its_dead_letters_are_sent_again() {
     browser.click("[data-node=rate]");
     browser.wait_for_text("strokes: 30");
     assert_eq!(
-        std::fs::read_dir(host.path("rates"))
+        std::fs::read_dir(host.folder.path("rates"))
             .into_iter()
             .flatten()
             .flatten()
@@ -101,7 +101,7 @@ fn failing_node_is_found_and_repaired_and_its_dead_letters_are_sent_again() {
 
     browser.click("[aria-label='Send all again in press']");
     browser.wait_until("document.querySelector('.letters').hidden && !document.querySelector('.node.bad')");
-    let logged = || std::fs::read_to_string(host.path("rates/00000001.jsonl")).unwrap_or_default();
+    let logged = || std::fs::read_to_string(host.folder.path("rates/00000001.jsonl")).unwrap_or_default();
     Wait::new("the three items").blocking(|| (logged().lines().count() == 3).then_some(()));
     browser.click("#edit");
     browser.wait_for_text("# Strokes a minute; <img");
@@ -116,16 +116,16 @@ fn failing_node_is_found_and_repaired_and_its_dead_letters_are_sent_again() {
 #[test]
 fn failed_run_of_a_set_is_inspected_repaired_and_retried() {
     let host = quiet_host();
-    std::fs::create_dir(host.path("shop")).unwrap();
-    std::fs::write(host.path("shop/order.yaml"), ORDER).unwrap();
+    std::fs::create_dir(host.folder.path("shop")).unwrap();
+    std::fs::write(host.folder.path("shop/order.yaml"), ORDER).unwrap();
     std::fs::write(
-        host.path("shop/kailash.yaml"),
+        host.folder.path("shop/kailash.yaml"),
         "schedules: { yearly: { workflow: order, cron: 0 0 1 1 * } }",
     )
     .unwrap();
-    host.command("apply shop");
+    host.ok("apply shop");
     let mut browser = Browser::start();
-    browser.open(&host.url("#/schedules"));
+    browser.open(&host.url_of("#/schedules"));
     browser.click("[aria-label='Run now yearly']");
     browser.wait_for_text("<b>dividing");
     assert!(browser.text("#node").contains("pieces: 0"));
@@ -138,7 +138,7 @@ fn failed_run_of_a_set_is_inspected_repaired_and_retried() {
     browser.click("[aria-label^=Acknowledge]");
     browser.wait_until("!document.querySelector('#alerting')");
 
-    browser.open(&host.url("#/edit/order"));
+    browser.open(&host.url_of("#/edit/order"));
     wait_until_valid(&mut browser);
     retype(&mut browser, "// pieces", "// (pieces or 1)");
     review(&mut browser);
@@ -150,7 +150,7 @@ fn failed_run_of_a_set_is_inspected_repaired_and_retried() {
     browser.click("[aria-label^=Retry]");
     browser.wait_until("document.querySelector('#status').innerText === 'completed'");
     browser.wait_until("document.querySelector('[data-node=book] .note').innerText === 'reused'");
-    assert_eq!(std::fs::read_to_string(host.path("audit.jsonl")).unwrap().lines().count(), 1);
+    assert_eq!(std::fs::read_to_string(host.folder.path("audit.jsonl")).unwrap().lines().count(), 1);
     assert_eq!(browser.take_errors(), [""; 0]);
 }
 
@@ -158,7 +158,7 @@ fn failed_run_of_a_set_is_inspected_repaired_and_retried() {
 fn new_workflow_gets_a_node_from_the_catalog_and_a_mask_is_not_deployed() {
     let host = quiet_host();
     let mut browser = Browser::start();
-    browser.open(&host.url("#/workflows"));
+    browser.open(&host.url_of("#/workflows"));
     browser.click("#new");
     wait_until_valid(&mut browser);
     browser.enter("#search", "expr");
@@ -173,14 +173,14 @@ fn new_workflow_gets_a_node_from_the_catalog_and_a_mask_is_not_deployed() {
 
     let secret =
         "format: '2.0'\nnodes: { note: { type: AuditLog, config: { action: 'https://ada:hush@shop' } } }";
-    std::fs::write(host.path("secret.yaml"), secret).unwrap();
-    host.command("workflow deploy secret.yaml");
-    browser.open(&host.url("#/edit/secret"));
+    std::fs::write(host.folder.path("secret.yaml"), secret).unwrap();
+    host.ok("workflow deploy secret.yaml");
+    browser.open(&host.url_of("#/edit/secret"));
     browser.wait_for_text("ada:***@shop");
     retype(&mut browser, "name: secret", "name: copy");
     review(&mut browser);
     browser.wait_until("document.querySelector('.problem').innerText.includes('instead of a secret')");
-    browser.open(&host.url("#/devices"));
+    browser.open(&host.url_of("#/devices"));
     browser.wait_for_text("This host is no hub");
     let log = browser.take_errors();
     assert!(log.iter().all(|line| line.contains("status of 404")), "{log:?}");

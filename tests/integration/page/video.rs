@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::{
     cli::gateway::add_array_source,
-    page::{appearance::assert_readable, browser::Browser, host::TestHost},
+    page::{appearance::assert_readable, browser::Browser, host::start_host},
 };
 
 const VIDEO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/data/vision/bunny_320x180_mjpeg.avi");
@@ -38,10 +38,10 @@ fn video_plays_with_a_key_and_says_why_it_stands_still() {
         },
     }});
     add_array_source(&mut document["nodes"]);
-    let mut host = TestHost::with(&[]);
-    std::fs::write(host.path("site.json"), document.to_string()).unwrap();
-    host.command("flow deploy site.json");
-    let key = host.add_key("read,manage");
+    let mut host = start_host(&[], &[]);
+    std::fs::write(host.folder.path("site.json"), document.to_string()).unwrap();
+    host.ok("flow deploy site.json");
+    let key = host.add_key("page", "read,manage");
     let mut browser = Browser::start();
 
     browser.open(&format!("http://{gateway}/dashboard"));
@@ -49,7 +49,7 @@ fn video_plays_with_a_key_and_says_why_it_stands_still() {
     browser.wait_until("document.querySelector('img[alt=hall] + figcaption').innerText === 'No signal'");
     browser.screenshot("gateway");
 
-    browser.open(&host.url("#/flows/site"));
+    browser.open(&host.url_of("#/flows/site"));
     browser.enter("#key-input", &key);
     browser.press("Enter", 13);
     wait_for_part(&mut browser, "yard.frames", ".figures", r"^[\d.]+\/s · .* old$");
@@ -67,6 +67,6 @@ fn video_plays_with_a_key_and_says_why_it_stands_still() {
     browser.click("[aria-label='Start site']");
     browser.wait_until("document.querySelector('[data-video=\"yard.frames\"] .signal').hidden");
     assert_eq!(browser.take_errors(), [""; 0]);
-    host.kill();
+    host.kill_and_wait();
     wait_for_part(&mut browser, "yard.frames", ".signal", "host");
 }

@@ -2,12 +2,8 @@
 
 use std::sync::Arc;
 
-use kailash::{
-    EdgeModel,
-    host::{Host, config::Layers},
-    model::Model,
-};
-use kailash_host_api::testing::listen;
+use kailash::{EdgeModel, host::Host, model::Model};
+use kailash_host_api::testing::{listen, start_host};
 use kailash_test_support::{free_address, wait::Wait};
 
 #[derive(Debug, PartialEq, EdgeModel)]
@@ -18,11 +14,11 @@ struct Article {
     price: i64,
 }
 
-async fn start_host(folder: &std::path::Path, id: &str, cluster: &[String]) -> Arc<Host> {
+async fn start_member(folder: &std::path::Path, id: &str, cluster: &[String]) -> Arc<Host> {
     let own = [format!("host.data={}", folder.join(id).display()), format!("identity.id={id}")];
     let no_wait = cluster.first().map(|_| "cluster.bootstrap_wait_ms=0");
-    let settings = own.iter().chain(cluster).map(String::as_str).chain(no_wait);
-    Arc::new(Host::start(Layers::new().settings(settings).unwrap().config().unwrap()).await.unwrap())
+    let settings: Vec<&str> = own.iter().chain(cluster).map(String::as_str).chain(no_wait).collect();
+    Arc::new(start_host(&settings).await.unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -30,16 +26,16 @@ async fn concurrent_edits_of_a_field_are_shown_as_records_and_settled() {
     let data = tempfile::tempdir().unwrap();
     let first = free_address();
     // The depot writes before it has ever met the shop, so the two writes are concurrent.
-    let depot = start_host(data.path(), "depot", &[]).await;
+    let depot = start_member(data.path(), "depot", &[]).await;
     Model::<Article>::open(&depot).await.unwrap().create(&Article { id: 1, price: 10 }).await.unwrap();
     depot.shutdown().await;
     depot.stop().await;
     drop(depot);
-    let shop = start_host(data.path(), "shop", &[listen(&first)]).await;
+    let shop = start_member(data.path(), "shop", &[listen(&first)]).await;
     let articles = Model::<Article>::open(&shop).await.unwrap();
     articles.create(&Article { id: 1, price: 12 }).await.unwrap();
     let depot =
-        start_host(data.path(), "depot", &[listen(&free_address()), format!("cluster.join=[\"{first}\"]")])
+        start_member(data.path(), "depot", &[listen(&free_address()), format!("cluster.join=[\"{first}\"]")])
             .await;
 
     let have_met = async || !articles.conflicts("").await.unwrap().is_empty();

@@ -1,10 +1,10 @@
 //! What an editor needs from a host: the text of a workflow, and trial runs.
 
-use kailash_test_support::http_client;
+use kailash_test_support::host::HostProcess;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use crate::cli::{site::Site, support::Folder};
+use crate::cli::{site, support::Folder};
 
 const BOOKING: &str = r#"
 format: "2.0"
@@ -17,21 +17,13 @@ nodes:
   save: { type: JSONWriter, from: price, config: { file_path: price.json } }
 "#;
 
-async fn request(site: &Site, method: Method, path: &str, body: Option<Json>) -> Json {
-    let request = http_client::new().request(method, format!("{}{path}", site.url));
-    body.into_iter()
-        .fold(request, |request, body| request.json(&body))
-        .send()
-        .await
-        .unwrap()
-        .json()
-        .await
-        .unwrap()
+async fn request(site: &HostProcess, method: Method, path: &str, body: Option<Json>) -> Json {
+    site.send(method, path, body.as_ref()).await.1
 }
 
 #[tokio::test]
 async fn text_is_kept_while_it_means_the_newest_version_and_has_no_secret() {
-    let site = Site::with(BOOKING, &[]).restarted(&[]);
+    let site = site::restarted(site::with_workflow(BOOKING, &[]), &[]);
     let source = async || request(&site, Method::GET, "/workflows/booking/source", None).await;
     assert_eq!(source().await["text"], BOOKING);
 
@@ -59,7 +51,7 @@ async fn text_is_kept_while_it_means_the_newest_version_and_has_no_secret() {
 
 #[tokio::test]
 async fn trial_fakes_every_side_effect_that_is_not_asked_for() {
-    let site = Site::start(Folder::new(), &[]);
+    let site = site::start(&Folder::new(), &[]);
     let trial = async |body: Json| request(&site, Method::POST, "/trial", Some(body)).await;
     let written = || ["audit.jsonl", "price.json"].map(|file| site.folder.path(file).exists());
 
@@ -95,7 +87,7 @@ async fn trial_fakes_every_side_effect_that_is_not_asked_for() {
 async fn updated_flow_keeps_its_parameters() {
     let flow = "format: '1.0'\nname: three\nnodes:\n  clock: { type: Timer, config: { every: 0.01, count: 3 } }\n  \
                 log: { type: JSONLinesLog }\nconnections: [{ from: clock.ticks, to: log.data, stream: true }]";
-    let site = Site::start(Folder::with("w.yaml", flow), &[]);
+    let site = site::start(&Folder::with("w.yaml", flow), &[]);
     site.ok("flow deploy w.yaml --param log.folder=chosen");
     site.ok("flow wait three");
     site.folder.write("w.yaml", flow.replace("count: 3", "count: 2"));

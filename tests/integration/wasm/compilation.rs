@@ -5,20 +5,21 @@ use std::fs;
 use kailash_test_support::wait::block_until;
 use serde_json::json;
 
-use crate::wasm::{
-    FAHRENHEIT, command,
-    harness::{HostProcess, Launcher},
-    output_of,
-    support::{CommandOutput, Folder},
+use crate::{
+    faults::harness::{self, HostProcess, Launcher},
+    wasm::{
+        FAHRENHEIT, command, output_of,
+        support::{CommandOutput, Folder},
+    },
 };
 
 /// A host with modules to deploy. Each of its compilers notes its process id.
-struct CompilingHost {
+struct CompilerScenario {
     process: HostProcess,
     folder: Folder,
 }
 
-impl CompilingHost {
+impl CompilerScenario {
     fn new(setting: &str) -> Self {
         let folder = Folder::with("good.wat", FAHRENHEIT);
         // Time grows with the square of the loops, and memory with the variables times the blocks.
@@ -39,7 +40,7 @@ impl CompilingHost {
         let script = r#"echo $$ >> "$0"; exec "$1" fn compile"#;
         let compiler = json!(["sh", "-c", script, folder.path("pids"), env!("CARGO_BIN_EXE_kailash")]);
         let compiler = format!("functions.compile_command={compiler}");
-        let process = HostProcess::standalone(&folder.path(""), &[setting, &compiler], Launcher::default());
+        let process = harness::standalone(&folder.path(""), &[setting, &compiler], Launcher::default());
         let mut host = Self { process, folder };
         host.start();
         host
@@ -68,7 +69,7 @@ impl CompilingHost {
 
 #[tokio::test]
 async fn module_beyond_the_memory_limit_is_refused_and_not_compiled_again() {
-    let mut host = CompilingHost::new("functions.max_compile_mb=100");
+    let mut host = CompilerScenario::new("functions.max_compile_mb=100");
     host.assert_refuses("fn deploy large.wat", "100 MiB of memory");
     host.process.kill().await;
     host.start();
@@ -90,12 +91,13 @@ async fn module_beyond_the_memory_limit_is_refused_and_not_compiled_again() {
 
 #[tokio::test]
 async fn module_beyond_the_time_limit_is_refused() {
-    CompilingHost::new("functions.max_compile_s=1").assert_refuses("fn deploy slow.wat", "1 s of CPU time");
+    CompilerScenario::new("functions.max_compile_s=1")
+        .assert_refuses("fn deploy slow.wat", "1 s of CPU time");
 }
 
 #[tokio::test]
 async fn compilation_ends_with_its_rollout_and_with_its_host() {
-    let mut host = CompilingHost::new("functions.max_compile_s=120");
+    let mut host = CompilerScenario::new("functions.max_compile_s=120");
     assert_eq!(host.kailash("rollout start workflow slow.json").code, 0);
     block_until("the node's module is compiling", || host.is_compiling());
     assert_eq!(host.kailash("rollout undo workflow/slow").code, 0);

@@ -1,11 +1,15 @@
-//! What the test suites share: waits, ports, child processes, certificates and private servers.
+//! What the test suites share: waits, ports, child processes, hosts, certificates and private servers.
 //!
 //! Of the workspace, this crate uses only the core, so that it adds no higher layer to the tests of any crate.
 
 #![expect(clippy::expect_used, clippy::unwrap_used, reason = "a test panics if its setup fails")]
 
 pub mod certificates;
+#[cfg(feature = "http")]
+pub mod folder;
 pub mod frames;
+#[cfg(feature = "http")]
+pub mod host;
 #[cfg(feature = "http")]
 pub mod http_client;
 pub mod otlp;

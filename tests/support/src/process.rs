@@ -1,4 +1,4 @@
-//! Child processes that end with their test, such as hosts and workers.
+//! Child processes that end with their test, such as workers and servers.
 
 use std::{
     fs::{self, File},
@@ -8,15 +8,7 @@ use std::{
 
 use tempfile::NamedTempFile;
 
-#[cfg(feature = "http")]
-use crate::http_client::ApiClient;
 use crate::wait::{TEST_TIMEOUT, Wait, eventually};
-
-/// The start of the line in which a host prints its URL.
-const SERVES: &str = "kailash serves ";
-
-/// The arguments of a host with its data in `data`.
-pub const SERVE: [&str; 5] = ["serve", "--data", "data", "--listen", "127.0.0.1:0"];
 
 /// Sends a signal, such as `-TERM`, to a process of the test.
 pub fn signal(child: &Child, name: &str) {
@@ -41,13 +33,6 @@ pub struct ChildProcess {
 }
 
 impl ChildProcess {
-    /// Starts a host and blocks until it serves. Also returns its URL.
-    pub fn serve(command: &mut Command) -> (Self, String) {
-        let mut host = Self::start(command);
-        let url = host.expect_line(SERVES);
-        (host, url)
-    }
-
     /// Starts `command`.
     pub fn start(command: &mut Command) -> Self {
         let log = NamedTempFile::new().unwrap();
@@ -86,13 +71,6 @@ impl ChildProcess {
         let has_ended = self.try_wait().unwrap().is_some();
         let rest = self.find_line(prefix);
         (rest.is_some() || has_ended).then_some(rest)
-    }
-
-    /// Waits until the host serves, and returns a client for its API.
-    #[cfg(feature = "http")]
-    pub async fn api(&mut self) -> ApiClient {
-        let url = self.line(SERVES).await;
-        ApiClient::at(url.unwrap_or_else(|| panic!("the host does not start: {}", self.log())))
     }
 
     /// Sends a signal, such as `-TERM`.

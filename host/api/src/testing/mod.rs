@@ -7,6 +7,6 @@ pub mod functions;
 mod nodes;
 mod server;
 
-pub use cluster::{ClusterMember, has_lifecycle, listen, start_three, start_three_with, stop};
+pub use cluster::{has_lifecycle, listen, start_three, start_three_with};
 pub use nodes::NodeProbe;
-pub use server::{RESPONSE_GRACE_PERIOD, TestServer, inputs, read_response, wait_until};
+pub use server::{RESPONSE_GRACE_PERIOD, TestServer, inputs, read_response, start_host, stop, wait_until};

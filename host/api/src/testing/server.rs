@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use kailash_core::{Registry, Services, Value};
+use kailash_core::{Registry, Result, Services, Value};
 use kailash_edge::{coordination::Coordination, data::DataService};
 use kailash_host::lifecycle::Host;
 use kailash_host_base::config::Layers;
@@ -14,6 +14,7 @@ use kailash_test_support::{
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::nodes::{AgingNode, BrokenNode, CountNode, HoldNode, NodeProbe};
@@ -33,12 +34,19 @@ const WORKFLOWS: [(&str, &str, &str); 5] = [
 
 /// A host that serves on a free port.
 pub struct TestServer {
+    /// The host behind the API.
     pub host: Arc<Host>,
+    /// The address of the API.
     pub address: SocketAddr,
+    /// Controls the test nodes. Only a host from [`Self::with_data`] and its shorthands has them.
     pub probe: NodeProbe,
-    client: reqwest::Client,
+    /// Sends the requests. A test of TLS replaces it.
+    pub client: reqwest::Client,
+    url: String,
     stop: CancellationToken,
-    data: Arc<TempDir>,
+    serving: JoinHandle<()>,
+    /// The data folder, unless the test keeps it.
+    data: Option<Arc<TempDir>>,
 }
 
 impl TestServer {
@@ -79,11 +87,59 @@ impl TestServer {
             let document = kailash_core::format::read(&text, kailash_core::format::Syntax::Json).unwrap();
             host.workflows.register(host.workflows.build(document).unwrap()).await.unwrap();
         }
+
+        Self { probe, data: Some(data), ..Self::serve(host, RESPONSE_GRACE_PERIOD).await }
+    }
+
+    /// Starts the host `id` with the built-in node types only, and with its data in the folder `id` of `data`.
+    pub async fn member(data: &TempDir, id: &str, settings: &[String]) -> Self {
+        let mut all = vec![
+            format!("host.data={}", data.path().join(id).display()),
+            format!("identity.id={id}"),
+            "http.listen=127.0.0.1:0".to_owned(),
+        ];
+        if settings.iter().any(|setting| setting.starts_with("cluster.listen=")) {
+            all.push("cluster.bootstrap_wait_ms=0".to_owned());
+        }
+        all.extend_from_slice(settings);
+
+        Self::serve(Arc::new(start_host(&all).await.unwrap()), Duration::ZERO).await
+    }
+
+    /// Serves the API of a host that the test has started. Responses may take `grace_period` once the API closes.
+    pub async fn serve(host: Arc<Host>, grace_period: Duration) -> Self {
         let listener = Listener::bind(Arc::clone(&host)).await.unwrap();
         let address = listener.address();
+        let url = listener.url();
+
         let stop = CancellationToken::new();
-        task::spawn(listener.serve(stop.clone(), RESPONSE_GRACE_PERIOD));
-        Self { host, address, probe, client: http_client::new(), stop, data }
+        let serving = task::spawn(listener.serve(stop.clone(), grace_period));
+        let client = http_client::new();
+        Self { host, address, probe: NodeProbe::default(), client, url, stop, serving, data: None }
+    }
+
+    /// Closes the API, and returns the host, which keeps running.
+    pub fn close(self) -> Arc<Host> {
+        self.stop.cancel();
+        self.host
+    }
+
+    /// Closes the API, and waits for its last response.
+    pub async fn close_and_wait(self) {
+        self.stop.cancel();
+        self.serving.await.unwrap();
+    }
+
+    /// Closes the API, drains the runs, and returns the host.
+    pub async fn shutdown(self) -> Arc<Host> {
+        let host = self.close();
+        host.shutdown().await;
+        host
+    }
+
+    /// Stops the host, which stays a member of its cluster.
+    pub async fn stop_host(self) {
+        stop(self.shutdown().await).await;
     }
 
     /// Stops the host as SIGTERM does, and starts another one on the same data.
@@ -97,23 +153,43 @@ impl TestServer {
         self.stop.cancel();
         wait_until(|| Arc::strong_count(&self.host) == 1).await;
         self.host.stop().await;
-        let data = Arc::clone(&self.data);
+        let data = self.data.clone().unwrap();
         drop(self);
         Self::with_data::<VERSION>(data, settings).await
     }
 
+    /// Returns the URL of `path`.
     pub fn url(&self, path: &str) -> String {
-        format!("http://{}{path}", self.address)
+        format!("{}{path}", self.url)
     }
 
+    /// Starts a request, which the caller completes and sends.
     pub fn request(&self, method: Method, path: &str) -> RequestBuilder {
         self.client.request(method, self.url(path))
     }
 
+    /// Sends a request, and returns what [`read_response`] does. A null `body` is not sent.
+    pub async fn send(&self, method: Method, path: &str, body: &Json) -> (StatusCode, Json) {
+        let mut request = self.request(method, path);
+        if !body.is_null() {
+            request = request.json(body);
+        }
+        read_response(request.send().await.unwrap()).await
+    }
+
+    /// Sends a request that must succeed, and returns the body of the response. A null `body` is not sent.
+    pub async fn succeed(&self, method: Method, path: &str, body: &Json) -> Json {
+        let (status, response) = self.send(method, path, body).await;
+        assert!(status.is_success(), "{path}: {status} {response}");
+        response
+    }
+
+    /// Sends a `GET`.
     pub async fn get(&self, path: &str) -> (StatusCode, Json) {
         read_response(self.request(Method::GET, path).send().await.unwrap()).await
     }
 
+    /// Sends a `POST`, also with a null `body`.
     pub async fn post(&self, path: &str, body: &Json) -> (StatusCode, Json) {
         read_response(self.request(Method::POST, path).json(body).send().await.unwrap()).await
     }
@@ -130,6 +206,28 @@ impl TestServer {
     pub async fn wait_for_status(&self, run: &str, status: &str) -> Json {
         let get = async || self.get(&format!("/status/{run}")).await.1;
         Wait::new(status).every_ms(5).value(get, |body| body["status"] == status).await
+    }
+}
+
+/// Starts a host with these settings, and without an API.
+///
+/// # Errors
+/// The settings are invalid, or the host cannot start.
+pub async fn start_host(settings: &[impl AsRef<str>]) -> Result<Host> {
+    let config = Layers::new().settings(settings.iter().map(AsRef::as_ref))?.config()?;
+    Box::pin(Host::start(config)).await
+}
+
+/// Waits until all other references to a host are dropped, then stops it.
+pub async fn stop(mut host: Arc<Host>) {
+    loop {
+        match Arc::try_unwrap(host) {
+            Ok(owned) => return owned.stop().await,
+            Err(shared) => {
+                host = shared;
+                tokio::task::yield_now().await;
+            }
+        }
     }
 }
 

@@ -1,20 +1,21 @@
 //! A key without `manage` can never set code, nor set closed inputs under other names.
 
+use kailash_test_support::host::HostProcess;
 use serde_json::{Value, json};
 
-use super::{ConfinedHost, RecordingServer, assert_denied, outputs, single_node};
+use super::{RecordingServer, assert_denied, outputs, single_node, start_host};
 
 /// Starts a host with these workflows and switches to a key that can only execute and read. Also returns the `manage`
 /// key.
-async fn host_with_execute_key(config: &str, workflows: &[(&str, Value)]) -> (ConfinedHost, Option<String>) {
-    let mut host = ConfinedHost::with(config);
-    host.use_key("operator", "read,execute,manage");
+async fn host_with_execute_key(config: &str, workflows: &[(&str, Value)]) -> (HostProcess, Option<String>) {
+    let mut host = start_host(config);
+    host.key = Some(host.add_key("operator", "read,execute,manage"));
     for (name, document) in workflows {
         let (status, response) = host.register(name, document).await;
         assert_eq!(status, 201, "{response}");
     }
     let manager = host.key.clone();
-    host.use_key("shop", "read,execute");
+    host.key = Some(host.add_key("shop", "read,execute"));
     (host, manager)
 }
 

@@ -4,21 +4,26 @@ use std::os::unix::fs::symlink;
 
 use serde_json::json;
 
-use super::{ConfinedHost, assert_denied, folder, outputs, single_node};
+use super::{assert_denied, folder, outputs, run_node, single_node, start_host};
 
 const FOLDERS: &str = "[nodes]\nread = ['in']\nwrite = ['out']";
 
 #[tokio::test]
 async fn paths_are_checked_after_links_are_resolved() {
-    let host = ConfinedHost::with(FOLDERS);
+    let host = start_host(FOLDERS);
     for (target, link) in
         [("../outside", "out/away"), ("../outside/new", "out/dangling"), ("../in/a.txt", "out/a")]
     {
         symlink(target, host.folder.path(link)).unwrap();
     }
-    let read = |path: &str| host.run("TextReader", json!({}), json!({"file_path": path}));
+    let read = |path: &str| run_node(&host, "TextReader", json!({}), json!({"file_path": path}));
     let write = |path: &str| {
-        host.run("TextWriter", json!({"create_directories": true}), json!({"file_path": path, "text": "x"}))
+        run_node(
+            &host,
+            "TextWriter",
+            json!({"create_directories": true}),
+            json!({"file_path": path, "text": "x"}),
+        )
     };
     outputs(write("out/new/b.txt").await);
     for (path, text) in
@@ -51,7 +56,7 @@ async fn paths_are_checked_after_links_are_resolved() {
 
 #[tokio::test]
 async fn every_type_with_a_path_is_checked_at_registration_and_at_run_time() {
-    let host = ConfinedHost::with(FOLDERS);
+    let host = start_host(FOLDERS);
     let readers =
         ["CSVReader", "JSONReader", "JSONLinesReader", "TextReader", "FileReader", "DocumentProcessor"];
     let mut cases = readers.map(|kind| (kind, json!({"file_path": "outside/a.txt"}))).to_vec();
@@ -69,7 +74,7 @@ async fn every_type_with_a_path_is_checked_at_registration_and_at_run_time() {
     ]);
     for (kind, values) in cases {
         assert_denied(host.register("w", &single_node(kind, &values)).await, "policy.file", "nodes.");
-        assert_denied(host.run(kind, json!({}), values).await, "policy.file", "nodes.");
+        assert_denied(run_node(&host, kind, json!({}), values).await, "policy.file", "nodes.");
     }
     let mut only_configured = vec![
         ("Workflow", json!({"workflow_file": "outside/a.txt"})),
@@ -90,31 +95,31 @@ async fn every_type_with_a_path_is_checked_at_registration_and_at_run_time() {
     for (kind, config) in only_configured {
         assert_denied(host.register("w", &single_node(kind, &config)).await, "policy.file", "nodes.");
     }
-    let append = host.run("AuditLog", json!({}), json!({"file_path": "in/log", "action": "x"}));
+    let append = run_node(&host, "AuditLog", json!({}), json!({"file_path": "in/log", "action": "x"}));
     assert_denied(append.await, "policy.file", "nodes.write");
 }
 
 #[tokio::test]
 async fn the_data_folder_and_secrets_stay_closed_inside_an_open_folder() {
-    let host = ConfinedHost::with("[nodes]\nwrite = ['.']\nsecret_files = ['secrets']");
+    let host = start_host("[nodes]\nwrite = ['.']\nsecret_files = ['secrets']");
     symlink("../data/host-id", host.folder.path("in/id.txt")).unwrap();
     for (path, reason) in
         [("data/host-id", "data folder"), ("in/id.txt", "data folder"), ("secrets/token", "secret_files")]
     {
         assert_denied(
-            host.run("TextReader", json!({}), json!({"file_path": path})).await,
+            run_node(&host, "TextReader", json!({}), json!({"file_path": path})).await,
             "policy.file",
             reason,
         );
     }
-    let write = host.run("TextWriter", json!({}), json!({"file_path": "data/keys.json", "text": "x"}));
+    let write = run_node(&host, "TextWriter", json!({}), json!({"file_path": "data/keys.json", "text": "x"}));
     assert_denied(write.await, "policy.file", "data folder");
     for (kind, config, inputs) in [
         ("DirectoryReader", json!({}), json!({"directory_path": ".", "recursive": true})),
         ("FileDiscovery", json!({}), json!({"directory_path": "."})),
         ("FileSearch", json!({"follow_symlinks": true}), json!({"search_paths": ["."]})),
     ] {
-        let found = outputs(host.run(kind, config, inputs).await).to_string();
+        let found = outputs(run_node(&host, kind, config, inputs).await).to_string();
         assert!(found.contains("a.txt"), "{kind}: {found}");
         assert!(!["host-id", "id.txt", "token"].iter().any(|name| found.contains(name)), "{kind}: {found}");
     }
@@ -122,9 +127,9 @@ async fn the_data_folder_and_secrets_stay_closed_inside_an_open_folder() {
 
 #[tokio::test]
 async fn sqlite_opens_no_file_but_its_own() {
-    let host = ConfinedHost::with(FOLDERS);
+    let host = start_host(FOLDERS);
     let query = |sql: &str| {
-        host.run("SQLDatabase", json!({"connection_string": "sqlite:out/a.db"}), json!({"query": sql}))
+        run_node(&host, "SQLDatabase", json!({"connection_string": "sqlite:out/a.db"}), json!({"query": sql}))
     };
     outputs(query("CREATE TABLE t (id)").await);
     for sql in ["ATTACH 'outside/b.db' AS b", "/**/ vacuum into 'outside/b.db'"] {
@@ -132,7 +137,7 @@ async fn sqlite_opens_no_file_but_its_own() {
     }
     let in_parts = json!({"database_type": "sqlite", "database": "outside/b.db"});
     assert_denied(
-        host.run("AsyncSQLDatabase", in_parts, json!({"query": "SELECT 1"})).await,
+        run_node(&host, "AsyncSQLDatabase", in_parts, json!({"query": "SELECT 1"})).await,
         "policy.file",
         "nodes.write",
     );
@@ -141,9 +146,9 @@ async fn sqlite_opens_no_file_but_its_own() {
 
 #[tokio::test]
 async fn host_without_a_nodes_section_is_open_and_reports_it() {
-    let host = ConfinedHost::with("");
+    let host = start_host("");
     assert_eq!(
-        outputs(host.run("TextReader", json!({}), json!({"file_path": "outside/a.txt"})).await)["text"],
+        outputs(run_node(&host, "TextReader", json!({}), json!({"file_path": "outside/a.txt"})).await)["text"],
         "outside"
     );
     let checked = host.folder.kailash(&["serve", "--check", "--config", "host.toml"]);

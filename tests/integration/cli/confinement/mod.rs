@@ -12,25 +12,16 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use kailash_test_support::process::ChildProcess;
-use reqwest::Method;
+use kailash_test_support::host::HostProcess;
 use serde_json::{Value, json};
 
-use crate::{cli::support::Folder, http_client};
+use crate::cli::support::Folder;
 
 /// The value of the variables `SHOP_TOKEN` and `OTHER_TOKEN` of every host.
 const TOKEN: &str = "t0ken-of-the-host";
 
-/// A host in a folder with `in/a.txt`, `out`, `secrets/token` and `outside/a.txt`. It is killed on drop.
-struct ConfinedHost {
-    child: ChildProcess,
-    folder: Arc<Folder>,
-    url: String,
-    /// The key that requests carry.
-    key: Option<String>,
-}
-
-fn folder(config: &str) -> Arc<Folder> {
+/// Creates a folder with `host.toml`, `in/a.txt`, `out`, `secrets/token` and `outside/a.txt`.
+fn folder(config: &str) -> Folder {
     let folder = Folder::with("host.toml", format!("[host]\ndata = 'data'\n{config}"));
     for name in ["in", "out", "secrets", "outside"] {
         std::fs::create_dir(folder.path(name)).unwrap();
@@ -38,62 +29,20 @@ fn folder(config: &str) -> Arc<Folder> {
     folder.write("in/a.txt", "inside");
     folder.write("outside/a.txt", "outside");
     folder.write("secrets/token", TOKEN);
-    Arc::new(folder)
+    folder
 }
 
-impl ConfinedHost {
-    fn with(config: &str) -> Self {
-        Self::in_folder(folder(config))
-    }
+/// Starts a host in a new [`folder`].
+fn start_host(config: &str) -> HostProcess {
+    let folder = folder(config);
+    let mut command = folder.command(&["serve", "--config", "host.toml", "--listen", "127.0.0.1:0"]);
+    command.env("SHOP_TOKEN", TOKEN).env("OTHER_TOKEN", TOKEN).env("NO_PROXY", "127.0.0.1,localhost");
+    HostProcess::serve(&folder, &command)
+}
 
-    fn in_folder(folder: Arc<Folder>) -> Self {
-        let mut command = folder.command(&["serve", "--config", "host.toml", "--listen", "127.0.0.1:0"]);
-        command.env("SHOP_TOKEN", TOKEN).env("OTHER_TOKEN", TOKEN).env("NO_PROXY", "127.0.0.1,localhost");
-        let (child, url) = ChildProcess::serve(&mut command);
-        Self { child, folder, url, key: None }
-    }
-
-    /// Creates a key with these scopes and uses it for further requests.
-    fn use_key(&mut self, name: &str, scopes: &str) {
-        let output = self.folder.kailash(&["keys", "--data", "data", "add", name, "--scopes", scopes]);
-        self.key = Some(output.out.trim().to_owned());
-    }
-
-    async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> (u16, Value) {
-        let client = http_client::new();
-        let mut request = client.request(method, format!("{}{path}", self.url));
-        if let Some(key) = &self.key {
-            request = request.bearer_auth(key);
-        }
-        if let Some(body) = body {
-            request = request.json(body);
-        }
-        let response = request.send().await.unwrap();
-        let status = response.status().as_u16();
-        let text = response.text().await.unwrap();
-        (status, serde_json::from_str(&text).unwrap_or(Value::String(text)))
-    }
-
-    async fn get(&self, path: &str) -> Value {
-        self.send(Method::GET, path, None).await.1
-    }
-
-    async fn post(&self, path: &str, body: &Value) -> (u16, Value) {
-        self.send(Method::POST, path, Some(body)).await
-    }
-
-    async fn register(&self, name: &str, document: &Value) -> (u16, Value) {
-        self.send(Method::PUT, &format!("/workflows/{name}"), Some(document)).await
-    }
-
-    async fn execute(&self, name: &str, inputs: Value) -> (u16, Value) {
-        self.post(&format!("/workflows/{name}/execute"), &json!({ "inputs": inputs })).await
-    }
-
-    /// Runs one node with these inputs.
-    async fn run(&self, kind: &str, config: Value, inputs: Value) -> (u16, Value) {
-        self.post("/execute", &json!({"workflow": single_node(kind, &config), "inputs": {"n": inputs}})).await
-    }
+/// Runs one node with these inputs.
+async fn run_node(host: &HostProcess, kind: &str, config: Value, inputs: Value) -> (u16, Value) {
+    host.post("/execute", &json!({"workflow": single_node(kind, &config), "inputs": {"n": inputs}})).await
 }
 
 /// Returns a document with the single node `n`.

@@ -4,7 +4,7 @@ use kailash_core::testing::reserve_address;
 use kailash_test_support::wait::Wait;
 use serde_json::{Value, json};
 
-use super::{ConfinedHost, RecordingServer, TOKEN, assert_denied, outputs, single_node};
+use super::{RecordingServer, TOKEN, assert_denied, outputs, run_node, single_node, start_host};
 use crate::http_client;
 
 /// Returns a config for each node type that opens connections, with `endpoint` (`host:port`) as its target.
@@ -32,7 +32,7 @@ fn network_nodes(endpoint: &str) -> Vec<(&'static str, Value)> {
 async fn a_host_that_is_not_listed_gets_no_connection() {
     let listed = RecordingServer::start();
     let other = RecordingServer::start();
-    let host = ConfinedHost::with(&format!(
+    let host = start_host(&format!(
         "[nodes]\nhosts = ['127.0.0.1:{}']\nprivate_addresses = true\nenv = ['SHOP_*']",
         listed.port
     ));
@@ -48,20 +48,22 @@ async fn a_host_that_is_not_listed_gets_no_connection() {
     for (kind, config) in configs {
         assert_denied(host.register("w", &single_node(kind, &config)).await, "policy.host", "nodes.hosts");
     }
-    let get = |url: String| host.run("HTTPRequest", json!({}), json!({"url": url}));
+    let get = |url: String| run_node(&host, "HTTPRequest", json!({}), json!({"url": url}));
     assert_eq!(outputs(get(listed.url("/")).await)["status_code"], 200);
     assert_denied(get(other.url("/")).await, "policy.host", &endpoint);
     assert_denied(get(listed.url(&format!("/to?{}", other.url("/")))).await, "policy.host", &endpoint);
     let pages = json!({"base_url": listed.url(""), "pagination": {"type": "link", "allowed_origins": [other.url("")]}});
     let first = json!({"resource": format!("page/{}", other.port)});
-    assert_denied(host.run("RESTClient", pages, first).await, "policy.host", &endpoint);
+    assert_denied(run_node(&host, "RESTClient", pages, first).await, "policy.host", &endpoint);
     let targets = json!({"targets": [{"address": endpoint}, {"url": other.url("/")}]});
-    let checked = outputs(host.run("HealthCheck", json!({}), targets).await).to_string();
+    let checked = outputs(run_node(&host, "HealthCheck", json!({}), targets).await).to_string();
     assert_eq!(checked.matches("policy.host").count(), 2, "{checked}");
     let services =
         json!({"services": [{"name": "a", "type": "redis", "url": format!("redis://{endpoint}")}]});
     assert!(
-        outputs(host.run("SDKHealthCheck", json!({}), services).await).to_string().contains("nodes.hosts")
+        outputs(run_node(&host, "SDKHealthCheck", json!({}), services).await)
+            .to_string()
+            .contains("nodes.hosts")
     );
     assert_eq!(other.heads(), [""; 0]);
 }
@@ -70,9 +72,13 @@ async fn a_host_that_is_not_listed_gets_no_connection() {
 async fn a_listed_name_is_checked_by_the_address_that_it_resolves_to() {
     let server = RecordingServer::start();
     let endpoint = format!("localhost:{}", server.port);
-    let host = ConfinedHost::with("[nodes]\nhosts = ['*']");
+    let host = start_host("[nodes]\nhosts = ['*']");
     for (kind, config) in network_nodes(&endpoint) {
-        assert_denied(host.run(kind, config, json!({})).await, "policy.address", "nodes.private_addresses");
+        assert_denied(
+            run_node(&host, kind, config, json!({})).await,
+            "policy.address",
+            "nodes.private_addresses",
+        );
     }
     assert_denied(
         host.register("w", &single_node("HTTPRequest", &json!({"url": server.url("/")}))).await,
@@ -80,8 +86,8 @@ async fn a_listed_name_is_checked_by_the_address_that_it_resolves_to() {
         "private",
     );
     assert_eq!(server.heads(), [""; 0]);
-    let host = ConfinedHost::with("[nodes]\nhosts = ['localhost']\nprivate_addresses = true");
-    outputs(host.run("HTTPRequest", json!({"url": format!("http://{endpoint}/")}), json!({})).await);
+    let host = start_host("[nodes]\nhosts = ['localhost']\nprivate_addresses = true");
+    outputs(run_node(&host, "HTTPRequest", json!({"url": format!("http://{endpoint}/")}), json!({})).await);
     assert_eq!(server.heads().len(), 1);
 }
 
@@ -89,11 +95,11 @@ async fn a_listed_name_is_checked_by_the_address_that_it_resolves_to() {
 async fn requests_go_through_the_proxy_of_the_section() {
     let proxy = RecordingServer::start();
     let server = RecordingServer::start();
-    let host = ConfinedHost::with(&format!("[nodes]\nhosts = ['localhost']\nproxy = '{}'", proxy.url("")));
+    let host = start_host(&format!("[nodes]\nhosts = ['localhost']\nproxy = '{}'", proxy.url("")));
     let url = format!("http://localhost:{}/a", server.port);
-    outputs(host.run("HTTPRequest", json!({}), json!({"url": url})).await);
+    outputs(run_node(&host, "HTTPRequest", json!({}), json!({"url": url})).await);
     assert_denied(
-        host.run("HTTPRequest", json!({}), json!({"url": server.url("/")})).await,
+        run_node(&host, "HTTPRequest", json!({}), json!({"url": server.url("/")})).await,
         "policy.host",
         "nodes.hosts",
     );
@@ -104,11 +110,11 @@ async fn requests_go_through_the_proxy_of_the_section() {
 #[tokio::test]
 async fn references_name_only_listed_variables_and_files() {
     let server = RecordingServer::start();
-    let host = ConfinedHost::with(
+    let host = start_host(
         "[nodes]\nhosts = ['127.0.0.1']\nprivate_addresses = true\nread = ['in']\nenv = ['SHOP_*']\nsecret_files = ['secrets']",
     );
     let send = |secret: &str| {
-        host.run("HTTPRequest", json!({"url": server.url("/"), "auth": {"bearer": secret}}), json!({}))
+        run_node(&host, "HTTPRequest", json!({"url": server.url("/"), "auth": {"bearer": secret}}), json!({}))
     };
     outputs(send("env:SHOP_TOKEN").await);
     outputs(send("file:secrets/token").await);
@@ -122,7 +128,7 @@ async fn references_name_only_listed_variables_and_files() {
 #[tokio::test]
 async fn a_flow_listens_and_replies_only_on_a_listed_address() {
     let port = reserve_address().port();
-    let host = ConfinedHost::with(&format!("[nodes]\nlisten = ['127.0.0.1:{port}']"));
+    let host = start_host(&format!("[nodes]\nlisten = ['127.0.0.1:{port}']"));
     for kind in ["Gateway", "HTTPRequests"] {
         assert_denied(
             host.register("w", &single_node(kind, &json!({"listen": "127.0.0.1:0"}))).await,

@@ -4,22 +4,22 @@ use kailash_test_support::{redis::RedisServer, wait::Wait};
 use reqwest::Method;
 use serde_json::json;
 
-use super::{ConfinedHost, RecordingServer, assert_denied, folder, outputs, single_node};
+use super::{RecordingServer, assert_denied, folder, outputs, run_node, single_node, start_host};
 use crate::cli::{redis::WorkerProcess, support::CommandOutput};
 
 #[tokio::test]
 async fn migrations_must_be_listed_under_a_policy() {
     let document = single_node("EdgeMigration", &json!({"operation": "get_metrics"}));
-    let host = ConfinedHost::with("[nodes]");
+    let host = start_host("[nodes]");
     assert_denied(host.register("w", &document).await, "policy.type", "`EdgeMigration` is not listed");
-    let host = ConfinedHost::with("[nodes]\ntypes = ['EdgeMigration']");
+    let host = start_host("[nodes]\ntypes = ['EdgeMigration']");
     assert_eq!(host.register("w", &document).await.0, 201);
 }
 
 #[tokio::test]
 async fn programs_interpreters_and_code_of_nodes_must_be_listed() {
     let program = |name: &str| single_node("Program", &json!({"command": [name, "-c", "true"]}));
-    let host = ConfinedHost::with("[nodes]\nprograms = ['sh']\nread = ['in']");
+    let host = start_host("[nodes]\nprograms = ['sh']\nread = ['in']");
     assert_denied(host.register("w", &program("sh")).await, "policy.type", "`Program` is not listed");
     for (config, code, part) in [
         (json!({"path": "outside"}), "policy.file", "nodes.read"),
@@ -30,15 +30,14 @@ async fn programs_interpreters_and_code_of_nodes_must_be_listed() {
     ] {
         assert_denied(host.register("w", &single_node("Python", &config)).await, code, part);
     }
-    let host = ConfinedHost::with("[nodes]\nprograms = ['sh']\ntypes = ['Program']");
+    let host = start_host("[nodes]\nprograms = ['sh']\ntypes = ['Program']");
     assert_denied(host.register("w", &program("env")).await, "policy.program", "nodes.programs");
     assert_eq!(host.register("w", &program("sh")).await.0, 201);
 }
 
 #[tokio::test]
 async fn unlisted_type_is_rejected_at_any_nesting_level() {
-    let host =
-        ConfinedHost::with("[nodes]\ntypes = ['Expression', 'WorkflowNode', 'ForEach', 'SagaCoordinator']");
+    let host = start_host("[nodes]\ntypes = ['Expression', 'WorkflowNode', 'ForEach', 'SagaCoordinator']");
     let saga = |action| single_node("SagaCoordinator", &json!({"steps": [{"id": "a", "action": action}]}));
     let config = json!({"code": "result = 1"});
     let python = single_node("PythonCode", &config);
@@ -63,10 +62,10 @@ async fn unlisted_type_is_rejected_at_any_nesting_level() {
 
 #[tokio::test]
 async fn python_obeys_the_sandbox_and_the_limits() {
-    let host = ConfinedHost::with(
+    let host = start_host(
         "[nodes]\nenv = ['SHOP_TOKEN']\n[nodes.python]\nmax_processes = 1\nmemory_mb = 200\ntimeout_s = 2",
     );
-    let run = |code: &str| host.run("PythonCode", json!({"code": code, "timeout": 600}), json!({}));
+    let run = |code: &str| run_node(&host, "PythonCode", json!({"code": code, "timeout": 600}), json!({}));
     let trusted = json!({"code": "result = 1", "sandbox_mode": "trusted"});
     assert_denied(
         host.register("w", &single_node("PythonCode", &trusted)).await,
@@ -83,13 +82,13 @@ async fn python_obeys_the_sandbox_and_the_limits() {
         slow["code"] == "python.timeout" && slow.to_string().contains("nodes.python.timeout_s"),
         "{slow}"
     );
-    let host = ConfinedHost::with("[nodes]\ntrusted_python = true");
-    assert_eq!(outputs(host.run("PythonCode", trusted, json!({})).await)["result"], 1);
+    let host = start_host("[nodes]\ntrusted_python = true");
+    assert_eq!(outputs(run_node(&host, "PythonCode", trusted, json!({})).await)["result"], 1);
 }
 
 #[tokio::test]
 async fn flows_are_confined_in_isolated_processes_too() {
-    let host = ConfinedHost::with("folder = 'out'\n[nodes]\nwrite = ['out']");
+    let host = start_host("folder = 'out'\n[nodes]\nwrite = ['out']");
     let ticks = json!({"format": "1.0", "nodes": {
         "tick": {"type": "Timer", "config": {"every": 0.01}}, "log": {"type": "JSONLinesLog"},
     }, "connections": [{"from": "tick.ticks", "to": "log.data", "stream": true}]});
@@ -103,7 +102,7 @@ async fn flows_are_confined_in_isolated_processes_too() {
                 true => host.folder.path("out").join(log).exists(),
                 false => state.contains("nodes.write"),
             };
-            let wait = Wait::new(&name).logs(|| host.child.log());
+            let wait = Wait::new(&name).logs(|| host.log());
             while !is_done(&state) {
                 wait.pause(&state).await;
                 state = host.get(&path).await.to_string();

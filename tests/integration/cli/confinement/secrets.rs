@@ -1,17 +1,15 @@
 //! Secrets are sent only to their origin, and are masked in responses and logs.
 
-use std::sync::Arc;
-
 use serde_json::json;
 
-use super::{ConfinedHost, RecordingServer, TOKEN, assert_denied, outputs, single_node};
+use super::{RecordingServer, TOKEN, assert_denied, outputs, run_node, single_node, start_host};
 use crate::cli::support::Folder;
 
 #[tokio::test]
 async fn secret_is_sent_only_to_the_origin_in_the_config() {
     let home = RecordingServer::start();
     let other = RecordingServer::start();
-    let host = ConfinedHost::with("");
+    let host = start_host("");
     let auth = json!({"bearer": "env:SHOP_TOKEN"});
     let bound = json!({"url": home.url("/"), "auth": auth, "headers": {"X-Auth-Token": TOKEN}});
     let socket = |server: &RecordingServer| server.url("/").replace("http", "ws");
@@ -21,7 +19,11 @@ async fn secret_is_sent_only_to_the_origin_in_the_config() {
         ("HTTPRequest", json!({"auth": auth}), other.url("/")),
         ("WebSocket", json!({"url": socket(&home), "auth": auth}), socket(&other)),
     ] {
-        assert_denied(host.run(kind, config, json!({"url": url})).await, "http.auth.origin", &other.url(""));
+        assert_denied(
+            run_node(&host, kind, config, json!({"url": url})).await,
+            "http.auth.origin",
+            &other.url(""),
+        );
     }
     let connected = json!({"format": "1.0", "nodes": {
         "t": {"type": "Template", "config": {"template": other.url("/")}}, "n": {"type": "HTTPRequest", "config": bound},
@@ -34,10 +36,11 @@ async fn secret_is_sent_only_to_the_origin_in_the_config() {
     let first = format!("page/{}", other.port);
     let pages =
         json!({"base_url": home.url(""), "auth": auth, "resource": first, "pagination": {"type": "link"}});
-    assert_denied(host.run("RESTClient", pages, json!({})).await, "http.origin", &other.url(""));
+    assert_denied(run_node(&host, "RESTClient", pages, json!({})).await, "http.origin", &other.url(""));
     assert_eq!(other.heads(), [""; 0]);
     outputs(
-        host.run("HTTPRequest", bound, json!({"url": home.url(&format!("/to?{}", other.url("/")))})).await,
+        run_node(&host, "HTTPRequest", bound, json!({"url": home.url(&format!("/to?{}", other.url("/")))}))
+            .await,
     );
     assert_eq!(home.heads().last().unwrap().matches(TOKEN).count(), 2);
     assert!(matches!(other.heads().as_slice(), [head] if !head.contains(TOKEN)), "{:?}", other.heads());
@@ -46,7 +49,7 @@ async fn secret_is_sent_only_to_the_origin_in_the_config() {
 #[tokio::test]
 async fn literal_secrets_are_reported_and_masked_and_still_work() {
     let server = RecordingServer::start();
-    let host = ConfinedHost::with("");
+    let mut host = start_host("");
     let url = server.url("/?api_key=hunter1").replace("//", "//ada:hunter2@");
     let config =
         json!({"url": url, "headers": {"Cookie": "hunter3", "X-Auth-Token": "hunter4", "Accept": "*/*"}});
@@ -56,12 +59,12 @@ async fn literal_secrets_are_reported_and_masked_and_still_work() {
     assert_eq!(host.register("declared", &declared).await.0, 201);
     let (status, registered) = host.register("w", &single_node("HTTPRequest", &config)).await;
     assert_eq!((status, registered["warnings"].as_array().unwrap().len()), (201, 3), "{registered}");
-    let folder = Arc::clone(&host.folder);
-    drop(host);
-    let host = ConfinedHost::in_folder(folder);
+    host.kill_and_wait();
+    let first_log_size = host.log_size();
+    host.restart();
     assert_eq!(outputs(host.execute("w", json!({})).await)["response"]["url"], server.url("/?api_key=***"));
     assert!(["hunter1", "hunter3", "hunter4"].iter().all(|secret| server.heads()[0].contains(secret)));
-    let mut responses = vec![registered.to_string(), host.child.log()];
+    let mut responses = vec![registered.to_string(), host.log_since(first_log_size)];
     for name in ["w", "declared"] {
         for part in ["", "/schema", "/graph", "/versions"] {
             responses.push(host.get(&format!("/workflows/{name}{part}")).await.to_string());
@@ -84,7 +87,7 @@ async fn literal_secrets_are_reported_and_masked_and_still_work() {
 #[tokio::test]
 async fn a_masked_document_is_not_registered_again() {
     let server = RecordingServer::start();
-    let host = ConfinedHost::with("");
+    let host = start_host("");
     let url = server.url("/").replace("//", "//ada:hunter2@");
     let request = single_node("HTTPRequest", &json!({"url": url}));
     for document in [

@@ -2,7 +2,11 @@
 
 use std::{net::TcpListener, os::unix::fs::PermissionsExt, process::Stdio};
 
-use kailash_test_support::process::{ChildProcess, KillOnDrop, signal};
+use kailash_test_support::{
+    host::HostProcess,
+    process::{KillOnDrop, signal},
+    wait::block_until,
+};
 use serde_json::{Value as Json, json};
 
 use super::{EdgeFolder, assert_fails, output_of};
@@ -58,7 +62,8 @@ fn commands_reach_a_running_device_that_requires_keys_and_outlive_its_crash() {
     // The path of the socket does not fit into a socket address.
     let site = EdgeFolder { data: "long-".repeat(30), ..EdgeFolder::new() };
     assert_eq!(site.folder.kailash(&["keys", "--data", &site.data, "add", "client"]).code, 0);
-    let (device, url) = site.start(&["serve", "-h", "localhost"]);
+    let device = site.start(&["serve", "-h", "localhost"]);
+    let url = device.url.clone();
     assert_fails(&site.folder.kailash(&["data", "status", "--url", &url]), 2, "key.none");
     let socket = site.folder.path(&site.data).join("control.sock");
     assert_eq!(socket.metadata().unwrap().permissions().mode() & 0o777, 0o600);
@@ -70,10 +75,10 @@ fn commands_reach_a_running_device_that_requires_keys_and_outlive_its_crash() {
 
     let status = site.json(&["status"]);
     assert_eq!((&status["running"], &status["stored_results"]), (&json!(false), &json!(3)));
-    let (mut device, _) = site.start(&["start"]);
+    let device = site.start(&["start"]);
     assert_eq!(site.json(&["status"])["running"], true);
-    device.signal("-TERM");
-    assert!(device.wait().unwrap().success() && !socket.exists());
+    device.stop_blocking();
+    assert!(!socket.exists());
 }
 
 #[test]
@@ -97,10 +102,12 @@ fn start_waits_for_a_command_and_reading_resumes_nothing() {
     site.json(&["cache", "valve.json"]);
     let command = KillOnDrop(site.command(&["run", "valve"]).stdout(Stdio::null()).spawn().unwrap());
     let request = service.accept().unwrap();
-    let mut device = ChildProcess::start(&mut site.command(&["start", "-p", "0"]));
-    device.expect_line("waiting for the process");
+    let mut device = HostProcess::spawn(&site.folder, &site.command(&["start", "-p", "0"]));
+    let is_waiting = || device.log().lines().any(|line| line.starts_with("waiting for the process"));
+    block_until("the device waits for the command", is_waiting);
     drop(request);
-    let url = device.expect_line("kailash serves ");
+    device.block_until_serving();
+    let url = device.url.clone();
     drop(command);
 
     let added = site.folder.kailash(&[

@@ -1,6 +1,6 @@
 //! `kailash edge enrol` and `sync`, against a hub.
 
-use kailash_test_support::process::ChildProcess;
+use kailash_test_support::host::HostProcess;
 use serde_json::json;
 
 use super::{EdgeFolder, assert_fails, output_of};
@@ -10,17 +10,13 @@ fn enrolled_device_syncs_and_sends_rejected_results_again_on_request() {
     let site = EdgeFolder::new();
     let serve = |max_result_kb: &str| {
         let setting = format!("devices.max_result_kb={max_result_kb}");
-        ChildProcess::serve(&mut site.folder.command(&[
-            "serve",
-            "--data",
-            "hub",
-            "--listen",
-            "127.0.0.1:0",
-            "--set",
-            &setting,
-        ]))
+        HostProcess::serve(
+            &site.folder,
+            &site.folder.command(&["serve", "--data", "hub", "--listen", "127.0.0.1:0", "--set", &setting]),
+        )
     };
-    let (hub, url) = serve("1");
+    let hub = serve("1");
+    let url = hub.url.clone();
     let code = output_of(&mut site.folder.command(&["hub", "code", "press", "--url", &url, "--json"])).json();
     let code = code["code"].as_str().unwrap();
     assert_fails(&site.edge(&["enrol", &url, "wrong"]), 2, "hub.denied");
@@ -46,7 +42,8 @@ fn enrolled_device_syncs_and_sends_rejected_results_again_on_request() {
     );
     drop(hub);
 
-    let (_hub, url) = serve("1024");
+    let hub = serve("1024");
+    let url = hub.url.clone();
     let _device = site.start(&["start", "--cloud-url", &url, "--set", "auto_sync=false"]);
     assert_fails(&site.edge(&["sync", "-u", &site.closing_url]), 1, "cannot change `cloud_url`");
     assert_eq!(site.json(&["sync", "-u", &url, "--retry-rejected"])["results"]["synced"], 1);

@@ -7,7 +7,7 @@ mod models;
 
 use std::{net::TcpListener, process::Command};
 
-use kailash_test_support::process::ChildProcess;
+use kailash_test_support::host::HostProcess;
 use serde_json::{Value as Json, json};
 
 use crate::cli::support::{CommandOutput, Folder};
@@ -53,9 +53,9 @@ impl EdgeFolder {
         output.json()
     }
 
-    /// Starts a device on a free port, and returns it with its URL.
-    fn start(&self, arguments: &[&str]) -> (ChildProcess, String) {
-        ChildProcess::serve(&mut self.command(&[arguments, &["-p", "0"]].concat()))
+    /// Starts a device on a free port.
+    fn start(&self, arguments: &[&str]) -> HostProcess {
+        HostProcess::serve(&self.folder, &self.command(&[arguments, &["-p", "0"]].concat()))
     }
 }
 

@@ -5,7 +5,7 @@ use std::{
     net::TcpListener,
 };
 
-use kailash_test_support::process::ChildProcess;
+use kailash_test_support::host::HostProcess;
 use serde_json::json;
 
 use super::{EdgeFolder, assert_fails, output_of};
@@ -99,10 +99,9 @@ async fn stopped_device_unloads_its_model() {
     site.folder.write("ask.json", json!({ "name": "ask", "stages": [stage] }).to_string());
     let mut start = site.command(&["start", "-p", "0"]);
     start.env("FLOWMASON_LLM_BASE_URL", &ollama.url).env("FLOWMASON_LLM_MODEL", MODEL);
-    let (mut device, _) = ChildProcess::serve(&mut start);
+    let device = HostProcess::serve(&site.folder, &start);
     site.json(&["cache", "ask.json"]);
     site.json(&["run", "ask"]);
-    device.signal("-TERM");
-    assert!(device.wait().unwrap().success());
+    device.stop_blocking();
     assert_eq!(ollama.requests().last().unwrap().body["keep_alive"], 0);
 }

@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kailash_test_support::{certificates::openssl, process::ChildProcess};
+use kailash_test_support::{certificates::openssl, host::HostProcess};
 use serde_json::json;
 use tokio_rustls::rustls::{
     ServerConfig, ServerConnection, StreamOwned,
@@ -101,7 +101,8 @@ async fn delivered_paths(scheme: &'static str, trusted: &str, settings: &[&str])
         serve.args(["--set", setting]);
     }
     serve.env("OTEL_BSP_SCHEDULE_DELAY", "200").env("OTEL_METRIC_EXPORT_INTERVAL", "1000");
-    let (_host, url) = ChildProcess::serve(&mut serve);
+    let host = HostProcess::serve(&folder, &serve);
+    let url = host.url.clone();
 
     let slow =
         json!({"operation": "record_metric", "edge_node": "press", "metric_type": "latency", "value": 3});

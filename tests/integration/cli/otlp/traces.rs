@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kailash_test_support::{
+    host::{HostProcess, SERVE},
     otlp::{ExportRequest, ExportedSpan, collector},
-    process::{ChildProcess, SERVE},
     redis::RedisServer,
 };
 use serde_json::json;
@@ -33,7 +33,8 @@ async fn worker_spans_belong_to_the_trace_of_the_caller() {
     let (url, received) = collector();
     let worker = WorkerProcess::start(&folder, &redis, &["--otlp-endpoint", &url, "--service-name", "far"]);
     let settings = [format!("telemetry.otlp_endpoint={url}"), "telemetry.service_name=near".to_owned()];
-    let (host, host_url) = start_host(&folder, &redis, &settings);
+    let host = start_host(&folder, &redis, &settings);
+    let host_url = host.url.clone();
     let workflow = json!({"format": "1.0", "name": "share", "on_failure": "continue", "nodes": {
         "one": {"type": "Sort", "config": {"data": ["hunter2", "hunter1"]}},
         "two": {"type": "Sort"},
@@ -105,7 +106,7 @@ async fn the_standard_variables_name_the_collector() {
         let mut command = folder.command(&SERVE);
         command.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("{url}/otlp"));
         command.envs(traces_path.map(|path| ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", format!("{url}{path}"))));
-        let mut host = ChildProcess::start(&mut command);
+        let mut host = HostProcess::spawn(&folder, &command);
         let workflow =
             json!({"format": "1.0", "nodes": {"a": {"type": "Expression", "config": {"expression": "1"}}}});
         host.api().await.post("/execute", json!({ "workflow": workflow })).await;

@@ -12,7 +12,10 @@ use super::{
     client::{DeviceClient, pipeline},
     relay::Relay,
 };
-use crate::faults::{edge_data::scenario::succeeds, harness::HostProcess};
+use crate::faults::{
+    edge_data::scenario::succeeds,
+    harness::{self, HostProcess},
+};
 
 /// The name of the device at the hub.
 pub(super) const DEVICE: &str = "press";
@@ -33,8 +36,8 @@ impl DeviceScenario {
     /// otherwise.
     pub(super) async fn prepare(device_settings: &[&str]) -> Self {
         let root = tempfile::tempdir().unwrap();
-        let mut hub = HostProcess::hub(root.path());
-        let mut device = HostProcess::device(root.path());
+        let mut hub = harness::hub(root.path());
+        let mut device = harness::device(root.path());
         let model_server = format!("llm.base_url={}", start_absent_model_server().await);
         hub.settings.push(model_server.clone());
         device.settings.extend([model_server, "edge.auto_sync=false".into()]);

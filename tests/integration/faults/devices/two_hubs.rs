@@ -14,7 +14,10 @@ use super::{
     scenario::{DeviceScenario, wait_until_ready},
 };
 use crate::{
-    faults::{edge_data::scenario::succeeds, harness::HostProcess},
+    faults::{
+        edge_data::scenario::succeeds,
+        harness::{self, HostProcess},
+    },
     http_client, repository,
 };
 
@@ -25,7 +28,7 @@ async fn start(hub: &mut HostProcess) {
 }
 
 async fn start_hubs(root: &Path, database: &TestServer) -> [HostProcess; 2] {
-    let mut hubs = ["a", "b"].map(|name| HostProcess::hub(&root.join(name)));
+    let mut hubs = ["a", "b"].map(|name| harness::hub(&root.join(name)));
     for (index, hub) in hubs.iter_mut().enumerate() {
         let address = hub.data.with_file_name("address");
         let mut url: reqwest::Url = database.address("postgres").parse().unwrap();

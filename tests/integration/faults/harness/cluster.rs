@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
-use super::{FaultyLinks, HostProcess, Launcher};
+use super::{FaultyLinks, HostProcess, Launcher, host};
 use crate::http_client;
 
 /// A cluster of hosts. edge-1 bootstraps it and the others join.
@@ -75,7 +75,7 @@ impl TestCluster {
         }
         self.proxies.push(proxy);
         host_settings.extend(settings.iter().map(|setting| (*setting).to_owned()));
-        self.hosts.push(HostProcess::new(self.root.path(), &name, host_settings, launcher));
+        self.hosts.push(host::named(self.root.path(), &name, host_settings, launcher));
         index
     }
 

@@ -8,5 +8,6 @@ mod process;
 
 pub(crate) use clients::{REQUEST_TIMEOUT, Workload};
 pub(crate) use cluster::TestCluster;
-pub(crate) use host::{HostProcess, Launcher};
+pub(crate) use host::{device, hub, standalone};
+pub(crate) use kailash_test_support::host::{HostProcess, Launcher};
 pub(crate) use links::{FaultyLinks, LinkFault};

@@ -1,25 +1,10 @@
-//! Signals to processes, and their state and sockets from `/proc`.
+//! Finds the process that owns a connection, in `/proc`.
 
 use std::{
     collections::BTreeMap,
     fs::{self, File},
     io::{BufRead, BufReader},
 };
-
-use rustix::process::{Pid, Signal, kill_process};
-
-/// Sends a signal to a process of the test.
-pub(crate) fn signal(pid: u32, signal: Signal) {
-    let pid = Pid::from_raw(i32::try_from(pid).unwrap()).unwrap();
-    kill_process(pid, signal).unwrap();
-}
-
-/// Returns the state of a process: `T` if it is stopped.
-pub(crate) fn state(pid: u32) -> char {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
-    let (_, rest) = stat.rsplit_once(") ").unwrap();
-    rest.chars().next().unwrap()
-}
 
 /// Returns the index of the host whose process owns the loopback connection from `port` to `remote_port`.
 pub(super) fn connection_owner(port: u16, remote_port: u16, pids: &BTreeMap<u32, usize>) -> Option<usize> {

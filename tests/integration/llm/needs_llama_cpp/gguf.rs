@@ -18,7 +18,7 @@ use kailash_nodes::{
     ServiceOptions,
     policy::{NodePolicy, PolicySettings},
 };
-use kailash_test_support::{process::ChildProcess, wait::block_until};
+use kailash_test_support::{host::HostProcess, wait::block_until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
@@ -163,7 +163,7 @@ fn server_ends_with_a_run_and_with_a_killed_device() {
         command
     };
     let mut start = command("edge -d data start -p 0 --set llm.n_threads=1 -m");
-    let (mut device, _) = ChildProcess::serve(start.arg(site.0.path("stories.gguf")));
+    let mut device = HostProcess::serve(&site.0, start.arg(site.0.path("stories.gguf")));
     for line in ["run workflow.json", "edge -d data cache ask.json", "edge -d data run ask"] {
         let output = CommandOutput::from_output(command(line).output().unwrap());
         assert_eq!(output.code, 0, "{output:?}");

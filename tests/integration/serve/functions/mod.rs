@@ -8,7 +8,7 @@ use std::{path::Path, process::Command};
 
 use kailash::artifact::ArtifactHash;
 use kailash_host_api::testing::{
-    ClusterMember,
+    TestServer,
     functions::{invoke, send, wait_for},
     start_three,
 };
@@ -16,9 +16,9 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 /// Runs `kailash fn` in `folder`, with `arguments` separated by spaces. Returns the exit status, stdout and stderr.
-fn command(host: &ClusterMember, folder: &Path, arguments: &str) -> (i32, String, String) {
+fn command(host: &TestServer, folder: &Path, arguments: &str) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kailash"));
-    command.current_dir(folder).env("KAILASH_URL", &host.http).arg("fn").args(arguments.split(' '));
+    command.current_dir(folder).env("KAILASH_URL", host.url("")).arg("fn").args(arguments.split(' '));
     let output = tokio::task::block_in_place(|| command.output()).unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap().trim().to_owned();
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
@@ -75,11 +75,10 @@ async fn check_quick_start(file: &str, code: &str) {
 }
 
 /// Damages an artifact that is no code on two of three hosts, and downloads it from one of those.
-async fn check_repair_of_artifacts(hosts: &[ClusterMember], data: &Path) {
+async fn check_repair_of_artifacts(hosts: &[TestServer], data: &Path) {
     let content = "weights ".repeat(40_000);
     let hash = ArtifactHash::of(content.as_bytes());
-    let request =
-        |method, host: &ClusterMember| host.client.request(method, format!("{}/artifacts/{hash}", host.http));
+    let request = |method, host: &TestServer| host.request(method, &format!("/artifacts/{hash}"));
     for host in hosts {
         assert_eq!(
             request(Method::GET, host).send().await.unwrap().status(),

@@ -6,7 +6,7 @@ use kailash_host_devices::hub::{CodeRequest, DeviceQuery, DeviceStatus, NewDevic
 
 use crate::tests::hub::{
     simulated_device::SimulatedDevice,
-    support::{Backend, TestHub, code, request},
+    support::{Backend, HubScenario, code, request},
 };
 
 on_both_databases!(
@@ -16,7 +16,7 @@ on_both_databases!(
 );
 
 async fn code_enrols_once_and_expires(backend: Backend) {
-    let mut hub = TestHub::start(backend, &["devices.key_days=30"]).await;
+    let mut hub = HubScenario::start(backend, &["devices.key_days=30"]).await;
     let replaced =
         hub.create_code(request(&value!({"name": "pi", "labels": {"site": "oslo"}}))).await.unwrap();
     let valid = hub.create_code(CodeRequest::named("pi")).await.unwrap();
@@ -48,7 +48,7 @@ async fn code_enrols_once_and_expires(backend: Backend) {
 }
 
 async fn key_stops_working_when_it_is_revoked_replaced_or_expired(backend: Backend) {
-    let hub = TestHub::start(backend, &[]).await;
+    let hub = HubScenario::start(backend, &[]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     let other = SimulatedDevice::add(&hub, "other").await;
     device.run(0..3);
@@ -77,7 +77,7 @@ async fn key_stops_working_when_it_is_revoked_replaced_or_expired(backend: Backe
 }
 
 async fn devices_are_listed_changed_and_removed(backend: Backend) {
-    let hub = TestHub::start(backend, &[]).await;
+    let hub = HubScenario::start(backend, &[]).await;
     for (name, site) in [("a", "oslo"), ("b", "Oslo"), ("c", "oslo"), ("d", "oslo-2"), ("e", "oslo")] {
         hub.add_device(request(&value!({"name": name, "labels": {"site": site, "home-site": "oslo"}})))
             .await

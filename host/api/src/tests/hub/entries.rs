@@ -8,7 +8,7 @@ use kailash_edge::{
 
 use crate::tests::hub::{
     simulated_device::SimulatedDevice,
-    support::{Backend, TestHub, code, pipeline},
+    support::{Backend, HubScenario, code, pipeline},
 };
 
 on_both_databases!(
@@ -24,7 +24,7 @@ fn edited(greeting: &str) -> Value {
 }
 
 async fn entries_travel_both_ways_for_one_device_only(backend: Backend) {
-    let mut hub = TestHub::start(backend, &[]).await;
+    let mut hub = HubScenario::start(backend, &[]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     let mut other = SimulatedDevice::add(&hub, "other").await;
     other.sync(&hub).await.unwrap();
@@ -58,7 +58,7 @@ async fn entries_travel_both_ways_for_one_device_only(backend: Backend) {
 }
 
 async fn edit_on_the_device_stays_or_becomes_a_conflict(backend: Backend) {
-    let hub = TestHub::start(backend, &[]).await;
+    let hub = HubScenario::start(backend, &[]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     hub.release("greet", "hello").await;
     device.sync(&hub).await.unwrap();
@@ -90,7 +90,7 @@ async fn edit_on_the_device_stays_or_becomes_a_conflict(backend: Backend) {
 }
 
 async fn restored_hub_gets_its_entries_back_from_the_device(backend: Backend) {
-    let mut hub = TestHub::start(backend, &[]).await;
+    let mut hub = HubScenario::start(backend, &[]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     hub.set_entry("pi", "settings/a", value!(1)).await.unwrap();
     device.sync(&hub).await.unwrap();
@@ -110,7 +110,7 @@ async fn restored_hub_gets_its_entries_back_from_the_device(backend: Backend) {
 }
 
 async fn device_returns_to_its_assigned_pipelines_after_a_deletion_and_a_restore(backend: Backend) {
-    let mut hub = TestHub::start(backend, &[]).await;
+    let mut hub = HubScenario::start(backend, &[]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     hub.release("greet", "hello").await;
     hub.release("removed", "bye").await;
@@ -134,7 +134,7 @@ async fn device_returns_to_its_assigned_pipelines_after_a_deletion_and_a_restore
 }
 
 async fn device_cannot_store_more_than_the_limit(backend: Backend) {
-    let mut hub = TestHub::start(backend, &["devices.max_entries_mb=1"]).await;
+    let mut hub = HubScenario::start(backend, &["devices.max_entries_mb=1"]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     for index in 0..10 {
         device.set(&format!("state/{index}"), "x".repeat(300_000).into()).await;
@@ -154,7 +154,7 @@ async fn device_cannot_store_more_than_the_limit(backend: Backend) {
 
 #[tokio::test]
 async fn pages_of_entries_and_conflicts_are_bounded_by_the_memory_of_their_values() {
-    let hub = TestHub::start(Backend::Sqlite, &[]).await;
+    let hub = HubScenario::start(Backend::Sqlite, &[]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     for (key, lists) in [("state/a", 140_000), ("state/b", 1)] {
         device.set(key, value!(1)).await;
@@ -172,7 +172,7 @@ async fn pages_of_entries_and_conflicts_are_bounded_by_the_memory_of_their_value
 
 #[tokio::test]
 async fn deleted_entries_are_collected_and_stay_deleted_after_a_restore() {
-    let mut hub = TestHub::start(Backend::Sqlite, &[]).await;
+    let mut hub = HubScenario::start(Backend::Sqlite, &[]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     device.set("state/0", value!(1)).await;
     device.sync(&hub).await.unwrap();

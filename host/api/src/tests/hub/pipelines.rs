@@ -5,7 +5,7 @@ use kailash_host_devices::hub::{DeviceQuery, DraftError, PipelineDraft, TestRequ
 
 use crate::tests::hub::{
     simulated_device::SimulatedDevice,
-    support::{Backend, TestHub, code, pipeline, request},
+    support::{Backend, HubScenario, code, pipeline, request},
 };
 
 on_both_databases!(
@@ -23,7 +23,7 @@ fn draft(greeting: &str, base_version: u32) -> PipelineDraft {
 }
 
 async fn second_editor_of_a_version_gets_a_conflict(backend: Backend) {
-    let hub = TestHub::start(backend, &[]).await;
+    let hub = HubScenario::start(backend, &[]).await;
     assert_eq!(hub.put_pipeline("greet", draft("hello", 0)).await.unwrap().version, 1);
     let edits = tokio::join!(
         hub.put_pipeline("greet", draft("hei", 1)),
@@ -57,7 +57,7 @@ async fn second_editor_of_a_version_gets_a_conflict(backend: Backend) {
 }
 
 async fn only_a_tested_version_is_published_and_can_be_rolled_back(backend: Backend) {
-    let mut hub = TestHub::start(backend, &[]).await;
+    let mut hub = HubScenario::start(backend, &[]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     hub.release("greet", "hello").await;
     assert_eq!(code(hub.rollback("greet").await), "hub.rollback");
@@ -91,7 +91,7 @@ async fn only_a_tested_version_is_published_and_can_be_rolled_back(backend: Back
 }
 
 async fn devices_get_what_is_assigned_to_them(backend: Backend) {
-    let hub = TestHub::start(backend, &[]).await;
+    let hub = HubScenario::start(backend, &[]).await;
     let mut north = SimulatedDevice::add(&hub, "north").await;
     let mut south = SimulatedDevice::add(&hub, "south").await;
     hub.release("greet", "hello").await;
@@ -127,7 +127,7 @@ async fn devices_get_what_is_assigned_to_them(backend: Backend) {
 }
 
 async fn test_run_reads_the_settings_of_one_device(backend: Backend) {
-    let hub = TestHub::start(backend, &[]).await;
+    let hub = HubScenario::start(backend, &[]).await;
     for (device, key) in [("a", "settings/OTHER"), ("b", "settings/WORD"), ("c", "settings/WORD")] {
         SimulatedDevice::add(&hub, device).await;
         hub.set_entry(device, key, device.into()).await.unwrap();
@@ -144,7 +144,7 @@ async fn test_run_reads_the_settings_of_one_device(backend: Backend) {
 }
 
 async fn unreadable_row_hides_no_other_and_devices_keep_their_version(backend: Backend) {
-    let hub = TestHub::start(backend, &[]).await;
+    let hub = HubScenario::start(backend, &[]).await;
     SimulatedDevice::add(&hub, "north").await;
     let mut south = SimulatedDevice::add(&hub, "south").await;
     let names = ["bad-content", "bad-target", "intact"];

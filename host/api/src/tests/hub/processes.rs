@@ -6,12 +6,12 @@ mod needs_postgres {
 
     use crate::tests::hub::{
         simulated_device::SimulatedDevice,
-        support::{Backend, TestHub},
+        support::{Backend, HubScenario},
     };
 
-    async fn start_two() -> [TestHub; 2] {
-        let first = TestHub::start(Backend::Postgres, &[]).await;
-        [TestHub::start_at(first.address.clone(), &[]).await, first]
+    async fn start_two() -> [HubScenario; 2] {
+        let first = HubScenario::start(Backend::Postgres, &[]).await;
+        [HubScenario::start_at(first.address.clone(), &[]).await, first]
     }
 
     #[tokio::test]

@@ -9,7 +9,7 @@ use kailash_host_devices::{
 
 use crate::tests::hub::{
     simulated_device::{SimulatedDevice, record, result},
-    support::{Backend, TestHub, code},
+    support::{Backend, HubScenario, code},
 };
 
 on_both_databases!(
@@ -24,7 +24,7 @@ on_both_databases!(
 );
 
 async fn results_arrive_once_despite_repeats_a_restart_and_a_restored_backup(backend: Backend) {
-    let mut hub = TestHub::start(backend, &[]).await;
+    let mut hub = HubScenario::start(backend, &[]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     device.run(0..2000);
     for _ in 0..2 {
@@ -50,7 +50,7 @@ async fn results_arrive_once_despite_repeats_a_restart_and_a_restored_backup(bac
 }
 
 async fn restored_device_adds_only_its_new_results_and_gaps_are_counted(backend: Backend) {
-    let hub = TestHub::start(backend, &[]).await;
+    let hub = HubScenario::start(backend, &[]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     device.run(0..10);
     device.send(&hub, 0..10).await.unwrap();
@@ -79,7 +79,7 @@ async fn restored_device_adds_only_its_new_results_and_gaps_are_counted(backend:
 }
 
 async fn concurrent_uploads_share_transactions_and_stay_apart(backend: Backend) {
-    let hub = TestHub::start(backend, &[]).await;
+    let hub = HubScenario::start(backend, &[]).await;
     let mut devices = Vec::new();
     for index in 0..40 {
         let mut device = SimulatedDevice::add(&hub, &format!("pi-{index}")).await;
@@ -100,7 +100,7 @@ async fn concurrent_uploads_share_transactions_and_stay_apart(backend: Backend) 
 }
 
 async fn bad_records_are_rejected_one_by_one(backend: Backend) {
-    let hub = TestHub::start(backend, &["devices.max_result_kb=1"]).await;
+    let hub = HubScenario::start(backend, &["devices.max_result_kb=1"]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     let awkward = "a\0b'); DROP TABLE hub_results; -- ? $1";
     device.run(0..2);
@@ -125,7 +125,7 @@ async fn bad_records_are_rejected_one_by_one(backend: Backend) {
 }
 
 async fn pages_filter_and_are_bounded_in_bytes(backend: Backend) {
-    let hub = TestHub::start(backend, &["devices.max_result_kb=8192"]).await;
+    let hub = HubScenario::start(backend, &["devices.max_result_kb=8192"]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     for number in 0..4 {
         device.log.push(record(number, result("large", RunStatus::Completed, "x".repeat(6 << 20).into())));
@@ -153,7 +153,7 @@ async fn pages_filter_and_are_bounded_in_bytes(backend: Backend) {
 }
 
 async fn records_and_pages_are_bounded_by_the_memory_of_their_values(backend: Backend) {
-    let hub = TestHub::start(backend, &["devices.max_result_kb=300"]).await;
+    let hub = HubScenario::start(backend, &["devices.max_result_kb=300"]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     for (number, lists) in (0..).zip([1, 110_000, 110_000, 130_000]) {
         let output = Value::list(vec![value!([]); lists]);
@@ -173,7 +173,7 @@ async fn records_and_pages_are_bounded_by_the_memory_of_their_values(backend: Ba
 }
 
 async fn contacts_need_no_transaction_and_events_are_bounded(backend: Backend) {
-    let mut hub = TestHub::start(backend, &[]).await;
+    let mut hub = HubScenario::start(backend, &[]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     let created = hub.device("pi").await.unwrap();
     assert_eq!((created.status, created.last_contact), (DeviceStatus::Offline, None));
@@ -212,7 +212,7 @@ async fn contacts_need_no_transaction_and_events_are_bounded(backend: Backend) {
 }
 
 async fn flowmason_results_are_stored_once(backend: Backend) {
-    let mut hub = TestHub::start(backend, &["devices.max_result_kb=1"]).await;
+    let mut hub = HubScenario::start(backend, &["devices.max_result_kb=1"]).await;
     let device = SimulatedDevice::add(&hub, "pi").await.identity;
     let mut result = FlowmasonResult::default();
     result.id = "any text".into();

@@ -10,19 +10,19 @@ use kailash_test_support::wait::eventually;
 
 use super::{
     simulated_device::SimulatedDevice,
-    support::{Backend, TestHub, code, request},
+    support::{Backend, HubScenario, code, request},
 };
 
 on_both_databases!(set_reaches_only_its_devices_and_its_rollout_survives_a_restart);
 
-async fn report(hub: &TestHub, device: &SimulatedDevice, report: SetReport) -> Option<SetAssignment> {
+async fn report(hub: &HubScenario, device: &SimulatedDevice, report: SetReport) -> Option<SetAssignment> {
     let mut upload = device.batch(0..0);
     upload.report.sets = Some([("cold".into(), report)].into());
     hub.upload(&device.identity, upload).await.unwrap().sets.unwrap().remove("cold")
 }
 
 async fn set_reaches_only_its_devices_and_its_rollout_survives_a_restart(backend: Backend) {
-    let mut hub = TestHub::start(backend, &[]).await;
+    let mut hub = HubScenario::start(backend, &[]).await;
     for sql in ["DROP TABLE hub_sets", "DROP TABLE hub_releases", "UPDATE hub_state SET format = '1.0'"] {
         hub.sql(sql).await;
     }

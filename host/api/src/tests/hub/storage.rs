@@ -9,7 +9,7 @@ use kailash_test_support::postgres::TestServer;
 
 use crate::tests::hub::{
     simulated_device::{SimulatedDevice, record},
-    support::{Backend, TestHub, code},
+    support::{Backend, HubScenario, code},
 };
 
 on_both_databases!(
@@ -20,7 +20,7 @@ on_both_databases!(
 );
 
 async fn failed_transaction_stores_and_acknowledges_nothing(backend: Backend) {
-    let hub = TestHub::start(backend, &[]).await;
+    let hub = HubScenario::start(backend, &[]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     device.run(0..5);
     device.log.push(record(5, RecordContent::Alert("hot".into())));
@@ -38,7 +38,7 @@ async fn failed_transaction_stores_and_acknowledges_nothing(backend: Backend) {
 }
 
 async fn damaged_record_is_reported_in_its_place(backend: Backend) {
-    let hub = TestHub::start(backend, &[]).await;
+    let hub = HubScenario::start(backend, &[]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     device.run(0..2);
     device.log.extend([2, 3].map(|number| record(number, RecordContent::Alert("hot".into()))));
@@ -56,7 +56,7 @@ async fn damaged_record_is_reported_in_its_place(backend: Backend) {
 }
 
 async fn retention_follows_the_clock_of_the_hub(backend: Backend) {
-    let hub = TestHub::start(backend, &["devices.keep_days=30"]).await;
+    let hub = HubScenario::start(backend, &["devices.keep_days=30"]).await;
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     device.run(0..5000);
     device.log.insert(10, record(9999, RecordContent::Alert("old".into())));
@@ -78,7 +78,7 @@ async fn retention_follows_the_clock_of_the_hub(backend: Backend) {
 }
 
 async fn database_of_a_later_release_is_refused(backend: Backend) {
-    let mut hub = TestHub::start(backend, &[]).await;
+    let mut hub = HubScenario::start(backend, &[]).await;
     hub.sql("UPDATE hub_state SET format = '1.9'").await;
     hub.restart().await.unwrap();
     assert_eq!(hub.summary().await.unwrap().devices, 0);
@@ -91,7 +91,7 @@ async fn database_of_a_later_release_is_refused(backend: Backend) {
 async fn files_are_for_their_owner_only() {
     use std::os::unix::fs::PermissionsExt as _;
 
-    let hub = TestHub::start(Backend::Sqlite, &[]).await;
+    let hub = HubScenario::start(Backend::Sqlite, &[]).await;
     SimulatedDevice::add(&hub, "pi").await;
     let file = hub.sqlite_file();
     let backup = hub.backup().await.unwrap();
@@ -111,9 +111,9 @@ mod needs_postgres {
         let server = TestServer::start();
         let pooler = PgBouncer::start(&server, "transaction", 2);
         // Both hubs give their prepared statements the same names.
-        let first = TestHub::start_at(Some(pooler.address("postgres")), &[]).await;
-        let second = TestHub::start_at(Some(pooler.address("postgres")), &[]).await;
-        let exercise = async |hub: &TestHub, name: &str| {
+        let first = HubScenario::start_at(Some(pooler.address("postgres")), &[]).await;
+        let second = HubScenario::start_at(Some(pooler.address("postgres")), &[]).await;
+        let exercise = async |hub: &HubScenario, name: &str| {
             let mut device = SimulatedDevice::add(hub, name).await;
             device.run(0..30);
             for start in [0, 10, 20] {
@@ -138,7 +138,7 @@ mod needs_postgres {
     async fn hub_starts_without_its_server_and_continues_when_it_is_back() {
         let server = TestServer::start();
         server.control("stop");
-        let hub = TestHub::start_at(Some(server.address("postgres")), &[]).await;
+        let hub = HubScenario::start_at(Some(server.address("postgres")), &[]).await;
         server.control("start");
         let mut device = SimulatedDevice::add(&hub, "pi").await;
         device.run(0..4);
@@ -147,7 +147,7 @@ mod needs_postgres {
         server.control("stop");
         let error = device.send(&hub, 2..4).await.unwrap_err();
         assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "hub.storage"));
-        assert!(!format!("{error:?}").contains(crate::tests::hub::postgres::PASSWORD));
+        assert!(!format!("{error:?}").contains(kailash_test_support::postgres::PASSWORD));
         server.control("start");
         assert!(device.send(&hub, 2..4).await.unwrap().is_accepted);
         assert_eq!(hub.numbers("pi").await, [0, 1, 2, 3]);

@@ -1,4 +1,4 @@
-//! [`TestHub`]: a host with `[devices]` on a database of its own.
+//! [`HubScenario`]: a host with `[devices]` on a database of its own.
 
 use std::{
     fs,
@@ -9,12 +9,13 @@ use std::{
 
 use kailash_core::{Result, Value, value};
 use kailash_host::lifecycle::Host;
-use kailash_host_base::config::Layers;
 use kailash_host_devices::hub::{Hub, PipelineAssignment, PipelineDraft, ResultQuery, TestRequest};
 use kailash_test_support::postgres::TestServer;
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection, SqliteConnection, sqlite::SqliteConnectOptions};
 use tempfile::TempDir;
 use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::testing::start_host;
 
 /// The shared server has connections for this many hubs.
 static POSTGRES_SLOTS: Semaphore = Semaphore::const_new(3);
@@ -25,7 +26,7 @@ pub(crate) enum Backend {
     Postgres,
 }
 
-pub(crate) struct TestHub {
+pub(crate) struct HubScenario {
     pub(crate) host: Option<Host>,
     /// The address of the database, if it is PostgreSQL.
     pub(crate) address: Option<String>,
@@ -35,7 +36,7 @@ pub(crate) struct TestHub {
     _slot: Option<SemaphorePermit<'static>>,
 }
 
-impl Deref for TestHub {
+impl Deref for HubScenario {
     type Target = Hub;
 
     fn deref(&self) -> &Hub {
@@ -43,7 +44,7 @@ impl Deref for TestHub {
     }
 }
 
-impl TestHub {
+impl HubScenario {
     pub(crate) async fn start(backend: Backend, settings: &[&str]) -> Self {
         let (slot, address) = match backend {
             Backend::Sqlite => (None, None),
@@ -75,9 +76,8 @@ impl TestHub {
             fs::write(&file, address).unwrap();
             settings.push(format!("devices.database=file:{}", file.display()));
         }
-        let config =
-            Layers::new().settings(settings.iter().chain(&self.settings).map(String::as_str))?.config()?;
-        self.host = Some(Box::pin(Host::start(config)).await?);
+        settings.extend_from_slice(&self.settings);
+        self.host = Some(start_host(&settings).await?);
         Ok(())
     }
 

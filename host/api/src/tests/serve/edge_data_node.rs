@@ -6,7 +6,7 @@ use kailash_test_support::{free_address, wait::Wait};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::testing::{ClusterMember, listen, read_response};
+use crate::testing::{TestServer, listen};
 
 const HOSTS: [&str; 3] = ["edge-1", "edge-2", "edge-3"];
 
@@ -26,9 +26,9 @@ async fn start(data: &TempDir) -> [DataSite; 3] {
     let zone = || "identity.zones=[\"gdpr\"]".to_owned();
     let join = || format!("cluster.join=[\"{first}\"]");
     let sites = [
-        DataSite(ClusterMember::start(data, HOSTS[0], &[listen(&first), zone()]).await),
-        DataSite(ClusterMember::start(data, HOSTS[1], &[listen(&free_address()), join(), zone()]).await),
-        DataSite(ClusterMember::start(data, HOSTS[2], &[listen(&free_address()), join()]).await),
+        DataSite(TestServer::member(data, HOSTS[0], &[listen(&first), zone()]).await),
+        DataSite(TestServer::member(data, HOSTS[1], &[listen(&free_address()), join(), zone()]).await),
+        DataSite(TestServer::member(data, HOSTS[2], &[listen(&free_address()), join()]).await),
     ];
     // Each host that writes becomes a replica, also if the machine is too busy for the placer to choose it.
     let write = json!({"action": "write", "key": "ready", "data": true, "wait_for_replicas": 2});
@@ -41,12 +41,11 @@ async fn start(data: &TempDir) -> [DataSite; 3] {
     sites
 }
 
-struct DataSite(ClusterMember);
+struct DataSite(TestServer);
 
 impl DataSite {
     async fn execute(&self, document: Json) -> Json {
-        let request = self.0.client.post(format!("{}/execute", self.0.http));
-        read_response(request.json(&json!({"workflow": document})).send().await.unwrap()).await.1
+        self.0.post("/execute", &json!({"workflow": document})).await.1
     }
 
     /// Runs a document with one node, and returns the outputs of that node.

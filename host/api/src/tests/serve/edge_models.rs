@@ -1,20 +1,20 @@
 //! Edge models on real hosts: an edge on SQLite, and a centre that follows it into PostgreSQL.
 
-use kailash_core::EdgeModel;
 use kailash_test_support::{free_address, postgres, wait::Wait};
+use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use crate::testing::{ClusterMember, listen};
+use crate::testing::{TestServer, listen};
 
 /// Runs a document with one node, and returns the response.
-async fn execute(host: &ClusterMember, node_type: &str, config: &Json) -> Json {
+async fn execute(host: &TestServer, node_type: &str, config: &Json) -> Json {
     let document = json!({"workflow": {"nodes": {"n": {"type": node_type, "config": config}}}});
-    let response = host.client.post(format!("{}/execute", host.http)).json(&document).send().await.unwrap();
+    let response = host.request(Method::POST, "/execute").json(&document).send().await.unwrap();
     response.json().await.unwrap()
 }
 
 /// Runs an operation of `model`, and returns the outputs.
-async fn operate(host: &ClusterMember, model: &Json, mut config: Json) -> Json {
+async fn operate(host: &TestServer, model: &Json, mut config: Json) -> Json {
     config["model"] = model.clone();
     let response = execute(host, "EdgeModel", &config).await;
     assert_eq!(response["status"], "completed", "{config}: {response}");
@@ -22,7 +22,7 @@ async fn operate(host: &ClusterMember, model: &Json, mut config: Json) -> Json {
 }
 
 /// Waits until `query` returns `rows` from the database at `address`.
-async fn wait_for_rows(host: &ClusterMember, address: &str, query: &str, rows: Json) {
+async fn wait_for_rows(host: &TestServer, address: &str, query: &str, rows: Json) {
     let config = json!({"connection_string": address, "query": query, "result_format": "list"});
     let run = async || execute(host, "SQLDatabase", &config).await;
     Wait::new(&format!("{rows} from {query}")).value(run, |body| body["outputs"]["n"]["data"] == rows).await;
@@ -40,14 +40,14 @@ mod needs_postgres {
         std::fs::write(&secret, server.address("postgres")).unwrap();
         let database = format!("file:{}", secret.display());
         let edge =
-            ClusterMember::start(&data, "edge", &[listen(&first), "identity.zones=[\"gdpr\"]".into()]).await;
+            TestServer::member(&data, "edge", &[listen(&first), "identity.zones=[\"gdpr\"]".into()]).await;
         let settings = [
             listen(&free_address()),
             format!("cluster.join=[\"{first}\"]"),
             format!("models.database={database}"),
             "models.follow=true".into(),
         ];
-        let centre = ClusterMember::start(&data, "centre", &settings).await;
+        let centre = TestServer::member(&data, "centre", &settings).await;
         let central = async |query: &str, rows| wait_for_rows(&centre, &database, query, rows).await;
 
         let sku = json!({"name": "sku", "type": "text"});
@@ -90,7 +90,7 @@ mod needs_postgres {
         let query = "SELECT sku, units::bigint, shelf FROM product ORDER BY sku";
         central(query, json!([["bolt", 5, "top"], ["nut", 1, "none"]])).await;
 
-        let dropped = edge.client.delete(format!("{}/data/model.product", edge.http)).send().await.unwrap();
+        let dropped = edge.request(Method::DELETE, "/data/model.product").send().await.unwrap();
         assert!(dropped.status().is_success(), "{dropped:?}");
         central("SELECT to_regclass('product') IS NULL", json!([[true]])).await;
         wait_for_rows(&edge, &local, "SELECT name FROM sqlite_master WHERE name = 'product'", json!([]))

@@ -4,8 +4,9 @@ use std::path::Path;
 
 use kailash_core::{Value, WorkflowBuilder, exec::Priority, value, workflow::Params};
 use kailash_host::lifecycle::Host;
-use kailash_host_base::config::Layers;
 use kailash_host_runs::runs::Request;
+
+use crate::testing::start_host;
 
 /// Registers a workflow of one node, called `n`.
 async fn register(host: &Host, name: &str, node: &str, config: Value) {
@@ -33,9 +34,7 @@ async fn run(host: &Host, name: &str) -> Value {
 }
 
 async fn start(data: &Path) -> Host {
-    let folder = format!("host.data={}", data.display());
-    let config = Layers::new().settings([folder.as_str()]).unwrap().config().unwrap();
-    Host::start(config).await.unwrap()
+    start_host(&[format!("host.data={}", data.display())]).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

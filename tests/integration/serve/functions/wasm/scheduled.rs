@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use kailash_host_api::testing::{
-    ClusterMember,
+    TestServer,
     functions::{deploy, wait_for},
 };
 use serde_json::json;
@@ -11,9 +11,9 @@ use serde_json::json;
 use super::CONVERT;
 
 /// Runs `kailash schedule` with `arguments` separated by spaces, and returns its stdout.
-fn schedule(host: &ClusterMember, arguments: &str) -> String {
+fn schedule(host: &TestServer, arguments: &str) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kailash"));
-    command.env("KAILASH_URL", &host.http).arg("schedule").args(arguments.split(' '));
+    command.env("KAILASH_URL", host.url("")).arg("schedule").args(arguments.split(' '));
     let output = tokio::task::block_in_place(|| command.output()).unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
@@ -22,7 +22,7 @@ fn schedule(host: &ClusterMember, arguments: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn schedule_calls_a_function_until_max_runs() {
     let data = tempfile::tempdir().unwrap();
-    let host = ClusterMember::start(&data, "one", &[]).await;
+    let host = TestServer::member(&data, "one", &[]).await;
     deploy(&host, "convert", CONVERT, json!({})).await;
     schedule(&host, "add twice --function convert --input [25] --every 100ms --max-runs 2");
     let ended = wait_for(&host, "/schedules/twice", |schedule| schedule["state"] == "completed").await;

@@ -11,12 +11,13 @@ mod tls;
 use kailash_core::Error;
 use kailash_host_base::config::Layers;
 use kailash_test_support::{free_address, wait::Wait};
+use reqwest::Method;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::testing::{ClusterMember, listen};
+use crate::testing::{TestServer, listen};
 
-impl ClusterMember {
+impl TestServer {
     async fn coordinate(&self, config: Json) -> Json {
         self.run("EdgeCoordinationNode", config).await
     }
@@ -24,7 +25,7 @@ impl ClusterMember {
     /// Runs a workflow with one node of type `kind` and returns the outputs of that node.
     async fn run(&self, kind: &str, config: Json) -> Json {
         let nodes = json!({"n": {"type": kind, "config": config}});
-        let request = self.client.post(format!("{}/execute", self.http));
+        let request = self.request(Method::POST, "/execute");
         let response = request.json(&json!({"workflow": {"nodes": nodes}})).send().await.unwrap();
         let body: Json = response.json().await.unwrap();
         assert_eq!(body["status"], "completed", "{body}");
@@ -44,7 +45,7 @@ async fn member_waits_for_the_lock_that_its_predecessor_in_this_process_still_ho
         Wait::new("the member listens").every_ms(10).until(is_listening).await;
         drop(lock);
     };
-    let (member, ()) = tokio::join!(ClusterMember::start(&data, "edge-1", &settings), release);
+    let (member, ()) = tokio::join!(TestServer::member(&data, "edge-1", &settings), release);
     member.stop_host().await;
 }
 

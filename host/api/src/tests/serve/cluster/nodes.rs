@@ -3,7 +3,7 @@
 use kailash_test_support::free_address;
 use serde_json::{Value as Json, json};
 
-use crate::testing::{ClusterMember, listen, start_three, stop};
+use crate::testing::{TestServer, listen, start_three, stop};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_hosts_agree_on_leaders_and_proposals() {
@@ -29,15 +29,13 @@ async fn three_hosts_agree_on_leaders_and_proposals() {
     }
     // A host stops, and rejoins as the same member.
     let stopped = members.remove(2);
-    stopped.stop.cancel();
-    let host = stopped.host.unwrap();
+    let host = stopped.close();
     let member_id = host.cluster.coordination().coordinator().await.unwrap().member();
     host.shutdown().await;
     drop(members[0].coordinate(elect).await);
     stop(host).await;
-    let restarted = ClusterMember::start(&data, "edge-3", &[listen(&free_address())]).await;
-    let member =
-        restarted.host.as_ref().unwrap().cluster.coordination().coordinator().await.unwrap().member();
+    let restarted = TestServer::member(&data, "edge-3", &[listen(&free_address())]).await;
+    let member = restarted.host.cluster.coordination().coordinator().await.unwrap().member();
     assert_eq!(member, member_id);
     let outputs = restarted.coordinate(json!({"operation": "get_leader", "coordination_group": group})).await;
     assert_eq!(outputs["leader"], "edge-2", "{outputs}");
@@ -62,9 +60,7 @@ async fn state_is_served_by_its_owner_and_taken_over_when_the_owner_stops() {
         );
     }
     let stopped = members.remove(2);
-    stopped.stop.cancel();
-    stopped.host.as_ref().unwrap().shutdown().await;
-    stop(stopped.host.unwrap()).await;
+    stopped.stop_host().await;
     let outputs = members[0].run("EdgeStateMachine", count()).await;
     assert_eq!((&outputs["success"], &outputs["redirect"]), (&json!(false), &json!(true)), "{outputs}");
     assert_eq!(outputs["primary_edge"], "edge-3", "{outputs}");

@@ -8,7 +8,7 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::testing::{ClusterMember, listen};
+use crate::testing::{TestServer, listen};
 
 /// Three founders with the same settings.
 struct Founders {
@@ -21,24 +21,24 @@ impl Founders {
         Self { data: TempDir::new().unwrap(), addresses: [(); 3].map(|()| free_address()) }
     }
 
-    async fn start(&self, index: usize) -> ClusterMember {
+    async fn start(&self, index: usize) -> TestServer {
         let founders = format!("cluster.founders={}", json!(self.addresses));
         let settings = [listen(&self.addresses[index]), founders, "cluster.stop_wait_s=600".to_owned()];
-        ClusterMember::start(&self.data, &format!("edge-{index}"), &settings).await
+        TestServer::member(&self.data, &format!("edge-{index}"), &settings).await
     }
 
-    async fn start_all(&self) -> [ClusterMember; 3] {
+    async fn start_all(&self) -> [TestServer; 3] {
         let members = [self.start(0).await, self.start(1).await, self.start(2).await];
         wait_until_joined(&members).await;
         members
     }
 }
 
-fn api(member: &ClusterMember) -> ApiClient {
-    ApiClient::at(member.http.clone())
+fn api(member: &TestServer) -> ApiClient {
+    ApiClient::at(member.url(""))
 }
 
-async fn wait_until_joined(members: &[ClusterMember]) {
+async fn wait_until_joined(members: &[TestServer]) {
     for member in members {
         let has_joined = async || {
             let (status, body) = api(member).get("/ready").await;
@@ -48,12 +48,12 @@ async fn wait_until_joined(members: &[ClusterMember]) {
     }
 }
 
-async fn cluster_of(member: &ClusterMember) -> Json {
+async fn cluster_of(member: &TestServer) -> Json {
     api(member).get("/cluster").await.1["cluster"].take()
 }
 
 /// Asserts for ten heartbeats that `member` founds no cluster.
-async fn assert_waits(member: &ClusterMember) {
+async fn assert_waits(member: &TestServer) {
     tokio::time::sleep(Duration::from_secs(1)).await;
     let (status, body) = api(member).get("/ready").await;
     assert_eq!((status, &body["status"]), (503, &json!("joining")));
@@ -127,7 +127,7 @@ async fn key_of_the_cluster_works_and_is_revoked_on_every_member() {
     assert_eq!(alone.with_key(&shop).get("/workflows").await.0, 401);
     assert_eq!(alone.get("/ready").await.1["status"], "joining");
 
-    let without_cluster = api(&ClusterMember::start(&founders.data, "edge-0", &[]).await);
+    let without_cluster = api(&TestServer::member(&founders.data, "edge-0", &[]).await);
     assert_eq!(without_cluster.with_key(&admin).get("/workflows").await.0, 401);
 }
 
@@ -142,7 +142,7 @@ async fn any_member_answers_for_a_run_if_its_host_has_the_same_key() {
     let run = format!("/runs/{}", started["run_id"].as_str().unwrap());
     assert_eq!(other.get(&run).await.1["status"], "suspended");
 
-    let (_, own) = second.host.as_ref().unwrap().keys.add("own", Scopes::all()).unwrap();
+    let (_, own) = second.host.keys.add("own", Scopes::all()).unwrap();
     let shop = json!({"name": "shop", "scopes": "read", "restrictions": {"workflows": ["shop"]}});
     let reader = add_key(&other, json!({"name": "reader", "scopes": "read"})).await;
     for key in [own, add_key(&other, shop).await] {
@@ -152,7 +152,7 @@ async fn any_member_answers_for_a_run_if_its_host_has_the_same_key() {
     let path = format!("{run}/signal");
     assert_eq!(api(&third).with_key(&reader).send(Method::POST, &path, Some(signal.clone())).await.0, 403);
 
-    let request = third.client.get(format!("{}{run}/events", third.http)).bearer_auth(&admin);
+    let request = third.request(Method::GET, &format!("{run}/events")).bearer_auth(&admin);
     let events = request.send().await.unwrap();
     other.post(&path, signal).await;
     assert!(events.text().await.unwrap().contains("completed"));
@@ -166,7 +166,7 @@ async fn any_member_answers_for_a_run_if_its_host_has_the_same_key() {
 async fn member_that_a_majority_needs_serves_until_another_returns() {
     let founders = Founders::new();
     let [first, second, third] = founders.start_all().await;
-    first.host.as_ref().unwrap().leave().await;
+    first.host.leave().await;
     first.stop_host().await;
     let has_noticed = async || {
         let status = api(&second).get("/cluster").await.1;
@@ -176,16 +176,16 @@ async fn member_that_a_majority_needs_serves_until_another_returns() {
     };
     Wait::new("the first member has stopped").until(has_noticed).await;
 
-    let mut leaving = Box::pin(second.host.as_ref().unwrap().leave());
+    let mut leaving = Box::pin(second.host.leave());
     assert!(tokio::time::timeout(Duration::from_millis(500), &mut leaving).await.is_err());
-    let ready = second.client.get(format!("{}/ready", second.http)).send().await.unwrap();
+    let ready = second.request(Method::GET, "/ready").send().await.unwrap();
     assert_eq!((ready.status().as_u16(), ready.headers()["connection"].as_bytes()), (503, &b"close"[..]));
     assert_eq!(second.run("Expression", json!({"expression": "6 * 7"})).await["result"], 42);
 
     let first = founders.start(0).await;
     leaving.await;
     // Nothing is gained by waiting once all are being stopped.
-    let hosts = [&first, &third].map(|member| member.host.as_ref().unwrap());
+    let hosts = [&first, &third].map(|member| &member.host);
     tokio::join!(hosts[0].leave(), hosts[1].leave());
 }
 

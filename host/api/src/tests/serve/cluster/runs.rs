@@ -11,11 +11,11 @@ use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
-use crate::testing::{ClusterMember, TestServer, inputs, listen, read_response, start_three_with};
+use crate::testing::{TestServer, inputs, listen, read_response, start_three_with};
 
 const CLUSTER: &[&str] = &["journal.place=cluster"];
 
-impl ClusterMember {
+impl TestServer {
     async fn call(&self, method: Method, path: &str, body: Json) -> (StatusCode, Json) {
         self.call_with(method, path, body, None).await
     }
@@ -27,7 +27,7 @@ impl ClusterMember {
         body: Json,
         key: Option<&str>,
     ) -> (StatusCode, Json) {
-        let mut request = self.client.request(method, format!("{}{path}", self.http)).json(&body);
+        let mut request = self.request(method, path).json(&body);
         if let Some(key) = key {
             request = request.header("idempotency-key", key);
         }
@@ -38,7 +38,7 @@ impl ClusterMember {
     }
 
     /// Starts a run, and retries while the cluster has no quorum to store it.
-    async fn start_run(&self, workflow: &Json) -> String {
+    async fn start_stored_run(&self, workflow: &Json) -> String {
         let wait = Wait::new("an accepted run");
         loop {
             let body = json!({"workflow": workflow, "mode": "async"});
@@ -54,7 +54,7 @@ impl ClusterMember {
         }
     }
 
-    async fn wait_for_status(&self, run: &str, status: &str) -> Json {
+    async fn wait_for_run(&self, run: &str, status: &str) -> Json {
         let get = async || self.call(Method::GET, &format!("/runs/{run}"), Json::Null).await.1;
         Wait::new(status).every_ms(10).value(get, |response| response["status"] == status).await
     }
@@ -76,8 +76,8 @@ async fn run_can_be_queried_signalled_and_cancelled_at_any_host() {
         "wait": {"type": "SignalWait", "config": {"signal_name": "go"}},
         "then": {"type": "Expression", "config": {"expression": "item + 1"}},
     }, "connections": [{"from": "wait.signal_data", "to": "then.item"}]});
-    let run = hosts[0].start_run(&workflow).await;
-    assert_eq!(hosts[1].wait_for_status(&run, "running").await["workflow_id"], "both");
+    let run = hosts[0].start_stored_run(&workflow).await;
+    assert_eq!(hosts[1].wait_for_run(&run, "running").await["workflow_id"], "both");
     let (status, response) =
         hosts[1].call(Method::POST, &format!("/runs/{run}/signal"), json!({"name": "go", "value": 6})).await;
     assert_eq!(status, StatusCode::NO_CONTENT, "{response}");
@@ -85,7 +85,7 @@ async fn run_can_be_queried_signalled_and_cancelled_at_any_host() {
     assert_eq!((status, &response["status"]), (StatusCode::OK, &json!("cancelled")), "{response}");
     assert_eq!(response["outputs"]["then"]["result"], 7, "the signal reached the run");
     for host in &hosts {
-        assert_eq!(host.wait_for_status(&run, "cancelled").await["ended"], response["ended"]);
+        assert_eq!(host.wait_for_run(&run, "cancelled").await["ended"], response["ended"]);
         let (_, history) = host.call(Method::GET, &format!("/runs/{run}/history"), Json::Null).await;
         assert!(history["history"].as_array().unwrap().len() > 3, "{history}");
         let (_, listed) = host.call(Method::GET, "/runs?workflow=both", Json::Null).await;
@@ -103,7 +103,7 @@ async fn run_can_be_queried_signalled_and_cancelled_at_any_host() {
 async fn same_key_at_all_hosts_at_once_starts_one_run() {
     let data = TempDir::new().unwrap();
     let hosts = start_three_with(&data, CLUSTER).await;
-    hosts[2].start_run(&single_node("Expression", &json!({"expression": "1"}))).await;
+    hosts[2].start_stored_run(&single_node("Expression", &json!({"expression": "1"}))).await;
     let large = "x".repeat(400 << 10);
     let workflow = json!({"name": "keyed", "nodes": {"n": {"type": "Expression", "config": {"expression": "item|length"}}}});
     let body = json!({"workflow": workflow, "inputs": {"item": large}});
@@ -200,7 +200,7 @@ async fn journals_are_bounded_and_out_of_reach_of_clients() {
     )
     .await;
     let workflow = single_node("SignalWait", &json!({"signal_name": "go"}));
-    let run = hosts[0].start_run(&workflow).await;
+    let run = hosts[0].start_stored_run(&workflow).await;
     let refused = loop {
         let (status, response) =
             hosts[0].call(Method::POST, "/execute", json!({"workflow": workflow, "mode": "async"})).await;
@@ -214,7 +214,7 @@ async fn journals_are_bounded_and_out_of_reach_of_clients() {
     let (status, response) =
         hosts[2].call(Method::POST, &format!("/runs/{run}/signal"), json!({"name": "go"})).await;
     assert_eq!(status, StatusCode::NO_CONTENT, "existing runs still work: {response}");
-    hosts[1].wait_for_status(&run, "completed").await;
+    hosts[1].wait_for_run(&run, "completed").await;
     let (_, map) = hosts[1].call(Method::GET, "/cluster/map", Json::Null).await;
     let keys: Vec<&str> =
         map["entries"].as_array().unwrap().iter().map(|entry| entry["key"].as_str().unwrap()).collect();
@@ -266,8 +266,10 @@ async fn ended_runs_over_the_limit_are_deleted_on_all_hosts() {
     let hosts = start_three_with(&data, &["journal.place=cluster", "journal.keep_runs=3"]).await;
     let mut runs = Vec::new();
     for index in 0..9 {
-        runs.push(hosts[index % 3].start_run(&single_node("Expression", &json!({"expression": "1"}))).await);
-        hosts[index % 3].wait_for_status(&runs[index], "completed").await;
+        runs.push(
+            hosts[index % 3].start_stored_run(&single_node("Expression", &json!({"expression": "1"}))).await,
+        );
+        hosts[index % 3].wait_for_run(&runs[index], "completed").await;
     }
     runs.reverse();
     for host in &hosts {
@@ -288,7 +290,7 @@ async fn run_starts_and_resumes_only_on_a_host_that_satisfies_its_rules() {
     let mut workflow = single_node("SignalWait", &json!({"signal_name": "go"}));
     workflow["format"] = "1.1".into();
     workflow["place"] = json!({"*": {"hosts": ["edge-1", "edge-3"], "zones": "eu"}});
-    let run = hosts[0].start_run(&workflow).await;
+    let run = hosts[0].start_stored_run(&workflow).await;
     for workflow in [&workflow, &single_node("Workflow", &json!({"workflow": workflow}))] {
         let body = json!({"workflow": workflow, "mode": "async"});
         let (_, refusal) = hosts[1].call(Method::POST, "/execute", body).await;
@@ -296,12 +298,12 @@ async fn run_starts_and_resumes_only_on_a_host_that_satisfies_its_rules() {
     }
 
     let path = format!("/runs/{run}/signal");
-    hosts[1].wait_for_status(&run, "suspended").await;
+    hosts[1].wait_for_run(&run, "suspended").await;
     let (_, refusal) = hosts[1].call(Method::POST, &path, json!({"name": "go"})).await;
     assert_eq!(refusal["code"], "place.rejected", "{refusal}");
     let (status, response) = hosts[2].call(Method::POST, &path, json!({"name": "go"})).await;
     assert_eq!(status, StatusCode::NO_CONTENT, "{response}");
-    hosts[1].wait_for_status(&run, "completed").await;
+    hosts[1].wait_for_run(&run, "completed").await;
 
     // The other members would store the journal.
     workflow["place"] = json!({"*": {"zones": "of-edge-1"}});

@@ -4,17 +4,17 @@ use std::{collections::BTreeSet, fs};
 
 use kailash_host_base::keys::Scopes;
 use kailash_test_support::{free_address, http_client, wait::Wait};
+use reqwest::Method;
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
-use crate::testing::{ClusterMember, listen, stop};
+use crate::testing::{TestServer, listen, stop};
 
 /// Number of runs to wait for.
 const RUNS: usize = 4;
 
-async fn start_times(member: &ClusterMember) -> Vec<String> {
-    let response =
-        http_client::new().get(format!("{}/runs?workflow=tick", member.http)).send().await.unwrap();
+async fn start_times(member: &TestServer) -> Vec<String> {
+    let response = http_client::new().get(member.url("/runs?workflow=tick")).send().await.unwrap();
     let body: Json = response.json().await.unwrap();
     let runs = body["runs"].as_array().unwrap();
     runs.iter().map(|run| run["began"].as_str().unwrap().to_owned()).collect()
@@ -39,11 +39,11 @@ async fn each_scheduled_time_starts_one_run_in_the_cluster() {
         ]
     };
     let first = free_address();
-    let mut members = vec![ClusterMember::start(&data, "edge-1", &settings(&first)).await];
+    let mut members = vec![TestServer::member(&data, "edge-1", &settings(&first)).await];
     for id in ["edge-2", "edge-3"] {
         let mut settings = settings(&free_address());
         settings.push(format!("cluster.join=[\"{first}\"]"));
-        members.push(ClusterMember::start(&data, id, &settings).await);
+        members.push(TestServer::member(&data, id, &settings).await);
     }
     let count = async || {
         let mut runs = 0;
@@ -53,9 +53,8 @@ async fn each_scheduled_time_starts_one_run_in_the_cluster() {
         runs
     };
     let runs = Wait::new("runs of the schedule").every_ms(50).value(count, |runs| *runs >= RUNS).await;
-    for mut member in members {
-        member.stop.cancel();
-        stop(member.host.take().unwrap()).await;
+    for member in members {
+        stop(member.close()).await;
     }
     let log = fs::read_to_string(log).unwrap();
     let started = r#"a run began by the clock schedule="shared" at="#;
@@ -81,22 +80,21 @@ async fn host_that_cannot_run_a_workflow_leaves_its_schedule_to_the_others() {
         r#"schedules.zoned={workflow = "zoned", cron = "* * * * * *"}"#.to_owned(),
         r#"schedules.broken={workflow = "broken", cron = "* * * * * *"}"#.to_owned(),
     ];
-    let mut member = ClusterMember::start(&data, "edge-1", &settings).await;
+    let member = TestServer::member(&data, "edge-1", &settings).await;
     let has_runs = async || start_times(&member).await.len() >= 2;
     Wait::new("runs of the valid schedule").every_ms(50).until(has_runs).await;
     for (schedule, status) in [("tick", 200), ("broken", 404), ("zoned", 404)] {
-        let url = format!("{}/cluster/map/schedule%2F{schedule}", member.http);
+        let url = member.url(&format!("/cluster/map/schedule%2F{schedule}"));
         let claim = http_client::new().get(url).send().await.unwrap();
         assert_eq!(claim.status().as_u16(), status, "{schedule}");
     }
     // No other host would run the schedule of a key.
-    let (_, key) = member.host.as_ref().unwrap().keys.add("user", Scopes::all()).unwrap();
-    let request = member.client.put(format!("{}/schedules/stored", member.http)).bearer_auth(key);
+    let (_, key) = member.host.keys.add("user", Scopes::all()).unwrap();
+    let request = member.request(Method::PUT, "/schedules/stored").bearer_auth(key);
     let response =
         request.json(&serde_json::json!({"workflow": "zoned", "every_s": 1})).send().await.unwrap();
     assert_eq!(response.json::<Json>().await.unwrap()["code"], "place.rejected");
-    member.stop.cancel();
-    stop(member.host.take().unwrap()).await;
+    stop(member.close()).await;
 }
 
 #[tokio::test]
@@ -108,12 +106,12 @@ async fn stored_schedule_runs_each_occurrence_once_in_the_cluster() {
     fs::write(folder.join("tick.json"), tick).unwrap();
     let first = free_address();
     let workflows = format!("workflows.folder={}", folder.display());
-    let mut members = vec![ClusterMember::start(&data, "edge-1", &[listen(&first), workflows.clone()]).await];
+    let mut members = vec![TestServer::member(&data, "edge-1", &[listen(&first), workflows.clone()]).await];
     for id in ["edge-2", "edge-3"] {
         let settings = [listen(&free_address()), workflows.clone(), format!("cluster.join=[\"{first}\"]")];
-        members.push(ClusterMember::start(&data, id, &settings).await);
+        members.push(TestServer::member(&data, id, &settings).await);
     }
-    let url = |member: &ClusterMember| format!("{}/schedules/tick", member.http);
+    let url = |member: &TestServer| member.url("/schedules/tick");
     let definition = serde_json::json!({"workflow": "tick", "every_s": 0.1, "max_runs": RUNS});
     let client = http_client::new();
     let created = client.put(url(&members[1])).json(&definition).send().await.unwrap();
@@ -125,8 +123,7 @@ async fn stored_schedule_runs_each_occurrence_once_in_the_cluster() {
         runs.extend(start_times(member).await);
     }
     assert_eq!(runs.len(), RUNS, "{runs:?}");
-    for mut member in members {
-        member.stop.cancel();
-        stop(member.host.take().unwrap()).await;
+    for member in members {
+        stop(member.close()).await;
     }
 }

@@ -20,7 +20,7 @@ use tempfile::TempDir;
 use tokio::{io::AsyncReadExt, net::TcpStream, runtime::Runtime};
 
 use crate::{
-    testing::{ClusterMember, listen},
+    testing::{TestServer, listen},
     tests::serve::certificates::client,
 };
 
@@ -45,11 +45,12 @@ async fn query_cluster_id(dial: &Dial, address: &str) -> kailash_core::Result<Cl
 }
 
 /// Starts a member with a new certificate signed by `authority`.
-async fn member(folder: &TempDir, id: &str, settings: Vec<String>) -> ClusterMember {
+async fn member(folder: &TempDir, id: &str, settings: Vec<String>) -> TestServer {
     signed_certificate(folder.path(), "authority", id, LOOPBACK_SAN, 2);
     let settings = [settings, tls_settings(folder.path(), id, "authority")].concat();
-    let member = ClusterMember::start(folder, id, &settings).await;
-    ClusterMember { client: client(folder.path(), "authority"), ..member }
+    let mut member = TestServer::member(folder, id, &settings).await;
+    member.client = client(folder.path(), "authority");
+    member
 }
 
 mod needs_openssl {
@@ -81,14 +82,13 @@ mod needs_openssl {
         );
         for member in &members {
             // Once `join` returns, the member counts towards majorities. Before that it may only be a learner.
-            let coordinator =
-                member.host.as_ref().unwrap().cluster.coordination().coordinator().await.unwrap();
+            let coordinator = member.host.cluster.coordination().coordinator().await.unwrap();
             coordinator.join(&[first.as_str().into()], true).await.unwrap();
         }
-        let (status, body) = members[0].put("/map/forwarded", json!({"value": 1})).await;
+        let (status, body) = members[0].cluster_put("/map/forwarded", json!({"value": 1})).await;
         assert_eq!(status, StatusCode::OK, "{body}");
         // Round trips are measured over streams, which negotiate another protocol.
-        let orchestrator = members[0].host.as_ref().unwrap().placement.orchestrator();
+        let orchestrator = members[0].host.placement.orchestrator();
         let is_measured =
             async || !orchestrator.view(true).await.unwrap().hosts["edge-3"].load.round_trips_ms.is_empty();
         Wait::new("a round trip of edge-3").every_ms(100).until(is_measured).await;
@@ -98,10 +98,10 @@ mod needs_openssl {
                 cluster_status["quorum"] == true && cluster_status["leader"] != leader
             })
             .await;
-        let (status, body) = members[0].put("/map/after", json!({"value": 2})).await;
+        let (status, body) = members[0].cluster_put("/map/after", json!({"value": 2})).await;
         assert_eq!(status, StatusCode::OK, "{body}");
         for (key, value) in [("forwarded", 1), ("after", 2)] {
-            assert_eq!(members[1].get(&format!("/map/{key}")).await.1["value"], value);
+            assert_eq!(members[1].cluster_get(&format!("/map/{key}")).await.1["value"], value);
         }
     }
 
@@ -176,7 +176,7 @@ mod needs_openssl {
         signed_certificate(path, "authority", "old", LOOPBACK_SAN, 2);
         let old = dial(path, "old", "authority");
         let cluster = query_cluster_id(&old, &address).await.unwrap();
-        let member_tls = member.host.as_ref().unwrap().identity.tls.as_ref().unwrap();
+        let member_tls = member.host.identity.tls.as_ref().unwrap();
 
         signed_certificate(path, "authority", "edge-1", LOOPBACK_SAN, -1);
         assert_eq!(member_tls.reload().unwrap_err().code(), "tls.certificate");

@@ -4,20 +4,20 @@ use kailash_host_base::keys::Restrictions;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use super::{DeviceServer, DeviceSite, code, column, failing, label, send};
+use super::{DeviceScenario, DeviceSite, code, column, failing, label, send};
 
-fn add_key(device: &DeviceServer, scopes: &str, restrict: impl FnOnce(&mut Restrictions)) -> String {
+fn add_key(device: &DeviceScenario, scopes: &str, restrict: impl FnOnce(&mut Restrictions)) -> String {
     let mut restrictions = Restrictions::default();
     restrict(&mut restrictions);
     device.runtime.host().keys.add_restricted(scopes, scopes.parse().unwrap(), restrictions).unwrap().1
 }
 
-async fn get(device: &DeviceServer, key: &str, path: &str) -> (u16, Json) {
-    send(device.request(Method::GET, path).bearer_auth(key)).await
+async fn get(device: &DeviceScenario, key: &str, path: &str) -> (u16, Json) {
+    send(device.server.request(Method::GET, path).bearer_auth(key)).await
 }
 
-async fn post(device: &DeviceServer, key: &str, path: &str, body: &Json) -> (u16, Json) {
-    send(device.request(Method::POST, path).bearer_auth(key).json(body)).await
+async fn post(device: &DeviceScenario, key: &str, path: &str, body: &Json) -> (u16, Json) {
+    send(device.server.request(Method::POST, path).bearer_auth(key).json(body)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -34,7 +34,7 @@ async fn each_route_of_a_device_needs_a_valid_key_with_its_documented_scope() {
         for (method, operation) in
             methods.as_object().unwrap().iter().filter(|(_, it)| it["tags"][0] == "device")
         {
-            let request = || device.request(method.to_uppercase().parse().unwrap(), &path);
+            let request = || device.server.request(method.to_uppercase().parse().unwrap(), &path);
             assert_eq!(code(&send(request()).await), (401, "key.none"), "{method} {path}");
             assert_eq!(
                 code(&send(request().bearer_auth("kls_0_0")).await),
@@ -62,7 +62,7 @@ async fn restricted_keys_run_and_see_only_what_they_may() {
     let inputs = json!({ "inputs": { "celsius": 4 } });
     let failed =
         format!("/status/{}", device.post("/run/failing", &inputs).await.1["run_id"].as_str().unwrap());
-    send(device.request(Method::PUT, "/settings/SHOP_PASSWORD").json(&json!("hunter2-hunter2"))).await;
+    send(device.server.request(Method::PUT, "/settings/SHOP_PASSWORD").json(&json!("hunter2-hunter2"))).await;
 
     let listed = add_key(&device, "read,execute", |key| key.workflows = Some(vec!["label".into()]));
     assert_eq!(post(&device, &listed, "/run/label", &inputs).await.1["status"], "completed");

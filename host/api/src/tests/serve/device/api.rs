@@ -4,7 +4,7 @@ use kailash_host::edge_runtime::EdgeConfig;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use super::{DeviceServer, DeviceSite, code, column, failing, label, send, waiting};
+use super::{DeviceScenario, DeviceSite, code, column, failing, label, send, waiting};
 use crate::testing::TestServer;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -52,7 +52,7 @@ async fn both_spellings_answer_with_the_members_of_flowmason() {
     );
     assert!(status["uptime_seconds"].is_u64(), "{status}");
     assert_eq!(device.get("/models").await, (200, json!({ "models": [] })));
-    let (status, sync) = send(device.request(Method::POST, "/sync")).await;
+    let (status, sync) = send(device.server.request(Method::POST, "/sync")).await;
     assert_eq!((status, &sync["error"]), (200, &json!("Sync not configured")));
 
     let (_, newest) = device.get("/results?limit=3").await;
@@ -91,8 +91,11 @@ async fn malformed_requests_are_400_and_unknown_pipelines_404() {
     device.cache(&label("C")).await;
     for path in ["/execute", "/execute/label", "/run/label", "/pipelines"] {
         for body in ["{", "[]", r#"{"pipeline": 7}"#, r#"{"pipeline": "label", "inputs": []}"#] {
-            let request =
-                device.request(Method::POST, path).header("content-type", "application/json").body(body);
+            let request = device
+                .server
+                .request(Method::POST, path)
+                .header("content-type", "application/json")
+                .body(body);
             let response = send(request).await;
             assert_eq!(code(&response), (400, "http.json"), "{path} {body}");
             assert_eq!(response.1["error"], response.1["detail"]);
@@ -132,9 +135,9 @@ async fn failed_timed_out_and_cancelled_runs_say_so_and_are_stored_across_a_rest
     device.stop().await;
 
     let device =
-        DeviceServer::start(EdgeConfig { execution_timeout: 1, ..site.config() }.host_config().unwrap())
+        DeviceScenario::start(EdgeConfig { execution_timeout: 1, ..site.config() }.host_config().unwrap())
             .await;
-    let (_, timed_out) = send(device.request(Method::POST, "/execute/waiting")).await;
+    let (_, timed_out) = send(device.server.request(Method::POST, "/execute/waiting")).await;
     assert_eq!((&timed_out["status"], &timed_out["error_code"]), (&json!("failed"), &json!("run.timeout")));
 
     let (_, page) = device.get("/results").await;
@@ -151,7 +154,8 @@ async fn request_with_a_used_idempotency_key_gets_the_first_result() {
     let device = site.serve().await;
     device.cache(&label("C")).await;
     let run = |celsius: i32| {
-        let request = device.request(Method::POST, "/run/label").header("idempotency-key", "reading-1");
+        let request =
+            device.server.request(Method::POST, "/run/label").header("idempotency-key", "reading-1");
         send(request.json(&json!({ "inputs": { "celsius": celsius } })))
     };
     assert_eq!(run(4).await, run(4).await);
@@ -163,7 +167,7 @@ async fn request_with_a_used_idempotency_key_gets_the_first_result() {
 async fn cache_rejects_hostile_names_and_excess_and_replaces_a_version() {
     let site = DeviceSite::new().await;
     let config = EdgeConfig { pipeline_cache_size_mb: 1, ..site.config() };
-    let device = DeviceServer::start(config.host_config().unwrap()).await;
+    let device = DeviceScenario::start(config.host_config().unwrap()).await;
     let absolute = site.path().join("escaped").display().to_string();
     for name in ["../escaped", "../../escaped", &absolute, "a\\b", "..", "a\0b", "a\nb", &"x".repeat(300)] {
         let response = device.post("/pipelines", &json!({ "name": name, "config": label("C") })).await;
@@ -188,7 +192,7 @@ async fn cache_rejects_hostile_names_and_excess_and_replaces_a_version() {
         device.post("/run/label", &json!({ "inputs": { "celsius": 4 } })).await.1["output"]["text"],
         "4 K"
     );
-    assert_eq!(send(device.request(Method::DELETE, "/pipelines/label")).await.0, 204);
+    assert_eq!(send(device.server.request(Method::DELETE, "/pipelines/label")).await.0, 204);
     assert_eq!(device.post("/run/label", &json!({})).await.0, 404);
 }
 
@@ -197,7 +201,7 @@ async fn settings_reach_pipelines_and_state_is_kept_apart() {
     let site = DeviceSite::new().await;
     let device = site.serve().await;
     for (path, value) in [("/settings/SITE", json!("north")), ("/state/valve", json!({ "open": true }))] {
-        assert_eq!(send(device.request(Method::PUT, path).json(&value)).await.0, 204);
+        assert_eq!(send(device.server.request(Method::PUT, path).json(&value)).await.0, 204);
         assert_eq!(device.get(path).await.1["value"], value);
     }
     assert_eq!(column(&device.get("/settings").await.1["entries"], "key"), json!(["SITE"]));
@@ -207,7 +211,7 @@ async fn settings_reach_pipelines_and_state_is_kept_apart() {
     ]});
     let (_, run) = device.post("/execute", &json!({ "pipeline": pipeline })).await;
     assert_eq!(run["output"]["value"], "north", "{run}");
-    assert_eq!(send(device.request(Method::DELETE, "/state/valve")).await.0, 204);
+    assert_eq!(send(device.server.request(Method::DELETE, "/state/valve")).await.0, 204);
     assert_eq!(code(&device.get("/state/valve").await), (404, "sync.missing"));
     assert_eq!(device.get("/conflicts").await, (200, json!({ "conflicts": [] })));
 }

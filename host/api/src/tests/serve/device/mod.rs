@@ -8,17 +8,12 @@ use std::{path::Path, sync::Arc};
 
 use kailash_host::edge_runtime::{EdgeConfig, EdgeRuntime};
 use kailash_host_base::config::Config;
-use kailash_test_support::http_client;
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
-use tokio::{net::TcpListener, task::JoinHandle};
-use tokio_util::sync::CancellationToken;
+use tokio::net::TcpListener;
 
-use crate::{
-    Listener,
-    testing::{RESPONSE_GRACE_PERIOD, read_response, wait_until},
-};
+use crate::testing::{RESPONSE_GRACE_PERIOD, TestServer, read_response, wait_until};
 
 /// A pipeline of the edge dialect whose output is `{"text": "CELSIUS UNIT"}`.
 fn label(unit: &str) -> Json {
@@ -66,34 +61,27 @@ impl DeviceSite {
         EdgeConfig { data_dir: self.path().join("device"), llm_base_url, ..EdgeConfig::default() }
     }
 
-    async fn serve(&self) -> DeviceServer {
-        DeviceServer::start(self.config().host_config().unwrap()).await
+    async fn serve(&self) -> DeviceScenario {
+        DeviceScenario::start(self.config().host_config().unwrap()).await
     }
 }
 
-/// A device that serves on a free port.
-struct DeviceServer {
+/// A device with its API. `get` and `post` return the status as a number.
+struct DeviceScenario {
     runtime: EdgeRuntime,
-    url: String,
-    client: reqwest::Client,
-    stop: CancellationToken,
-    serving: JoinHandle<()>,
+    server: TestServer,
 }
 
-impl DeviceServer {
+impl DeviceScenario {
     async fn start(mut config: Config) -> Self {
         config.http.listen = "127.0.0.1:0".parse().unwrap();
         let runtime = EdgeRuntime::start_with(config, kailash_nodes::catalog()).await.unwrap();
-        let listener = Listener::bind(Arc::clone(runtime.host())).await.unwrap();
-        let url = listener.url();
-        let stop = CancellationToken::new();
-        let serving = tokio::spawn(listener.serve(stop.clone(), RESPONSE_GRACE_PERIOD));
-        Self { runtime, url, client: http_client::new(), stop, serving }
+        let server = TestServer::serve(Arc::clone(runtime.host()), RESPONSE_GRACE_PERIOD).await;
+        Self { runtime, server }
     }
 
     async fn stop(self) {
-        self.stop.cancel();
-        self.serving.await.unwrap();
+        self.server.close_and_wait().await;
         let host = self.runtime.host();
         wait_until(|| Arc::strong_count(host) == 1).await;
         // Not `EdgeRuntime::stop`, which would wait for the model server to unload a model.
@@ -101,16 +89,12 @@ impl DeviceServer {
         host.stop().await;
     }
 
-    fn request(&self, method: Method, path: &str) -> RequestBuilder {
-        self.client.request(method, format!("{}{path}", self.url))
-    }
-
     async fn get(&self, path: &str) -> (u16, Json) {
-        send(self.request(Method::GET, path)).await
+        send(self.server.request(Method::GET, path)).await
     }
 
     async fn post(&self, path: &str, body: &Json) -> (u16, Json) {
-        send(self.request(Method::POST, path).json(body)).await
+        send(self.server.request(Method::POST, path).json(body)).await
     }
 
     async fn cache(&self, pipeline: &Json) {

@@ -4,19 +4,15 @@ use std::{sync::Arc, time::Duration};
 
 use kailash_core::{Map, RunId, RunStatus, Value, value};
 use kailash_edge::monitor::alerts::AlertFilter;
-use kailash_host::{
-    edge_runtime::{EdgeConfig, EdgeRuntime},
-    lifecycle::Host,
-};
-use kailash_host_base::config::{DeviceKey, Layers};
+use kailash_host::edge_runtime::{EdgeConfig, EdgeRuntime};
+use kailash_host_base::config::DeviceKey;
 use kailash_host_devices::device::HubConnection;
 use kailash_test_support::wait::wait_until;
 use serde_json::{Value as Json, json};
 use tokio::{net::TcpListener, sync::mpsc};
-use tokio_util::sync::CancellationToken;
 
 use super::{DeviceSite, failing, label, waiting};
-use crate::Listener;
+use crate::testing::{TestServer, start_host};
 
 fn celsius(degrees: i32) -> Map {
     value!({ "celsius": degrees }).into_map().unwrap()
@@ -101,9 +97,8 @@ async fn lost_link_is_reported_to_the_listener_and_is_an_alert_on_both_sides() {
     let site = DeviceSite::new().await;
     let data = format!("host.data={}", site.root.path().join("hub").display());
     let settings = [data.as_str(), "http.listen=127.0.0.1:0", "devices.silent_alert_after_s=1"];
-    let hub =
-        Arc::new(Host::start(Layers::new().settings(settings).unwrap().config().unwrap()).await.unwrap());
-    let listener = Listener::bind(Arc::clone(&hub)).await.unwrap();
+    let hub = Arc::new(start_host(&settings).await.unwrap());
+    let server = TestServer::serve(Arc::clone(&hub), Duration::ZERO).await;
     let added = hub
         .hub
         .as_ref()
@@ -112,12 +107,10 @@ async fn lost_link_is_reported_to_the_listener_and_is_an_alert_on_both_sides() {
         .await
         .unwrap();
     let edge = EdgeConfig {
-        cloud_url: Some(listener.url()),
+        cloud_url: Some(server.url("")),
         api_key: Some(DeviceKey::new(&*added.key)),
         ..site.config()
     };
-    let stop = CancellationToken::new();
-    let serving = tokio::spawn(listener.serve(stop.clone(), Duration::ZERO));
 
     let mut config = edge.host_config().unwrap();
     config.edge.as_mut().unwrap().sync_alert_after_s = 1;
@@ -128,8 +121,7 @@ async fn lost_link_is_reported_to_the_listener_and_is_an_alert_on_both_sides() {
         sender.send(connection).unwrap();
     });
     assert_eq!(changes.recv().await, Some(HubConnection::Connected));
-    stop.cancel();
-    serving.await.unwrap();
+    server.close_and_wait().await;
     // The next sync is a minute away, so only a ping can notice this.
     assert_eq!(changes.recv().await, Some(HubConnection::Disconnected));
 

@@ -6,17 +6,17 @@ mod migration;
 use std::{path::PathBuf, time::Duration};
 
 use kailash_test_support::{free_address, wait::Wait};
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::testing::{ClusterMember, listen, read_response};
+use crate::testing::{TestServer, listen};
 
 /// Three hosts with the flow `ticks`: `clock` -> `count` -> `log`. All its nodes start on edge-1.
 ///
 /// Edge-1 in Berlin and edge-2 in Paris are in the zone `gdpr` and have two licences each. Edge-3 in Tokyo has neither.
 struct PlacedCluster {
-    members: Vec<ClusterMember>,
+    members: Vec<TestServer>,
     data: TempDir,
 }
 
@@ -44,7 +44,7 @@ impl PlacedCluster {
                     ["identity.zones=[\"gdpr\"]", "identity.capacity={licences=2}"].map(str::to_owned),
                 );
             }
-            members.push(ClusterMember::start(&data, id, &settings).await);
+            members.push(TestServer::member(&data, id, &settings).await);
         }
         let cluster = Self { members, data };
         let has_three_profiles = |outputs: &Json| {
@@ -80,23 +80,14 @@ impl PlacedCluster {
         self.expect_success(Method::PUT, "/flows/ticks", &json!({})).await;
     }
 
-    async fn request(&self, member: usize, method: Method, path: &str, body: &Json) -> (StatusCode, Json) {
-        let member = &self.members[member];
-        let request = member.client.request(method, format!("{}{path}", member.http));
-        let request = if body.is_null() { request } else { request.json(body) };
-        read_response(request.send().await.unwrap()).await
-    }
-
     /// Sends a request to edge-1.
     async fn expect_success(&self, method: Method, path: &str, body: &Json) -> Json {
-        let (status, response) = self.request(0, method, path, body).await;
-        assert!(status.is_success(), "{path}: {status} {response}");
-        response
+        self.members[0].succeed(method, path, body).await
     }
 
     /// Runs a document on edge-3, which has no workload of its own, and returns the response.
     async fn execute(&self, document: Json) -> Json {
-        self.request(2, Method::POST, "/execute", &json!({"workflow": document})).await.1
+        self.members[2].post("/execute", &json!({"workflow": document})).await.1
     }
 
     /// Runs a document with one node, and returns the outputs of that node.

@@ -2,17 +2,16 @@
 
 use futures_util::future::select_all;
 use kailash_core::{artifact::ArtifactHash, value};
-use kailash_host::lifecycle::Host;
-use kailash_host_base::{config::Layers, keys::Restrictions};
+use kailash_host_base::keys::Restrictions;
 use kailash_host_fleet::functions::{FunctionDeployment, FunctionLanguage};
 use kailash_test_support::{free_address, wait::Wait};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use crate::testing::{
-    ClusterMember, TestServer,
+    TestServer,
     functions::{deploy, invoke, send, start_rollout, wait_for},
-    inputs, listen, read_response,
+    inputs, listen, read_response, start_host,
 };
 
 const CONVERT: &str = "def handler(celsius):\n    return celsius * 9 / 5 + 32\n";
@@ -37,7 +36,7 @@ fn python(spec: &Json) -> Json {
 #[tokio::test(flavor = "multi_thread")]
 async fn handler_with_one_parameter_gets_an_object_whose_keys_do_not_fit() {
     let data = tempfile::tempdir().unwrap();
-    let host = ClusterMember::start(&data, "one", &[]).await;
+    let host = TestServer::member(&data, "one", &[]).await;
     deploy(&host, "sensor", "def handler(data):\n    return [data]\n", python(&json!({}))).await;
     assert_eq!(invoke(&host, "sensor", json!({"temp": 25})).await["output"], json!([{"temp": 25}]));
     assert_eq!(invoke(&host, "sensor", json!({"data": 25})).await["output"], json!([25]));
@@ -46,7 +45,7 @@ async fn handler_with_one_parameter_gets_an_object_whose_keys_do_not_fit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn python_function_has_its_limits_and_environment_also_after_a_restart() {
     let data = tempfile::tempdir().unwrap();
-    let host = ClusterMember::start(&data, "one", &[]).await;
+    let host = TestServer::member(&data, "one", &[]).await;
     let environment = json!({ "TOKEN": "hunter2" });
     let spec =
         json!({ "memory_mb": 16, "timeout_seconds": 10, "max_output_kb": 1, "environment": environment });
@@ -62,8 +61,7 @@ async fn python_function_has_its_limits_and_environment_also_after_a_restart() {
         let body = send(&host, Method::GET, path, Json::Null).await.1.to_string();
         assert!(!body.contains("hunter2"), "{path}: {body}");
     }
-    let metrics =
-        host.client.get(format!("{}/metrics", host.http)).send().await.unwrap().text().await.unwrap();
+    let metrics = host.request(Method::GET, "/metrics").send().await.unwrap().text().await.unwrap();
     for (metric, count) in [("calls_total", 4), ("errors_total", 3), ("duration_seconds_count", 1)] {
         assert!(
             metrics.contains(&format!("kailash_function_{metric}{{function=\"probe\"}} {count}\n")),
@@ -74,7 +72,7 @@ async fn python_function_has_its_limits_and_environment_also_after_a_restart() {
     assert_eq!(send(&host, Method::DELETE, &artifact, Json::Null).await.1["code"], "artifact.in_use");
 
     host.stop_host().await;
-    let host = ClusterMember::start(&data, "one", &[]).await;
+    let host = TestServer::member(&data, "one", &[]).await;
     let first = invoke(&host, "probe", json!(["read"])).await;
     assert_eq!(first["output"], environment);
     let listed = send(&host, Method::GET, "/functions/probe", Json::Null).await.1;
@@ -96,7 +94,7 @@ async fn python_function_has_its_limits_and_environment_also_after_a_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn deployment_is_refused_if_it_is_invalid_or_the_policy_forbids_it() {
     let data = tempfile::tempdir().unwrap();
-    let host = ClusterMember::start(&data, "one", &["nodes.types=[\"Function\"]".to_owned()]).await;
+    let host = TestServer::member(&data, "one", &["nodes.types=[\"Function\"]".to_owned()]).await;
     for (name, deployment, code) in [
         ("f", python(&json!({ "memory_mb": 0 })), "function.invalid"),
         ("a%20b", python(&json!({})), "function.invalid"),
@@ -121,8 +119,7 @@ async fn deployment_is_refused_if_it_is_invalid_or_the_policy_forbids_it() {
 async fn dispatched_call_returns_its_result_or_its_error() {
     let data = tempfile::tempdir().unwrap();
     let folder = format!("host.data={}", data.path().display());
-    let host =
-        Host::start(Layers::new().settings([folder.as_str()]).unwrap().config().unwrap()).await.unwrap();
+    let host = start_host(&[folder]).await.unwrap();
     let hash = host.artifacts.store().unwrap().put(CONVERT.as_bytes()).unwrap().hash;
     let functions = &host.functions;
     functions.deploy("convert", FunctionDeployment::new(hash, FunctionLanguage::Python)).await.unwrap();
@@ -142,9 +139,9 @@ async fn dispatched_call_returns_its_result_or_its_error() {
 async fn cluster_adopts_the_functions_and_schedules_of_a_joining_host_once() {
     let data = tempfile::tempdir().unwrap();
     let address = free_address();
-    let founder = ClusterMember::start(&data, "founder", &[listen(&address)]).await;
+    let founder = TestServer::member(&data, "founder", &[listen(&address)]).await;
     wait_for(&founder, "/fleet", |fleet| fleet["hosts"][0]["status"] == "online").await;
-    let single = ClusterMember::start(&data, "single", &["identity.id=former".to_owned()]).await;
+    let single = TestServer::member(&data, "single", &["identity.id=former".to_owned()]).await;
     for (host, name, version) in [(&founder, "both", "1"), (&single, "both", "2"), (&single, "own", "3")] {
         let deployment = json!({ "language": "python", "version": version });
         assert_eq!(deploy(host, name, CONVERT, deployment).await["state"], "completed");
@@ -154,7 +151,7 @@ async fn cluster_adopts_the_functions_and_schedules_of_a_joining_host_once() {
     single.stop_host().await;
 
     let joining = [listen(&free_address()), format!("cluster.join=[\"{address}\"]")];
-    let joined = ClusterMember::start(&data, "single", &joining).await;
+    let joined = TestServer::member(&data, "single", &joining).await;
     for (name, version) in [("both", "1"), ("own", "3")] {
         let serves = |host: &&Json| host["serving"] == version;
         let is_on_both =
@@ -168,7 +165,7 @@ async fn cluster_adopts_the_functions_and_schedules_of_a_joining_host_once() {
 
     assert_eq!(send(&founder, Method::DELETE, "/functions/own", Json::Null).await.0, 204);
     joined.stop_host().await;
-    let joined = ClusterMember::start(&data, "single", &joining).await;
+    let joined = TestServer::member(&data, "single", &joining).await;
     // A removal succeeds only with a current view, which comes after the adoption.
     let mut removed = 503;
     while removed >= 500 {

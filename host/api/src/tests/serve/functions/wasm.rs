@@ -4,7 +4,7 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use crate::testing::{
-    ClusterMember,
+    TestServer,
     functions::{deploy, invoke, send, start_rollout, wait_for},
 };
 
@@ -13,7 +13,7 @@ const CONVERT: &str = include_str!("to_fahrenheit.wat");
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hostile_functions_do_not_disturb_a_good_one() {
     let data = tempfile::tempdir().unwrap();
-    let host = ClusterMember::start(&data, "one", &[]).await;
+    let host = TestServer::member(&data, "one", &[]).await;
     for (name, code, spec) in [
         ("convert", CONVERT, json!({})),
         ("loop", include_str!("loop_forever.wat"), json!({ "timeout_seconds": 300, "max_concurrent": 4 })),
@@ -41,7 +41,7 @@ async fn hostile_functions_do_not_disturb_a_good_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn endless_loop_is_taken_back_before_its_calls_time_out() {
     let data = tempfile::tempdir().unwrap();
-    let host = ClusterMember::start(&data, "one", &[]).await;
+    let host = TestServer::member(&data, "one", &[]).await;
     assert_eq!(deploy(&host, "convert", CONVERT, json!({})).await["state"], "completed");
     for _ in 0..20 {
         assert_eq!(invoke(&host, "convert", json!([25])).await["output"], 77);

@@ -20,9 +20,8 @@ use kailash_nodes::{
 };
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
-use tokio_util::sync::CancellationToken;
 
-use crate::Listener;
+use crate::testing::TestServer;
 
 /// Timeout of a response. A run of a timer without a count never responds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -63,8 +62,7 @@ fn harmless_types() -> kailash_core::Result<Registry> {
 /// A host on a free loopback port, with its own Tokio runtime.
 pub(super) struct FuzzedHost {
     pub(super) address: SocketAddr,
-    host: Arc<Host>,
-    stop: CancellationToken,
+    server: TestServer,
     runtime: Runtime,
     _data: TempDir,
 }
@@ -73,28 +71,23 @@ impl FuzzedHost {
     pub(super) fn start() -> Self {
         record_panics();
         let data = tempfile::tempdir().unwrap();
-        let stop = CancellationToken::new();
         let folder = format!("host.data={}", data.path().display());
         let settings = [folder.as_str(), "http.listen=127.0.0.1:0", "host.drain_s=1"];
         let config = Layers::new().settings(settings).unwrap().config().unwrap();
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-        let (host, address) = runtime.block_on(async {
+        let server = runtime.block_on(async {
             let services = Services::builder().with(NodeMetrics::default()).unwrap().build();
             let host = Arc::new(Host::with(config, harmless_types().unwrap(), services).await.unwrap());
-            let listener = Listener::bind(Arc::clone(&host)).await.unwrap();
-            let address = listener.address();
-            tokio::spawn(listener.serve(stop.clone(), GRACE_PERIOD));
-            (host, address)
+            TestServer::serve(host, GRACE_PERIOD).await
         });
-        Self { address, host, stop, runtime, _data: data }
+        Self { address: server.address, server, runtime, _data: data }
     }
 
     pub(super) fn stop(self) {
         let stopping = async {
-            self.host.shutdown().await;
-            self.stop.cancel();
-            self.host.stop().await;
+            self.server.host.shutdown().await;
+            self.server.close().stop().await;
         };
         let stopped =
             self.runtime.block_on(async { tokio::time::timeout(Duration::from_secs(60), stopping).await });

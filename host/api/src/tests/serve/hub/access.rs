@@ -11,7 +11,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::{TestHub, completed};
+use super::{DocumentedHub, completed};
 use crate::testing::TestServer;
 
 const KEYED_ROUTES: [&str; 7] = [
@@ -25,7 +25,7 @@ const KEYED_ROUTES: [&str; 7] = [
 ];
 
 /// Sends only the head of an upload, and returns the first line of the response.
-async fn announce_upload(hub: &TestHub, key: &str, length: usize) -> String {
+async fn announce_upload(hub: &DocumentedHub, key: &str, length: usize) -> String {
     let address = hub.server.address;
     let mut stream = BufReader::new(TcpStream::connect(address).await.unwrap());
     let head = format!(
@@ -40,7 +40,7 @@ async fn announce_upload(hub: &TestHub, key: &str, length: usize) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn device_routes_take_only_a_valid_device_key_also_on_loopback() {
-    let hub = TestHub::with(&[]).await;
+    let hub = DocumentedHub::with(&[]).await;
     let van = hub.add_device("van").await;
     let stolen = hub.add_device("stolen").await;
     hub.call("POST /devices/stolen/revoke", Json::Null).await;
@@ -71,7 +71,7 @@ async fn device_routes_take_only_a_valid_device_key_also_on_loopback() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn enrolment_and_refusals_are_audited_without_secrets_and_uploads_are_not() {
-    let hub = TestHub::with(&[]).await;
+    let hub = DocumentedHub::with(&[]).await;
     let code = hub.call("POST /devices/codes", json!({ "name": "van" })).await["code"].clone();
     assert_eq!(hub.get("/devices/van").await["status"], "pending");
     let credentials = hub.call("POST /api/v1/edge/enrol", json!({ "code": code })).await;
@@ -114,7 +114,7 @@ fn zeros_in_gzip(length: usize) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn device_with_a_wrong_key_is_throttled_and_its_neighbours_are_not() {
-    let mut hub = TestHub::with(&[]).await;
+    let mut hub = DocumentedHub::with(&[]).await;
     let mut keys = Vec::new();
     for number in 0..60 {
         keys.push(hub.add_device(&format!("van-{number}")).await);
@@ -144,7 +144,7 @@ async fn device_with_a_wrong_key_is_throttled_and_its_neighbours_are_not() {
 #[tokio::test(flavor = "multi_thread")]
 async fn host_without_devices_says_that_it_is_no_hub() {
     let server = TestServer::new().await;
-    let hub = TestHub { openapi: server.get("/openapi.json").await.1, server };
+    let hub = DocumentedHub { openapi: server.get("/openapi.json").await.1, server };
     for line in KEYED_ROUTES.into_iter().chain(["GET /api/v1/health", "POST /api/v1/edge/enrol"]) {
         assert_eq!(
             hub.refusal(hub.request(line).bearer_auth("of a device")).await,

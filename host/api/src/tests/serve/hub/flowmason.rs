@@ -3,7 +3,7 @@
 use reqwest::RequestBuilder;
 use serde_json::json;
 
-use super::{TestHub, pipeline};
+use super::{DocumentedHub, pipeline};
 
 const RESULT: &str = concat!(
     r#"{"id": "5b0e6f0c-8f0b-4c57-9d0a-3c1f6f1f2a11", "run_id": "d3c2a1b0-1111-4222-8333-444455556666", "#,
@@ -12,7 +12,7 @@ const RESULT: &str = concat!(
     r#""metadata": {"started_at": "2026-07-01T12:00:00.238000", "duration_ms": 12}}"#,
 );
 
-fn request(hub: &TestHub, key: &str, line: &str) -> RequestBuilder {
+fn request(hub: &DocumentedHub, key: &str, line: &str) -> RequestBuilder {
     hub.request(line)
         .header("Authorization", format!("Bearer {key}"))
         .header("Accept", "*/*")
@@ -20,7 +20,7 @@ fn request(hub: &TestHub, key: &str, line: &str) -> RequestBuilder {
         .header("User-Agent", "Python/3.11 aiohttp/3.9.5")
 }
 
-fn post_result(hub: &TestHub, key: &str, body: &str) -> RequestBuilder {
+fn post_result(hub: &DocumentedHub, key: &str, body: &str) -> RequestBuilder {
     request(hub, key, "POST /api/v1/edge/results")
         .header("Content-Type", "application/json")
         .body(body.to_owned())
@@ -28,7 +28,7 @@ fn post_result(hub: &TestHub, key: &str, body: &str) -> RequestBuilder {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flowmason_device_connects_and_fetches_only_its_published_pipelines() {
-    let hub = TestHub::with(&[]).await;
+    let hub = DocumentedHub::with(&[]).await;
     let van = hub.add_device("van").await;
     let shop = hub.add_device("shop").await;
     assert_eq!(hub.send(request(&hub, &van, "GET /api/v1/health")).await.0, 200);
@@ -48,7 +48,7 @@ async fn flowmason_device_connects_and_fetches_only_its_published_pipelines() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flowmason_result_that_is_sent_again_is_stored_once_also_after_a_restart() {
-    let mut hub = TestHub::with(&[]).await;
+    let mut hub = DocumentedHub::with(&[]).await;
     let van = hub.add_device("van").await;
     let shop = hub.add_device("shop").await;
     assert_eq!(hub.send(post_result(&hub, &van, RESULT)).await.0, 201);

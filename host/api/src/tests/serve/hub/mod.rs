@@ -15,12 +15,12 @@ use serde_json::{Value as Json, json};
 use crate::testing::{TestServer, read_response, wait_until};
 
 /// A hub whose responses are compared with its OpenAPI document.
-struct TestHub {
+struct DocumentedHub {
     server: TestServer,
     openapi: Json,
 }
 
-impl TestHub {
+impl DocumentedHub {
     async fn with(settings: &[&str]) -> Self {
         let server = TestServer::with(&[&["devices.keep_days=90"], settings].concat()).await;
         let openapi = server.get("/openapi.json").await.1;

@@ -5,7 +5,7 @@ use kailash_host_base::keys::{Restrictions, Scope, Scopes};
 use kailash_host_devices::uplink::{RecordContent, ResultError, RunResult};
 use serde_json::{Value as Json, json};
 
-use super::{TestHub, completed, pipeline};
+use super::{DocumentedHub, completed, pipeline};
 
 fn column(list: &Json, name: &str) -> Json {
     list.as_array().unwrap().iter().map(|item| item[name].clone()).collect()
@@ -13,7 +13,7 @@ fn column(list: &Json, name: &str) -> Json {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn devices_are_listed_by_label_changed_and_removed() {
-    let hub = TestHub::with(&[]).await;
+    let hub = DocumentedHub::with(&[]).await;
     for (name, fleet, size) in [("a", "north", "s"), ("b", "north", "l"), ("c", "south", "l")] {
         hub.call("POST /devices", json!({ "name": name, "labels": { "fleet": fleet, "size": size } })).await;
     }
@@ -50,7 +50,7 @@ async fn devices_are_listed_by_label_changed_and_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pipeline_is_published_after_a_test_and_a_stale_edit_is_refused() {
-    let hub = TestHub::with(&[]).await;
+    let hub = DocumentedHub::with(&[]).await;
     let put = |body: Json| hub.request("PUT /hub/pipelines/cold-room").json(&body);
     let post = |action: &str| hub.request(&format!("POST /hub/pipelines/cold-room/{action}"));
     hub.publish("cold-room", &pipeline(8)).await;
@@ -77,7 +77,7 @@ async fn pipeline_is_published_after_a_test_and_a_stale_edit_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn history_and_entries_are_paged_and_hidden_from_restricted_keys() {
-    let hub = TestHub::with(&[]).await;
+    let hub = DocumentedHub::with(&[]).await;
     let key = hub.add_device("van").await;
     let failed = RecordContent::Result(RunResult {
         pipeline: "door".into(),

@@ -3,38 +3,15 @@
 mod cluster;
 mod single_host;
 
-use kailash_test_support::{http_client, wait::Wait};
-use reqwest::{Client, Method, StatusCode};
+use kailash_test_support::wait::Wait;
+use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
-use crate::testing::read_response;
+use crate::testing::TestServer;
 
-/// The API of one host.
-struct HostApi {
-    url: String,
-    client: Client,
-}
-
-impl HostApi {
-    fn new(url: String) -> Self {
-        Self { url, client: http_client::new() }
-    }
-
-    async fn send(&self, method: Method, path: &str, body: &Json) -> (StatusCode, Json) {
-        let request = self.client.request(method, format!("{}{path}", self.url));
-        let request = if body.is_null() { request } else { request.json(body) };
-        read_response(request.send().await.unwrap()).await
-    }
-
-    /// Sends a request without a body, which must succeed.
-    async fn call(&self, method: Method, path: &str) -> Json {
-        let (status, body) = self.send(method, path, &Json::Null).await;
-        assert!(status.is_success(), "{path}: {body}");
-        body
-    }
-
+impl TestServer {
     /// Starts a rollout. `rest` has further fields of the request.
-    async fn start(&self, target: &str, version: &str, document: Json, mut rest: Json) {
+    async fn start_rollout(&self, target: &str, version: &str, document: Json, mut rest: Json) {
         let (kind, name) = target.split_once('/').unwrap();
         (rest["kind"], rest["name"], rest["version"]) = (kind.into(), name.into(), version.into());
         rest["document"] = document;
@@ -62,7 +39,7 @@ impl HostApi {
     }
 
     /// Waits for the end of a rollout, which must be `state`. Meanwhile, the hosts `called` run its workflow.
-    async fn expect_end(&self, target: &str, state: &str, called: &[HostApi]) -> Json {
+    async fn expect_end(&self, target: &str, state: &str, called: &[TestServer]) -> Json {
         let has_ended =
             |status: &Json| ["completed", "rolled_back", "failed"].iter().any(|end| status["state"] == *end);
         let call = async || {

@@ -4,7 +4,7 @@ use kailash_host_base::keys::Restrictions;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
-use super::{HostApi, computing, has_emitted, reason, ticking, ticking_durably};
+use super::{computing, has_emitted, reason, ticking, ticking_durably};
 use crate::testing::{TestServer, read_response};
 
 fn code((status, body): &(StatusCode, Json)) -> (u16, &str) {
@@ -19,15 +19,12 @@ async fn first_rollout_owns_its_name_across_a_restart_and_returns_to_the_hosts_d
     std::fs::write(folder.path().join("price.json"), own.to_string()).unwrap();
     let setting = format!("workflows.folder={}", folder.path().display());
     let server = TestServer::with(&[&setting]).await;
-    let api = HostApi::new(server.url(""));
-    api.start("workflow/price", "2", computing("2"), json!({})).await;
-    api.expect_end("workflow/price", "completed", &[]).await;
-    let copy = api.call(Method::GET, "/workflows/price").await["document"].clone();
-    drop(api);
+    server.start_rollout("workflow/price", "2", computing("2"), json!({})).await;
+    server.expect_end("workflow/price", "completed", &[]).await;
+    let copy = server.succeed(Method::GET, "/workflows/price", &Json::Null).await["document"].clone();
 
     let server = server.restarted(&[&setting]).await;
-    let api = HostApi::new(server.url(""));
-    assert_eq!(api.execute("price").await["n"]["result"], 2);
+    assert_eq!(server.execute("price").await["n"]["result"], 2);
     let as_flow = json!({"kind": "flow", "name": "price", "document": ticking("1")});
     for (method, path, body) in [
         (Method::PUT, "/workflows/price", computing("3")),
@@ -35,57 +32,55 @@ async fn first_rollout_owns_its_name_across_a_restart_and_returns_to_the_hosts_d
         (Method::PUT, "/flows/price", json!({})),
         (Method::POST, "/rollouts", as_flow),
     ] {
-        assert_eq!(code(&api.send(method, path, &body).await), (409, "workflow.rolled_out"), "{path}");
+        assert_eq!(code(&server.send(method, path, &body).await), (409, "workflow.rolled_out"), "{path}");
     }
 
-    api.call(Method::DELETE, "/rollouts/workflow/price").await;
-    api.poll("/workflows/price", |workflow| workflow["version"] == 1, async || {}).await;
-    assert_eq!(api.execute("price").await["n"]["result"], 1);
+    server.succeed(Method::DELETE, "/rollouts/workflow/price", &Json::Null).await;
+    server.poll("/workflows/price", |workflow| workflow["version"] == 1, async || {}).await;
+    assert_eq!(server.execute("price").await["n"]["result"], 1);
     // A copy of a rollout's document is an ordinary version.
-    assert_eq!(api.send(Method::PUT, "/workflows/price", &copy).await.0, StatusCode::CREATED);
-    api.call(Method::DELETE, "/workflows/price").await;
+    assert_eq!(server.send(Method::PUT, "/workflows/price", &copy).await.0, StatusCode::CREATED);
+    server.succeed(Method::DELETE, "/workflows/price", &Json::Null).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn run_in_flight_keeps_its_version_and_does_not_count_for_the_next() {
     let server = TestServer::new().await;
-    let api = HostApi::new(server.url(""));
     let run = server.start_run("hold").await;
     server.probe.wait_for_held(1).await;
-    api.start("workflow/hold", "2", computing("2"), json!({})).await;
-    api.expect_end("workflow/hold", "completed", &[]).await;
+    server.start_rollout("workflow/hold", "2", computing("2"), json!({})).await;
+    server.expect_end("workflow/hold", "completed", &[]).await;
     server.probe.release(1);
     assert_eq!(server.wait_for_status(&run, "completed").await["outputs"]["hold"]["out"], 1);
-    assert_eq!(api.execute("hold").await["n"]["result"], 2);
+    assert_eq!(server.execute("hold").await["n"]["result"], 2);
     let has_calls = |status: &Json| status["hosts"][0]["calls"] != 0;
-    assert_eq!(api.poll("/rollouts/workflow/hold", has_calls, async || {}).await["hosts"][0]["calls"], 1);
+    assert_eq!(server.poll("/rollouts/workflow/hold", has_calls, async || {}).await["hosts"][0]["calls"], 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_first_rollout_of_a_flow_restores_the_hosts_deployment() {
     let server = TestServer::new().await;
-    let api = HostApi::new(server.url(""));
-    api.send(Method::PUT, "/workflows/ticks", &ticking("item.tick // divisor")).await;
+    server.send(Method::PUT, "/workflows/ticks", &ticking("item.tick // divisor")).await;
     let (status, flow) =
-        api.send(Method::PUT, "/flows/ticks", &json!({"parameters": {"n": {"divisor": 1}}})).await;
+        server.send(Method::PUT, "/flows/ticks", &json!({"parameters": {"n": {"divisor": 1}}})).await;
     assert_eq!(status, StatusCode::OK, "{flow}");
 
     // A workflow without a source is valid, and only a host that stages it finds that it cannot run as a flow.
-    api.start("flow/ticks", "unfit", computing("1"), json!({})).await;
-    let status = api.expect_end("flow/ticks", "rolled_back", &[]).await;
+    server.start_rollout("flow/ticks", "unfit", computing("1"), json!({})).await;
+    let status = server.expect_end("flow/ticks", "rolled_back", &[]).await;
     assert!(reason(&status).contains("source"), "{status}");
 
     let rest = json!({"parameters": {"n": {"divisor": 0}}, "options": {"min_calls": 5}});
-    api.start("flow/ticks", "zero", ticking("item.tick // divisor"), rest).await;
-    let status = api.expect_end("flow/ticks", "rolled_back", &[]).await;
+    server.start_rollout("flow/ticks", "zero", ticking("item.tick // divisor"), rest).await;
+    let status = server.expect_end("flow/ticks", "rolled_back", &[]).await;
     assert!(reason(&status).contains("error rate"), "{status}");
     let emitted = |flow: &Json| {
         flow["nodes"].as_array().unwrap().iter().find(|node| node["node"] == "n").unwrap()["given"].as_u64()
     };
-    let restored = api.call(Method::GET, "/flows/ticks").await;
+    let restored = server.succeed(Method::GET, "/flows/ticks", &Json::Null).await;
     assert_eq!((&restored["status"], &restored["version"]), (&json!("running"), &json!(1)), "{restored}");
-    api.poll("/flows/ticks", |flow| emitted(flow) > emitted(&restored), async || {}).await;
-    api.call(Method::DELETE, "/flows/ticks").await;
+    server.poll("/flows/ticks", |flow| emitted(flow) > emitted(&restored), async || {}).await;
+    server.succeed(Method::DELETE, "/flows/ticks", &Json::Null).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,10 +108,9 @@ async fn invalid_request_starts_no_rollout() {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_see_only_their_rollouts_and_no_document() {
     let server = TestServer::new().await;
-    let api = HostApi::new(server.url(""));
     for target in ["workflow/listed", "workflow/other"] {
-        api.start(target, "1", computing("'hunter2'"), json!({})).await;
-        assert!(!api.expect_end(target, "completed", &[]).await.to_string().contains("hunter2"));
+        server.start_rollout(target, "1", computing("'hunter2'"), json!({})).await;
+        assert!(!server.expect_end(target, "completed", &[]).await.to_string().contains("hunter2"));
     }
     let mut restrictions = Restrictions::default();
     restrictions.workflows = Some(["listed".into()].into());
@@ -147,45 +141,40 @@ async fn keys_see_only_their_rollouts_and_no_document() {
 #[tokio::test(flavor = "multi_thread")]
 async fn single_host_keeps_its_rollouts_under_another_id() {
     let server = TestServer::new().await;
-    let api = HostApi::new(server.url(""));
-    api.start("workflow/price", "2", computing("2"), json!({})).await;
-    api.expect_end("workflow/price", "completed", &[]).await;
-    drop(api);
+    server.start_rollout("workflow/price", "2", computing("2"), json!({})).await;
+    server.expect_end("workflow/price", "completed", &[]).await;
 
     let server = server.restarted(&["identity.id=renamed"]).await;
-    let api = HostApi::new(server.url(""));
     let is_ready = |host: &Json| host["id"] == "renamed" && host["ready"] == true;
     let is_served = |status: &Json| status["hosts"].as_array().unwrap().iter().any(is_ready);
-    api.poll("/rollouts/workflow/price", is_served, async || {}).await;
-    assert_eq!(api.execute("price").await["n"]["result"], 2);
+    server.poll("/rollouts/workflow/price", is_served, async || {}).await;
+    assert_eq!(server.execute("price").await["n"]["result"], 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn version_whose_runs_do_not_end_is_taken_back() {
     let server = TestServer::new().await;
-    let api = HostApi::new(server.url(""));
-    let hanging = api.call(Method::GET, "/workflows/hold").await["document"].clone();
-    api.start("workflow/hold", "quick", computing("1"), json!({})).await;
-    api.expect_end("workflow/hold", "completed", &[]).await;
+    let hanging = server.succeed(Method::GET, "/workflows/hold", &Json::Null).await["document"].clone();
+    server.start_rollout("workflow/hold", "quick", computing("1"), json!({})).await;
+    server.expect_end("workflow/hold", "completed", &[]).await;
     for _ in 0..20 {
-        api.execute("hold").await;
+        server.execute("hold").await;
     }
 
     let path = "/rollouts/workflow/hold";
-    api.start("workflow/hold", "hanging", hanging, json!({"options": {"deadline_s": 10}})).await;
-    api.poll(path, |status| status["hosts"][0]["serving"] == "hanging", async || {}).await;
+    server.start_rollout("workflow/hold", "hanging", hanging, json!({"options": {"deadline_s": 10}})).await;
+    server.poll(path, |status| status["hosts"][0]["serving"] == "hanging", async || {}).await;
     server.start_run("hold").await;
-    api.poll(path, |status| status["hosts"][0]["running"] == 1, async || {}).await;
-    let status = api.expect_end("workflow/hold", "rolled_back", &[]).await;
+    server.poll(path, |status| status["hosts"][0]["running"] == 1, async || {}).await;
+    let status = server.expect_end("workflow/hold", "rolled_back", &[]).await;
     assert!(reason(&status).contains("1 of 1 calls have not ended"), "{status}");
-    assert_eq!(api.execute("hold").await["n"]["result"], 1);
+    assert_eq!(server.execute("hold").await["n"]["result"], 1);
     server.probe.release(1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flow_that_delays_its_items_is_taken_back() {
     let server = TestServer::new().await;
-    let api = HostApi::new(server.url(""));
     let delaying = |seconds: f64| {
         let mut flow = ticking("item");
         flow["nodes"]["delay"] = json!({"type": "Delay", "config": {"seconds": seconds}});
@@ -194,44 +183,43 @@ async fn flow_that_delays_its_items_is_taken_back() {
         flow
     };
     let path = "/rollouts/flow/ticks";
-    api.start("flow/ticks", "quick", delaying(0.0), json!({})).await;
-    api.expect_end("flow/ticks", "completed", &[]).await;
-    api.poll(path, |status| status["hosts"][0]["calls"].as_u64() >= Some(100), async || {}).await;
+    server.start_rollout("flow/ticks", "quick", delaying(0.0), json!({})).await;
+    server.expect_end("flow/ticks", "completed", &[]).await;
+    server.poll(path, |status| status["hosts"][0]["calls"].as_u64() >= Some(100), async || {}).await;
 
     // The source emits enough items for a verdict long before the first one has passed the delay.
-    api.start("flow/ticks", "slow", delaying(3.0), json!({})).await;
-    let status = api.expect_end("flow/ticks", "rolled_back", &[]).await;
+    server.start_rollout("flow/ticks", "slow", delaying(3.0), json!({})).await;
+    let status = server.expect_end("flow/ticks", "rolled_back", &[]).await;
     assert!(reason(&status).contains("p95 latency"), "{status}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unproven_version_is_taken_back_for_errors_but_not_for_rejected_inputs() {
     let server = TestServer::new().await;
-    let api = HostApi::new(server.url(""));
     let path = "/rollouts/workflow/price";
     let rejecting = json!({"format": "1.0", "nodes": {"n": {"type": "Reject", "config": {"when": "true", "message": "no"}}}});
-    api.start("workflow/price", "1", rejecting, json!({})).await;
-    api.expect_end("workflow/price", "completed", &[]).await;
-    assert_eq!(api.execute("price").await["code"], "input.rejected");
-    assert_eq!(api.call(Method::GET, path).await["hosts"][0]["calls"], 0);
+    server.start_rollout("workflow/price", "1", rejecting, json!({})).await;
+    server.expect_end("workflow/price", "completed", &[]).await;
+    assert_eq!(server.execute("price").await["code"], "input.rejected");
+    assert_eq!(server.succeed(Method::GET, path, &Json::Null).await["hosts"][0]["calls"], 0);
 
-    api.start("workflow/price", "2", computing("1 // 0"), json!({})).await;
-    assert_eq!(api.expect_end("workflow/price", "completed", &[]).await["unproven"], true);
-    api.poll(path, |status| status["state"] == "rolled_back", async || drop(api.execute("price").await))
+    server.start_rollout("workflow/price", "2", computing("1 // 0"), json!({})).await;
+    assert_eq!(server.expect_end("workflow/price", "completed", &[]).await["unproven"], true);
+    server
+        .poll(path, |status| status["state"] == "rolled_back", async || drop(server.execute("price").await))
         .await;
 
     // The host's own document is a version to return to, although it has had no calls.
-    api.send(Method::PUT, "/workflows/own", &computing("1")).await;
-    api.start("workflow/own", "2", computing("1 // 0"), json!({})).await;
-    api.expect_end("workflow/own", "completed", &[]).await;
-    let call = async || drop(api.execute("own").await);
-    api.poll("/rollouts/workflow/own", |status| status["state"] == "rolled_back", call).await;
+    server.send(Method::PUT, "/workflows/own", &computing("1")).await;
+    server.start_rollout("workflow/own", "2", computing("1 // 0"), json!({})).await;
+    server.expect_end("workflow/own", "completed", &[]).await;
+    let call = async || drop(server.execute("own").await);
+    server.poll("/rollouts/workflow/own", |status| status["state"] == "rolled_back", call).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flow_that_is_taken_back_loses_no_item_of_a_durable_link() {
     let server = TestServer::new().await;
-    let api = HostApi::new(server.url(""));
     // The node `check` fails on every item after a gap.
     let checking = |expression: &str| {
         let mut flow = ticking(expression);
@@ -243,30 +231,38 @@ async fn flow_that_is_taken_back_loses_no_item_of_a_durable_link() {
             json!(links.map(|(from, to)| json!({"from": from, "to": to, "stream": "durable"})));
         flow
     };
-    api.start("flow/ticks", "1", checking("item"), json!({})).await;
-    api.expect_end("flow/ticks", "completed", &[]).await;
-    api.start("flow/ticks", "2", checking("item.tick // 0"), json!({})).await;
+    server.start_rollout("flow/ticks", "1", checking("item"), json!({})).await;
+    server.expect_end("flow/ticks", "completed", &[]).await;
+    server.start_rollout("flow/ticks", "2", checking("item.tick // 0"), json!({})).await;
     let status =
-        api.poll("/rollouts/flow/ticks", |status| status["state"] == "rolled_back", async || {}).await;
+        server.poll("/rollouts/flow/ticks", |status| status["state"] == "rolled_back", async || {}).await;
     assert!(reason(&status).contains("stays in its durable link"), "{status}");
     let has_checked = |node: &Json| node["node"] == "check" && node["given"].as_u64() > Some(20);
-    api.poll("/flows/ticks", |flow| flow["nodes"].as_array().unwrap().iter().any(has_checked), async || {})
+    server
+        .poll("/flows/ticks", |flow| flow["nodes"].as_array().unwrap().iter().any(has_checked), async || {})
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flow_that_cannot_return_fails_its_rollback_and_keeps_its_items_for_a_repair() {
     let server = TestServer::new().await;
-    let api = HostApi::new(server.url(""));
-    api.start("flow/ticks", "1", ticking("item"), json!({})).await;
-    api.expect_end("flow/ticks", "completed", &[]).await;
-    api.start("flow/ticks", "2", ticking_durably("item.tick // 0"), json!({"options": {"observe_s": 60}}))
+    server.start_rollout("flow/ticks", "1", ticking("item"), json!({})).await;
+    server.expect_end("flow/ticks", "completed", &[]).await;
+    server
+        .start_rollout(
+            "flow/ticks",
+            "2",
+            ticking_durably("item.tick // 0"),
+            json!({"options": {"observe_s": 60}}),
+        )
         .await;
-    let status = api.expect_end("flow/ticks", "failed", &[]).await;
+    let status = server.expect_end("flow/ticks", "failed", &[]).await;
     assert!(reason(&status).contains("other durable links"), "{status}");
     assert_eq!(status["hosts"][0]["serving"], "2");
 
     let passes_first = ticking_durably("1 // (1 if item.tick == 1 else 0)");
-    api.start("flow/ticks", "3", passes_first, json!({"options": {"max_error_increase": 1}})).await;
-    api.poll("/flows/ticks", has_emitted, async || {}).await;
+    server
+        .start_rollout("flow/ticks", "3", passes_first, json!({"options": {"max_error_increase": 1}}))
+        .await;
+    server.poll("/flows/ticks", has_emitted, async || {}).await;
 }
