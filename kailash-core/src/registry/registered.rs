@@ -3,10 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use schemars::{JsonSchema, SchemaGenerator, generate::SchemaSettings};
-use serde::{
-    Deserialize,
-    de::{DeserializeOwned, value::MapDeserializer},
-};
+use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{
@@ -15,7 +12,7 @@ use super::{
     nearest,
 };
 use crate::{
-    Error, Map, Text, Value,
+    Error, Map, Value,
     computed::ComputedInputs,
     import::SdkNode,
     node::{
@@ -23,6 +20,7 @@ use crate::{
         TextSyntax,
     },
     validate::{Issue, Nesting},
+    value::{Mismatch, from_fields},
 };
 
 /// A node's type together with its parsed and validated config.
@@ -47,19 +45,46 @@ pub struct NodeConfig {
     pub(crate) is_built: bool,
 }
 
-type ConfigureFn = fn(&RegisteredType, &Map, &Registry, &Nesting) -> Result<NodeConfig, Vec<Issue>>;
-type FieldIssuesFn = fn(&RegisteredType, Vec<(&str, &Value)>) -> Vec<Issue>;
+/// Parses the static parameters of a node. This and [`ParsedNode`] are all the code that exists once for each type.
+type ParseFn = fn(&[(&str, &Value)]) -> Result<Box<dyn ParsedNode>, Mismatch>;
+
+/// A node whose static parameters are parsed, and that has yet to check them.
+trait ParsedNode {
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<(), Error>;
+
+    fn into_shared(self: Box<Self>) -> SharedNode;
+}
+
+impl<T: NodeType> ParsedNode for T {
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<(), Error> {
+        NodeType::configure(self, setup)
+    }
+
+    fn into_shared(self: Box<Self>) -> SharedNode {
+        let node: Box<dyn Configured> = self;
+        node.into()
+    }
+}
+
+fn parse<T: NodeType>(fields: &[(&str, &Value)]) -> Result<Box<dyn ParsedNode>, Mismatch> {
+    Ok(Box::new(from_fields::<T>(fields)?))
+}
+
+/// Where the nodes of a type come from.
+enum NodeSource {
+    /// Each node is parsed from its static parameters.
+    Parsed(ParseFn),
+    /// The type has no static parameters, so its nodes share one instance.
+    Shared(SharedNode),
+}
 
 /// A node type in a registry.
 pub struct RegisteredType {
     spec: Spec,
     schema: OnceLock<Json>,
     struct_schema: fn() -> Json,
-    configure: ConfigureFn,
-    field_issues: FieldIssuesFn,
+    source: NodeSource,
     sdk: fn(&str) -> SdkNode,
-    /// The shared instance of a type without static parameters.
-    body_only_node: Option<SharedNode>,
     /// The inputs that override other inputs, each with the inputs that it overrides.
     overrides: &'static [(&'static str, &'static [&'static str])],
     code_inputs: &'static [&'static str],
@@ -89,10 +114,8 @@ impl RegisteredType {
             spec: T::spec(),
             schema: OnceLock::new(),
             struct_schema: struct_schema::<T>,
-            configure: configure::<T>,
-            field_issues: field_issues::<T>,
+            source: NodeSource::Parsed(parse::<T>),
             sdk: T::sdk,
-            body_only_node: None,
             overrides: T::overrides(),
             code_inputs: T::code_inputs(),
             syntax: T::syntax,
@@ -115,10 +138,8 @@ impl RegisteredType {
             spec,
             schema: OnceLock::new(),
             struct_schema: struct_schema::<EmptyConfig>,
-            configure: configure_body_only,
-            field_issues: field_issues::<EmptyConfig>,
+            source: NodeSource::Shared(node),
             sdk: |_| SdkNode::new(),
-            body_only_node: Some(node),
             overrides: &[],
             code_inputs: &[],
             syntax: TextSyntax::of_name,
@@ -190,9 +211,7 @@ impl RegisteredType {
             return None;
         }
         // The schema lacks the aliases of parameters, so only parsing tells. Null hides the keys within the value.
-        (self.field_issues)(self, vec![(key, &Value::Null)])
-            .into_iter()
-            .find(|issue| issue.code == "config.unknown")
+        field_issues(self, vec![(key, &Value::Null)]).into_iter().find(|issue| issue.code == "config.unknown")
     }
 
     /// Returns the inputs that input `name` overrides.
@@ -223,46 +242,65 @@ impl RegisteredType {
         if !rejections.is_empty() {
             return Err(rejections);
         }
-        (self.configure)(self, config, registry, nesting)
+
+        match &self.source {
+            NodeSource::Parsed(parse) => configure_parsed(self, *parse, config, registry, nesting),
+            NodeSource::Shared(node) => configure_shared(self, node, config),
+        }
     }
 }
 
 fn struct_schema<T: JsonSchema>() -> Json {
-    let generator = SchemaGenerator::new(SchemaSettings::draft2020_12().with(|s| s.inline_subschemas = true));
-    generator.into_root_schema_for::<T>().to_value()
+    schema_generator().into_root_schema_for::<T>().to_value()
+}
+
+fn schema_generator() -> SchemaGenerator {
+    SchemaGenerator::new(SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true))
+}
+
+/// Returns the entries of `config` that are static parameters. Null counts as absent.
+fn static_fields<'c>(ports: &Ports, config: &'c Map) -> Vec<(&'c str, &'c Value)> {
+    let mut fields = Vec::new();
+    for (key, value) in config.iter() {
+        if ports.input(key).is_none() && !value.is_null() {
+            fields.push((key.as_str(), value));
+        }
+    }
+    fields
 }
 
 /// Configures a type that has inputs but no static parameters.
-fn configure_body_only(
+fn configure_shared(
     registered: &RegisteredType,
+    node: &SharedNode,
     config: &Map,
-    _: &Registry,
-    _: &Nesting,
 ) -> Result<NodeConfig, Vec<Issue>> {
     let ports = &registered.spec.ports;
-    let is_static = |(key, value): &(&Text, &Value)| ports.input(key).is_none() && !value.is_null();
-    let fields = config.iter().filter(is_static).map(|(key, value)| (key.as_str(), value));
-    let mut issues = field_issues::<EmptyConfig>(registered, fields.collect());
+    let mut issues = field_issues(registered, static_fields(ports, config));
     let inputs = ports.inputs.iter().map(|input| input_value(input, config, &mut issues)).collect();
-    let node = registered.body_only_node.clone().filter(|_| issues.is_empty()).ok_or(issues)?;
-    Ok(NodeConfig::new(node, ports.clone(), &registered.spec, inputs))
+    if !issues.is_empty() {
+        return Err(issues);
+    }
+    Ok(NodeConfig::new(Arc::clone(node), ports.clone(), &registered.spec, inputs))
 }
 
-fn configure<T: NodeType>(
+fn configure_parsed(
     registered: &RegisteredType,
+    parse: ParseFn,
     config: &Map,
     registry: &Registry,
     nesting: &Nesting,
 ) -> Result<NodeConfig, Vec<Issue>> {
     let spec_ports = &registered.spec.ports;
-    let is_static = |(key, value): &(&Text, &Value)| spec_ports.input(key).is_none() && !value.is_null();
-    let fields = config.iter().filter(is_static).map(|(key, value)| (key.as_str(), value));
-    let mut node = T::deserialize(MapDeserializer::new(fields.clone())).map_err(|_| {
-        let inputs = spec_ports.inputs.iter();
-        let mut issues = field_issues::<T>(registered, fields.collect());
-        inputs.for_each(|input| drop(input_value(input, config, &mut issues)));
-        issues
-    })?;
+    let fields = static_fields(spec_ports, config);
+    let Ok(mut node) = parse(&fields) else {
+        let mut issues = field_issues(registered, fields);
+        for input in spec_ports.inputs.iter() {
+            input_value(input, config, &mut issues);
+        }
+        return Err(issues);
+    };
+
     let ports = spec_ports.clone();
     let effect = registered.spec.effect;
     let honours_key = registered.spec.honours_key;
@@ -271,6 +309,7 @@ fn configure<T: NodeType>(
     if let Err(error) = node.configure(&mut setup) {
         setup.issues.push(Issue::from_error(&error).in_config());
     }
+
     let Setup { ports, effect, honours_key, mut issues, .. } = setup;
     let inputs = ports.inputs.iter().map(|input| input_value(input, config, &mut issues)).collect();
     if issues.iter().any(Issue::is_error) {
@@ -282,30 +321,27 @@ fn configure<T: NodeType>(
         effect,
         honours_key,
         warnings: issues,
-        ..NodeConfig::new(Arc::new(node), ports, &registered.spec, inputs)
+        ..NodeConfig::new(node.into_shared(), ports, &registered.spec, inputs)
     })
 }
 
-/// Returns all reasons why `fields` do not deserialize to a `T`. This is a separate pass, because tracking the path
-/// allocates and only errors need it.
-fn field_issues<T: DeserializeOwned>(
-    registered: &RegisteredType,
-    mut fields: Vec<(&str, &Value)>,
-) -> Vec<Issue> {
+/// Returns all reasons why `fields` are not the static parameters of the type.
+fn field_issues(registered: &RegisteredType, mut fields: Vec<(&str, &Value)>) -> Vec<Issue> {
     let mut issues = Vec::new();
     loop {
-        let Err(error) =
-            serde_path_to_error::deserialize::<_, T>(MapDeserializer::new(fields.iter().copied()))
-        else {
-            return issues;
+        let mismatch = match &registered.source {
+            NodeSource::Parsed(parse) => parse(&fields).err(),
+            NodeSource::Shared(_) => from_fields::<EmptyConfig>(&fields).err(),
         };
-        let path = error.path().to_string();
-        let message = error.into_inner().to_string();
+        let Some(mismatch) = mismatch else { return issues };
+
+        let message = mismatch.to_string();
         // The missing field may be a misspelled one that is already reported as unknown.
         if !issues.is_empty() && message.starts_with("missing field") {
             return issues;
         }
-        issues.push(config_issue(registered, &path, &message));
+        issues.push(config_issue(registered, mismatch.path(), &message));
+
         // Removing an unknown field reveals the next problem. Any other error hides the later ones.
         let field_count = fields.len();
         let unknown = unknown_field(&message);
@@ -329,8 +365,11 @@ fn input_value(input: &Input, config: &Map, issues: &mut Vec<Issue>) -> Option<V
     Some(value.clone())
 }
 
-fn config_issue(registered: &RegisteredType, path: &str, message: &str) -> Issue {
-    let location = if path == "." { "config".to_owned() } else { format!("config.{path}") };
+fn config_issue(registered: &RegisteredType, path: Option<&str>, message: &str) -> Issue {
+    let location = match path {
+        Some(path) => format!("config.{path}"),
+        None => "config".to_owned(),
+    };
     let Some(unknown) = unknown_field(message) else {
         let issue = Issue::error("config.invalid", message.to_owned()).at(location);
         return match message.strip_prefix("missing field `").and_then(|rest| rest.split('`').next()) {

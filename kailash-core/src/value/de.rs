@@ -1,15 +1,19 @@
 //! Deserializes typed Rust data, such as the config struct of a node, from a value.
+//!
+//! An error collects its path on the way out of the maps and lists. `serde_path_to_error` would make the compiler
+//! generate the code of every deserialized type a second time, and would allocate for each key.
 
 use serde::{
     Deserialize, Deserializer,
     de::{
-        self, DeserializeOwned, EnumAccess, IntoDeserializer, VariantAccess, Visitor,
-        value::{MapDeserializer, SeqDeserializer, StrDeserializer},
+        self, DeserializeOwned, DeserializeSeed, EnumAccess, IntoDeserializer, MapAccess, SeqAccess,
+        VariantAccess, Visitor,
+        value::{MapAccessDeserializer, StrDeserializer},
     },
     forward_to_deserialize_any,
 };
 
-use super::{Map, Text, Value};
+use super::{Array, Map, Text, Value};
 use crate::{Error, Result};
 
 /// Deserializes a `T` from `value`, without borrowing from it.
@@ -17,20 +21,60 @@ use crate::{Error, Result};
 /// # Errors
 /// Kind `Invalid`, code `value.type`, with the path of the mismatched field as its location.
 pub fn from_value<T: DeserializeOwned>(value: &Value) -> Result<T> {
-    serde_path_to_error::deserialize(value).map_err(|error| {
-        let path = error.path().to_string();
-        let error = Error::invalid("value.type", error.into_inner().0);
-        if path == "." { error } else { error.at(path) }
-    })
+    T::deserialize(value).map_err(Mismatch::into_error)
 }
 
-/// The serde error for data that does not match the target type.
+/// Deserializes a `T` from the entries of a map, of which the caller may have left some out.
+pub(crate) fn from_fields<T: DeserializeOwned>(fields: &[(&str, &Value)]) -> Result<T, Mismatch> {
+    T::deserialize(MapAccessDeserializer::new(Entries { rest: fields.iter().copied(), current: None }))
+}
+
+/// The serde error for data that does not match the target type. It is boxed to keep each `Result` small.
 #[derive(Debug)]
-pub struct Mismatch(String);
+pub struct Mismatch(Box<MismatchDetails>);
+
+#[derive(Debug)]
+struct MismatchDetails {
+    message: String,
+    /// The steps to the mismatched value, each as `.key` or `[index]`.
+    steps: String,
+}
+
+impl Mismatch {
+    /// Returns the path of the mismatched value, such as `rows[2].name`, or `None` if the whole value is meant.
+    pub(crate) fn path(&self) -> Option<&str> {
+        let steps = self.0.steps.as_str();
+        if steps.is_empty() {
+            return None;
+        }
+        Some(steps.strip_prefix('.').unwrap_or(steps))
+    }
+
+    #[cold]
+    fn below_key(mut self, key: &str) -> Self {
+        self.0.steps.insert_str(0, &format!(".{key}"));
+        self
+    }
+
+    #[cold]
+    fn below_index(mut self, index: usize) -> Self {
+        self.0.steps.insert_str(0, &format!("[{index}]"));
+        self
+    }
+
+    #[cold]
+    fn into_error(self) -> Error {
+        let error = Error::invalid("value.type", self.to_string());
+        match self.path() {
+            Some(path) => error.at(path.to_owned()),
+            None => error,
+        }
+    }
+}
 
 impl std::fmt::Display for Mismatch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.0.message)
     }
 }
 
@@ -38,7 +82,7 @@ impl std::error::Error for Mismatch {}
 
 impl de::Error for Mismatch {
     fn custom<T: std::fmt::Display>(message: T) -> Self {
-        Self(message.to_string())
+        Self(Box::new(MismatchDetails { message: message.to_string(), steps: String::new() }))
     }
 }
 
@@ -54,12 +98,8 @@ impl<'de> Deserializer<'de> for &'de Value {
             Value::Float(x) => visitor.visit_f64(*x),
             Value::Str(text) => visitor.visit_borrowed_str(text),
             Value::Bytes(bytes) => visitor.visit_borrowed_bytes(bytes),
-            Value::Array(array) => {
-                let count = array.len();
-                let items = (0..count).filter_map(|i| array.numbers().get(i)).map(ArrayElement);
-                SeqDeserializer::new(items).deserialize_any(visitor)
-            }
-            Value::List(items) => SeqDeserializer::new(items.iter()).deserialize_any(visitor),
+            Value::Array(array) => Elements::Numbers(array).visit(visitor),
+            Value::List(items) => Elements::Values(items).visit(visitor),
             Value::Map(map) => map.deserialize_any(visitor),
         }
     }
@@ -105,7 +145,7 @@ impl<'de> Deserializer<'de> for &'de Map {
     type Error = Mismatch;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
-        visitor.visit_map(MapDeserializer::new(self.iter().map(|(key, value)| (key.as_str(), value))))
+        visitor.visit_map(Entries { rest: self.iter().map(with_str_key), current: None })
     }
 
     forward_to_deserialize_any! {
@@ -122,16 +162,115 @@ impl<'de> IntoDeserializer<'de, Mismatch> for &'de Value {
     }
 }
 
-/// An element of a numeric array, converted to a value on demand.
-struct ArrayElement(Value);
+/// A function, because a closure would have another type for each visitor, and so would everything that contains it.
+fn with_str_key<'de>((key, value): (&'de Text, &'de Value)) -> (&'de str, &'de Value) {
+    (key.as_str(), value)
+}
 
-impl<'de> IntoDeserializer<'de, Mismatch> for ArrayElement {
-    type Deserializer = Self;
+/// Gives a visitor the entries of a map.
+struct Entries<'de, I> {
+    rest: I,
+    /// The entry whose key the visitor has taken last.
+    current: Option<(&'de str, &'de Value)>,
+}
 
-    fn into_deserializer(self) -> Self {
-        self
+impl<'de, I: Iterator<Item = (&'de str, &'de Value)>> MapAccess<'de> for Entries<'de, I> {
+    type Error = Mismatch;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Mismatch> {
+        self.current = self.rest.next();
+        let Some((key, _)) = self.current else { return Ok(None) };
+        match seed.deserialize(StrDeserializer::<Mismatch>::new(key)) {
+            Ok(parsed) => Ok(Some(parsed)),
+            Err(mismatch) => Err(mismatch.below_key(key)),
+        }
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Mismatch> {
+        let Some((key, value)) = self.current else {
+            return Err(de::Error::custom("a value was requested before its key"));
+        };
+        match seed.deserialize(value) {
+            Err(mismatch) => Err(mismatch.below_key(key)),
+            parsed => parsed,
+        }
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        self.rest.size_hint().1
     }
 }
+
+/// The elements of a list or of a numeric array. As one type, they need each visitor's code for sequences only once.
+#[derive(Clone, Copy)]
+enum Elements<'de> {
+    Values(&'de [Value]),
+    Numbers(&'de Array),
+}
+
+impl<'de> Elements<'de> {
+    fn len(self) -> usize {
+        match self {
+            Self::Values(items) => items.len(),
+            Self::Numbers(array) => array.len(),
+        }
+    }
+
+    fn visit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        let mut cursor = ElementCursor { elements: self, taken: 0 };
+        let visited = visitor.visit_seq(&mut cursor)?;
+        cursor.check_all_taken()?;
+        Ok(visited)
+    }
+}
+
+/// Gives a visitor the elements of a sequence.
+struct ElementCursor<'de> {
+    elements: Elements<'de>,
+    taken: usize,
+}
+
+impl ElementCursor<'_> {
+    fn check_all_taken(&self) -> Result<(), Mismatch> {
+        if self.taken == self.elements.len() {
+            return Ok(());
+        }
+        let noun = if self.taken == 1 { "element" } else { "elements" };
+        let expected = format!("{} {noun} in sequence", self.taken);
+        Err(de::Error::invalid_length(self.elements.len(), &expected.as_str()))
+    }
+}
+
+impl<'de> SeqAccess<'de> for ElementCursor<'de> {
+    type Error = Mismatch;
+
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Mismatch> {
+        let index = self.taken;
+        let parsed = match self.elements {
+            Elements::Values(items) => {
+                let Some(item) = items.get(index) else { return Ok(None) };
+                seed.deserialize(item)
+            }
+            Elements::Numbers(array) => {
+                let Some(number) = array.numbers().get(index) else { return Ok(None) };
+                seed.deserialize(ArrayElement(number))
+            }
+        };
+
+        self.taken += 1;
+        match parsed {
+            Ok(element) => Ok(Some(element)),
+            Err(mismatch) => Err(mismatch.below_index(index)),
+        }
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.elements.len() - self.taken)
+    }
+}
+
+/// An element of a numeric array, converted to a value on demand.
+struct ArrayElement(Value);
 
 impl<'de> Deserializer<'de> for ArrayElement {
     type Error = Mismatch;
@@ -158,7 +297,7 @@ impl<'de> EnumAccess<'de> for EnumVariant<'de> {
     type Error = Mismatch;
     type Variant = Self;
 
-    fn variant_seed<S: de::DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), Mismatch> {
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), Mismatch> {
         Ok((seed.deserialize(StrDeserializer::new(self.name))?, self))
     }
 }
@@ -169,16 +308,17 @@ impl<'de> VariantAccess<'de> for EnumVariant<'de> {
     fn unit_variant(self) -> Result<(), Mismatch> {
         match self.content {
             None => Ok(()),
-            Some(content) => Deserialize::deserialize(content),
+            Some(content) => <()>::deserialize(content).map_err(|mismatch| mismatch.below_key(self.name)),
         }
     }
 
-    fn newtype_variant_seed<S: de::DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Mismatch> {
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Mismatch> {
         seed.deserialize(self.content.unwrap_or(&Value::Null))
+            .map_err(|mismatch| mismatch.below_key(self.name))
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Mismatch> {
-        self.content.unwrap_or(&Value::Null).deserialize_any(visitor)
+        self.struct_variant(&[], visitor)
     }
 
     fn struct_variant<V: Visitor<'de>>(
@@ -186,7 +326,8 @@ impl<'de> VariantAccess<'de> for EnumVariant<'de> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Mismatch> {
-        self.content.unwrap_or(&Value::Null).deserialize_any(visitor)
+        let content = self.content.unwrap_or(&Value::Null);
+        content.deserialize_any(visitor).map_err(|mismatch| mismatch.below_key(self.name))
     }
 }
 
@@ -222,6 +363,29 @@ mod tests {
     fn a_mismatch_names_the_path() {
         let v = value!({"name": "a", "mode": {"slow": {"factor": "x"}}});
         assert_eq!(from_value::<TestConfig>(&v).unwrap_err().place(), Some("mode.slow.factor"));
+    }
+
+    #[test]
+    fn paths_are_those_of_serde_path_to_error() {
+        type Nested = std::collections::BTreeMap<String, Vec<Vec<Option<TestConfig>>>>;
+        let mismatched = [
+            value!(7),
+            value!({"name": 1, "mode": "fast"}),
+            value!({"mode": "fast"}),
+            value!({"name": "a", "mode": "fast", "speed": 1}),
+            value!({"name": "a", "mode": "medium"}),
+            value!({"name": "a", "mode": {"fast": 1}}),
+            value!({"name": "a", "mode": {"slow": {}}}),
+            value!({"name": "a", "mode": {"slow": {"factor": []}}}),
+            value!(["a", 1, "fast", "surplus"]),
+        ];
+        for config in mismatched {
+            let nested = value!({"rows": [[], [null, config]]});
+            let expected = serde_path_to_error::deserialize::<_, Nested>(&nested).unwrap_err();
+
+            let error = from_value::<Nested>(&nested).unwrap_err();
+            assert_eq!(error.place(), Some(expected.path().to_string().as_str()));
+        }
     }
 
     #[test]

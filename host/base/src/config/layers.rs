@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use kailash_core::{Error, Result};
-use serde::Deserialize;
 use toml::{Table, Value};
 
 use super::{
@@ -136,7 +135,7 @@ impl Layers {
         };
         let layer = Table::from_iter([(section.clone(), nest(self.table.get(section), keys, value))]);
         reject_both_names_in(&layer).map_err(|error| error.at(location))?;
-        match Config::deserialize(layer.clone()) {
+        match parse_table(layer.clone()).map_err(serde_path_to_error::Error::into_inner) {
             Err(error) if error.message().contains("expected a sequence") => {
                 Err(invalid_config(error.message(), location)
                     .with_hint(r#"write a list as `["a", "b"]`; in a shell, put it in single quotes"#))
@@ -160,12 +159,17 @@ impl Layers {
     /// # Errors
     /// As [`Config::validate`].
     pub fn config(self) -> Result<Config> {
-        let mut config: Config = serde_path_to_error::deserialize(self.table)
+        let mut config = parse_table(self.table)
             .map_err(|error| invalid_config(error.inner().message(), &error.path().to_string()))?;
         config.follow_host_name(&rustix::system::uname().nodename().to_string_lossy())?;
         config.validate().map_err(|error| self.key_names.restore(error))?;
         Ok(config)
     }
+}
+
+/// Parses a layer or the merged layers. Each further way to parse a `Config` adds half a megabyte to the program.
+fn parse_table(table: Table) -> Result<Config, serde_path_to_error::Error<toml::de::Error>> {
+    serde_path_to_error::deserialize(table)
 }
 
 /// Splits `key` at its dots, except those in quotes.
@@ -221,7 +225,7 @@ fn line_and_column(text: &str, at: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kailash_nodes::SecretRef;
+    use kailash_nodes_kit::secret::SecretRef;
 
     #[test]
     fn later_layers_override_only_the_keys_that_they_set() {
