@@ -1,4 +1,4 @@
-//! TLS client settings: trusts the platform's certificates, and self-signed device certificates.
+//! Decides whether a client trusts the certificate of a server.
 //!
 //! `openssl req -x509` marks its certificate as a CA certificate. webpki rejects such a certificate from a server, even
 //! if the user has added it to the trusted set. This module lets a server present exactly one of the trusted
@@ -6,7 +6,6 @@
 
 use std::{
     collections::HashSet,
-    path::Path,
     sync::{Arc, OnceLock},
 };
 
@@ -14,109 +13,30 @@ use blake3::Hash;
 use kailash_core::{Error, ErrorKind, Result, Retry};
 use rustls_platform_verifier::Verifier;
 use tokio_rustls::rustls::{
-    self, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
+    self, CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::{
         WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_name,
     },
-    crypto::{
-        CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature, verify_tls13_signature,
-    },
+    crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
     server::ParsedCertificate,
 };
 use x509_cert::{Certificate, der::Decode, ext::pkix::BasicConstraints};
 
-/// The certificates that a client trusts.
-pub enum TrustedRoots<'p> {
-    /// The platform's trust store, or the files that `SSL_CERT_FILE` and `SSL_CERT_DIR` name.
-    Platform,
-    /// Only the certificates in this PEM data.
-    Only(&'p [u8]),
+pub(super) fn platform_verifier(provider: &Arc<CryptoProvider>) -> Result<DeviceVerifier> {
+    let verifier = Verifier::new(Arc::clone(provider)).map_err(|error| {
+        let message = "cannot read the trusted certificates of this machine";
+        Error::new(ErrorKind::Unavailable, "tls.platform", message)
+            .with_retry(Retry::Never)
+            .with_hint("install `ca-certificates`, or set SSL_CERT_FILE to a certificate file")
+            .with_source(error)
+    })?;
+    Ok(DeviceVerifier { authorities: Arc::new(verifier), trusted: OnceLock::new() })
 }
 
-/// Builds the TLS config of an HTTP client with the same trust as nodes: the certificates in `ca_file`, or else the
-/// platform's. `protocols` are the ALPN names of the HTTP versions. Reads files.
-///
-/// # Errors
-/// An I/O error if the file cannot be read; kind `Invalid`, code `tls.ca_file`, if it has no usable certificate.
-pub fn http_config(ca_file: Option<&Path>, protocols: &[&str]) -> Result<ClientConfig> {
-    const CODE: &str = "tls.ca_file";
-    let Some(file) = ca_file else { return optional_config(&TrustedRoots::Platform, protocols, CODE) };
-    let pem = std::fs::read(file).map_err(|error| Error::io(file, error))?;
-    client_config(&TrustedRoots::Only(&pem), protocols, CODE)
-        .map_err(|error| error.at(file.display().to_string()))
-}
-
-/// Like [`client_config`], for clients that also connect without TLS. On a platform without trusted certificates, only
-/// their TLS connections fail.
-pub fn optional_config(
-    trust: &TrustedRoots<'_>,
-    protocols: &[&str],
-    code: &'static str,
-) -> Result<ClientConfig> {
-    match client_config(trust, protocols, code) {
-        Err(error) if error.code() == PLATFORM_ERROR_CODE => {
-            let provider = provider();
-            let reason = format!("{}; {}", error.message(), error.hint().unwrap_or_default());
-            let verifier =
-                RejectAllVerifier(provider.signature_verification_algorithms, rustls::Error::General(reason));
-            with_verifier(provider, Arc::new(verifier), protocols)
-        }
-        config => config,
-    }
-}
-
-/// The error code for a platform without trusted certificates.
-const PLATFORM_ERROR_CODE: &str = "tls.platform";
-
-/// Builds a TLS client config. `protocols` are the ALPN protocol names. Reads files.
-///
-/// # Errors
-/// Kind `Invalid`, code `code`, for a file without a usable certificate; kind `Unavailable`, code `tls.platform`, for a
-/// platform without trusted certificates.
-pub fn client_config(
-    trust: &TrustedRoots<'_>,
-    protocols: &[&str],
-    code: &'static str,
-) -> Result<ClientConfig> {
-    let provider = provider();
-    let verifier = match trust {
-        TrustedRoots::Platform => {
-            let verifier = Verifier::new(Arc::clone(&provider)).map_err(|error| {
-                let message = "cannot read the trusted certificates of this machine";
-                Error::new(ErrorKind::Unavailable, PLATFORM_ERROR_CODE, message)
-                    .with_retry(Retry::Never)
-                    .with_hint("install `ca-certificates`, or set SSL_CERT_FILE to a certificate file")
-                    .with_source(error)
-            })?;
-            DeviceVerifier { authorities: Arc::new(verifier), trusted: OnceLock::new() }
-        }
-        TrustedRoots::Only(pem) => verifier_from_pem(pem, &provider, code)?,
-    };
-    with_verifier(provider, Arc::new(verifier), protocols)
-}
-
-fn provider() -> Arc<CryptoProvider> {
-    CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(aws_lc_rs::default_provider()))
-}
-
-fn with_verifier(
-    provider: Arc<CryptoProvider>,
-    verifier: Arc<dyn ServerCertVerifier>,
-    protocols: &[&str],
-) -> Result<ClientConfig> {
-    let internal = |error: rustls::Error| Error::internal(format!("cannot configure TLS: {error}"));
-    let config = ClientConfig::builder_with_provider(provider);
-    let config = config.with_safe_default_protocol_versions().map_err(internal)?;
-    let config = config.dangerous().with_custom_certificate_verifier(verifier);
-    let mut config = config.with_no_client_auth();
-    config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
-    Ok(config)
-}
-
-fn verifier_from_pem(
+pub(super) fn verifier_from_pem(
     pem: &[u8],
     provider: &Arc<CryptoProvider>,
     code: &'static str,
@@ -153,8 +73,7 @@ fn is_authority(certificate: &CertificateDer<'_>) -> bool {
     matches!(constraints, Ok(Ok(Some((_, BasicConstraints { ca: true, .. })))))
 }
 
-/// Rejects every certificate with a fixed error. Used for files with only device certificates, and for platforms
-/// without a trust store.
+/// Rejects every certificate with a fixed error. Used for files with only device certificates.
 #[derive(Debug)]
 struct RejectAllVerifier(WebPkiSupportedAlgorithms, rustls::Error);
 
@@ -193,13 +112,78 @@ impl ServerCertVerifier for RejectAllVerifier {
     }
 }
 
+/// Reads the platform's certificates when the first server presents one. Parsing them would slow every start, and most
+/// clients of a host never use TLS.
+#[derive(Debug)]
+pub(super) struct LazyPlatformVerifier {
+    provider: Arc<CryptoProvider>,
+    loaded: OnceLock<Result<DeviceVerifier>>,
+}
+
+impl LazyPlatformVerifier {
+    pub(super) fn new(provider: &Arc<CryptoProvider>) -> Self {
+        Self { provider: Arc::clone(provider), loaded: OnceLock::new() }
+    }
+}
+
+impl ServerCertVerifier for LazyPlatformVerifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        match self.loaded.get_or_init(|| platform_verifier(&self.provider)) {
+            Ok(verifier) => verifier.verify_server_cert(certificate, intermediates, name, ocsp, now),
+            Err(error) => {
+                let reason = format!("{}; {}", error.message(), error.hint().unwrap_or_default());
+                Err(rustls::Error::General(reason))
+            }
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(
+            message,
+            certificate,
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(
+            message,
+            certificate,
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.provider.signature_verification_algorithms.supported_schemes()
+    }
+}
+
 fn hashes(certificates: &[CertificateDer<'_>]) -> HashSet<Hash> {
     certificates.iter().map(|certificate| blake3::hash(certificate)).collect()
 }
 
 /// Accepts certificates signed by a trusted CA, and self-signed certificates that are themselves trusted.
 #[derive(Debug)]
-struct DeviceVerifier {
+pub(super) struct DeviceVerifier {
     authorities: Arc<dyn ServerCertVerifier>,
     /// Hashes of all trusted certificates. The platform's are loaded when a server first presents a self-signed
     /// certificate.
@@ -266,8 +250,10 @@ impl ServerCertVerifier for DeviceVerifier {
 mod needs_openssl {
     use std::time::Duration;
 
-    use super::*;
     use kailash_test_support::certificates::{certificate, openssl};
+    use tokio_rustls::rustls::crypto::aws_lc_rs;
+
+    use super::*;
 
     #[test]
     fn trusted_certificate_is_checked_for_name_and_validity() {
