@@ -1,13 +1,12 @@
 //! Persists the learned state of resource allocation and warming, every few minutes and at shutdown.
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use async_trait::async_trait;
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Result, folders::readable_paths};
 use kailash_edge::{resources::Allocation, warming::Warming};
 use kailash_host_base::{
     service::{HostService, STOP_TIMEOUT, Startup},
@@ -65,7 +64,7 @@ pub(crate) fn open<L: Persist>(
     unusable: &UnusableFiles,
 ) -> Result<L> {
     let Some(folder) = folder else { return temporary() };
-    let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let files = readable_paths(folder);
     // Files with an extension are unfinished or were renamed before.
     let mut states: Vec<PathBuf> = files.filter(|path| path.extension().is_none()).collect();
     states.iter().for_each(|state| unusable.require_file(state));

@@ -1,10 +1,11 @@
 //! The catalog of node types: [`register_all`] registers them, and [`services`] builds what they need.
 //!
-//! This crate has the node types for logic, text, operations and WebAssembly. Each other family is a crate:
+//! This crate has the node types for logic, text and operations. Each other family is a crate:
 //!
 //! ```text
 //! kit ─┬─ data ──┬────── site ─ opcua
-//!      ├─ net ───┴─ ai ─ pipeline
+//!      ├─ net ───┼─ ai ─ pipeline
+//!      │         └─ wasm
 //!      ├─ sql ────┬───── edge
 //!      └─ python ─┘
 //! ```
@@ -13,7 +14,6 @@
 mod cache;
 mod deprecated;
 pub mod examples;
-mod imported;
 pub mod logic;
 pub mod ops;
 pub mod sdk;
@@ -21,8 +21,6 @@ mod service_options;
 pub mod text;
 mod unavailable_types;
 pub mod wait;
-#[cfg(feature = "wasm")]
-pub mod wasm;
 
 #[doc(hidden)]
 pub use kailash_nodes_kit::{artifacts::NodeArtifacts, dataset};
@@ -34,7 +32,7 @@ use kailash_core::{Registry, Result};
 pub use kailash_nodes_ai::llm;
 #[cfg(feature = "vision")]
 pub use kailash_nodes_ai::vision;
-pub use kailash_nodes_data::{data, stream};
+pub use kailash_nodes_data::stream;
 #[cfg(feature = "edge")]
 pub use kailash_nodes_edge::edge;
 #[cfg(all(feature = "edge", feature = "sql"))]
@@ -49,6 +47,9 @@ pub use kailash_nodes_net::kafka;
 pub use kailash_nodes_net::messaging;
 #[cfg(feature = "mqtt")]
 pub use kailash_nodes_net::mqtt;
+#[cfg(feature = "wasm")]
+#[doc(inline)]
+pub use kailash_nodes_wasm as wasm;
 
 #[doc(hidden)]
 pub use crate::deprecated::root::*;
@@ -87,7 +88,7 @@ pub fn register_all(registry: &mut Registry) -> Result<()> {
     kailash_nodes_pipeline::register(registry)?;
     #[cfg(feature = "edge")]
     kailash_nodes_edge::register(registry)?;
-    imported::register(registry)?;
+    sdk::register_imported(registry)?;
     logic::register(registry)?;
     ops::register(registry)?;
     sdk::register(registry)?;
@@ -109,6 +110,14 @@ pub mod code {
         AsyncPythonCode, DataTransformer, Program, Python, PythonCode, SandboxMode, WatchCode, python,
         register,
     };
+}
+
+/// Data nodes: file readers and writers, and list operations such as filter, map, sort and aggregate.
+///
+/// See [`kailash_nodes_data`].
+pub mod data {
+    pub use kailash_nodes_data::{register_data_types as register, table};
+    pub use kailash_nodes_kit::{atomic::AtomicFile, compare, files::WorkDir, temporary::TemporaryFolder};
 }
 
 /// Client nodes for HTTP, REST, GraphQL and WebSocket.

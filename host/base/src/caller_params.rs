@@ -5,7 +5,7 @@ use kailash_core::{
     validate::{Issue, Issues},
     workflow::{Closed, OpenInputs, Params},
 };
-use kailash_nodes::pipeline;
+use kailash_nodes_pipeline as pipeline;
 
 /// The maximum number of inputs of one run.
 const MAX_INPUTS: usize = 10_000;

@@ -2,8 +2,8 @@
 
 use std::{fmt::Write as _, io::Write as _, path::Path};
 
-use kailash_core::{Error, Result, log::create_private_folder};
-use kailash_nodes::AtomicFile;
+use kailash_core::{Error, Result, folders::readable_paths, log::create_private_folder};
+use kailash_nodes_kit::atomic::AtomicFile;
 
 /// The entries of a data folder that earlier releases created with the default mode.
 const FORMERLY_OPEN: [&str; 10] = [
@@ -93,8 +93,11 @@ pub fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
 /// Removes the temporary files that [`write_atomically`] left in the data folder when a process was killed. Blocks.
 pub fn remove_abandoned_files(data: &Path) {
     AtomicFile::remove_abandoned(data);
-    let folders = ["workflows", "flows"].into_iter().flat_map(|name| std::fs::read_dir(data.join(name)));
-    folders.flatten().flatten().for_each(|folder| AtomicFile::remove_abandoned(&folder.path()));
+    for name in ["workflows", "flows"] {
+        for folder in readable_paths(&data.join(name)) {
+            AtomicFile::remove_abandoned(&folder);
+        }
+    }
 }
 
 /// Returns `N` bytes from the system's random number generator, in hex.

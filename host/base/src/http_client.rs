@@ -28,7 +28,7 @@ pub fn client_builder(ca_file: Option<&Path>, http1_only: bool) -> Result<Client
     #[cfg(any(feature = "http", feature = "mqtt"))]
     {
         let protocols: &[&str] = if http1_only { &["http/1.1"] } else { &["h2", "http/1.1"] };
-        Ok(builder.tls_backend_preconfigured(kailash_nodes::tls::http_config(ca_file, protocols)?))
+        Ok(builder.tls_backend_preconfigured(kailash_nodes_kit::tls::http_config(ca_file, protocols)?))
     }
     #[cfg(not(any(feature = "http", feature = "mqtt")))]
     match ca_file {

@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use kailash_core::{Error, Result, locks::MutexExt, log::ReadOnlyFolder};
+use kailash_core::{Error, Result, folders::readable_paths, locks::MutexExt, log::ReadOnlyFolder};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric},
@@ -145,8 +145,7 @@ impl UnusableFiles {
         }
         // Leaves a file that is only unreadable: another process may hold it as its lock.
         let is_blocked = |path: &PathBuf| path.symlink_metadata().is_ok() && !path.is_file();
-        let logs = ["journal/log", "monitor"].into_iter().filter_map(|log| fs::read_dir(data.join(log)).ok());
-        let segments = logs.flatten().flatten().map(|entry| entry.path());
+        let segments = ["journal/log", "monitor"].into_iter().flat_map(|log| readable_paths(&data.join(log)));
         let segments: Vec<PathBuf> =
             segments.filter(|path| path.extension().is_some_and(|extension| extension == "log")).collect();
         for file in FILES.map(|name| data.join(name)).into_iter().chain(segments).filter(is_blocked) {

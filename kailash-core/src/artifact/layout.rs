@@ -8,14 +8,14 @@
 //! Each folder is created when it is first written to. Files with other names are ignored.
 
 use std::{
-    fs::{self, File},
-    io::{self, ErrorKind, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    fs,
+    io::{self, ErrorKind},
+    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
 use super::{ArtifactHash, ArtifactInfo, ArtifactSignature, LockedFile, PartInfo};
-use crate::folders::{sync_folder, sync_parent};
+use crate::folders::{replace_private_file, sync_folder, sync_parent};
 
 const CONTENT: &str = "content";
 const SIGNATURES: &str = "signatures";
@@ -107,12 +107,11 @@ impl ArtifactFiles {
     ) -> io::Result<()> {
         let folder = self.root.join(SIGNATURES);
         create_folder(&folder)?;
-        let temporary = folder.join("new");
-        let mut file =
-            File::options().create(true).write(true).truncate(true).mode(0o600).open(&temporary)?;
-        file.write_all(&serde_json::to_vec(signature)?)?;
-        file.sync_all()?;
-        fs::rename(temporary, self.signature_path(hash))?;
+        replace_private_file(
+            &self.signature_path(hash),
+            &folder.join("new"),
+            &serde_json::to_vec(signature)?,
+        )?;
         sync_folder(&folder)
     }
 

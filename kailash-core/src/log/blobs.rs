@@ -7,9 +7,9 @@
 
 use std::{
     collections::HashSet,
-    fs::{self, OpenOptions},
-    io::{self, ErrorKind, Write},
-    os::unix::fs::{MetadataExt, OpenOptionsExt},
+    fs,
+    io::{self, ErrorKind},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Mutex,
 };
@@ -17,11 +17,11 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::disk::{PRIVATE_FILE_MODE, create_private_folder};
+use super::disk::create_private_folder;
 use crate::{
     Error, Result,
     exec::{BlobRef, BlobStore},
-    folders::sync_folder,
+    folders::{list_paths, replace_private_file, sync_folder},
     locks::MutexExt,
 };
 
@@ -119,9 +119,7 @@ impl FolderBlobStore {
         let target = self.content(hash);
         if !target.exists() {
             let temp_path = target.with_extension(TEMP_EXTENSION);
-            if let Err(error) =
-                write_synced(&temp_path, content).and_then(|()| fs::rename(&temp_path, &target))
-            {
+            if let Err(error) = replace_private_file(&target, &temp_path, content) {
                 // On a full disk, the partial file would use space that later writes need.
                 drop(fs::remove_file(&temp_path));
                 return Err(error);
@@ -153,17 +151,6 @@ impl FolderBlobStore {
         }
         fs::remove_dir(holder)
     }
-}
-
-fn write_synced(file: &Path, content: &[u8]) -> io::Result<()> {
-    let mut options = OpenOptions::new();
-    let mut file = options.create(true).write(true).truncate(true).mode(PRIVATE_FILE_MODE).open(file)?;
-    file.write_all(content)?;
-    file.sync_all()
-}
-
-fn list_paths(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    fs::read_dir(folder)?.map(|entry| entry.map(|entry| entry.path())).collect()
 }
 
 fn folder_size(folder: &Path) -> io::Result<u64> {

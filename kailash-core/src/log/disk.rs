@@ -15,7 +15,7 @@ use crate::{Error, ErrorKind as Kind, Result, Retry, artifact::LockedFile, folde
 pub const RESTORED_MARK: &str = "restored";
 
 /// The file mode that lets only the owner read and write.
-pub(super) const PRIVATE_FILE_MODE: u32 = 0o600;
+const PRIVATE_FILE_MODE: u32 = 0o600;
 
 /// Creates a folder that only its owner can access, unless it exists. Missing parents get the same mode.
 ///

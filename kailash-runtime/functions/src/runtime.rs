@@ -33,7 +33,7 @@ pub struct RuntimeSummary {
 
 /// Holds the functions of one host and calls them. Clones share the functions.
 ///
-/// It runs whatever is deployed to it: the fleet decides whether a host has the capabilities and the capacity.
+/// It runs whatever is deployed to it: its caller decides whether a host has the capabilities and the capacity.
 #[derive(Clone)]
 pub struct FunctionRuntime {
     host: Text,

@@ -8,7 +8,7 @@
 use std::{fs::File, io::Write, path::Path, time::Instant};
 
 use kailash_core::{Map, Text, Value};
-use kailash_nodes_data::data::table::{Inference, Table, TableSettings};
+use kailash_nodes_data::table::{Inference, Table, TableSettings};
 
 fn write_csv(path: &Path, rows: u64) {
     let mut file = std::io::BufWriter::new(File::create(path).expect("create the file"));

@@ -1,13 +1,35 @@
-//! Node types for files, tables and lists ([`data`]), and for time, state and logging in flows ([`stream`]).
+//! Node types for files, tables and lists, and for time, state and logging in flows ([`stream`]).
 //!
-//! All tables are parsed by [`data::table`], so CSV files and workbooks follow one set of rules.
+//! All tables are parsed by [`table`], so CSV files and workbooks follow one set of rules.
 
-pub mod data;
+mod appending;
+mod blocking_rows;
+mod columns;
+mod csv;
+#[cfg(test)]
+mod damage_tests;
+mod data_types;
+mod directory;
+mod encoding;
+mod growing_file;
+mod growth;
+mod invalid_line;
+mod json;
 mod keyed;
+mod lines;
+mod list;
+mod rotation;
 #[cfg(feature = "series")]
 mod series;
+#[cfg(test)]
+mod source_fixture;
+mod static_input;
 pub mod stream;
+pub mod table;
+mod text;
+mod transfer;
 
+pub use data_types::register as register_data_types;
 use kailash_core::{Registry, Result};
 
 /// Registers the node types of this family.
@@ -15,7 +37,7 @@ use kailash_core::{Registry, Result};
 /// # Errors
 /// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
-    data::register(registry)?;
+    data_types::register(registry)?;
     #[cfg(feature = "series")]
     series::register(registry)?;
     stream::register(registry)

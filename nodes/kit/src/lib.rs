@@ -20,6 +20,7 @@ pub mod frames;
 pub mod item_time;
 pub mod key;
 pub mod media_type;
+pub mod metrics;
 pub mod operation;
 pub mod output_form;
 pub mod parameter;
@@ -27,6 +28,7 @@ pub mod policy;
 pub mod pull;
 pub mod python_settings;
 pub mod rate_meter;
+pub mod run_launcher;
 pub mod seconds;
 pub mod secret;
 #[cfg(feature = "server")]

@@ -98,7 +98,7 @@ impl NodeType for ConvergenceChecker {
     }
 
     fn sdk(_: &str) -> SdkNode {
-        crate::imported::convergence_checker()
+        crate::sdk::convergence_checker()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -16,11 +16,11 @@ pub use convergence::ConvergenceChecker;
 pub use expression::Expression;
 pub use for_each::ForEach;
 use kailash_core::{Registry, Result};
+#[doc(hidden)]
+pub use kailash_nodes_kit::run_launcher::{RunLauncher, RunLauncherSlot, started_workflows};
 pub use merge::Merge;
 pub use reject::Reject;
 pub use saga::SagaCoordinator;
-#[doc(hidden)]
-pub use start_run::{RunLauncher, RunLauncherSlot, started_workflows};
 pub use switch::Switch;
 pub use workflow::Workflow;
 

@@ -11,7 +11,8 @@ pub use batch::BatchProcessor;
 pub use cache::CacheNode;
 pub use health::HealthCheck;
 use kailash_core::{Registry, Result, ServicesBuilder};
-pub use metrics::{Family, MetricKind, MetricsCollector, MetricsLimits, NodeMetrics, Sample, Series};
+pub use kailash_nodes_kit::metrics::{Family, MetricKind, MetricsLimits, NodeMetrics, Sample, Series};
+pub use metrics::MetricsCollector;
 
 pub use crate::cache::{Cache, CacheSettings, EdgeCache, EdgeCacheStats};
 

@@ -1,20 +1,28 @@
 //! Compatibility with the Kailash SDK for Python, where its nodes behave differently from Kailash's.
 //!
 //! Most nodes have a compatibility option, such as [`OutputForm`]. Six SDK types do a different job from the Kailash
-//! types of the same name. The importer maps them to the types of this family.
+//! types of the same name. The importer maps them to the types of this family. Four more types exist only for imported
+//! documents, and have the SDK's parameters and outputs.
 
 mod audit_log;
 mod batch_processor;
 mod cache;
+mod chunker;
+mod convergence;
+mod document_processor;
 mod health_check;
 mod metric_format;
 mod metrics_collector;
+mod multi_criteria;
 mod saga_coordinator;
 mod system_metrics;
 #[cfg(test)]
 mod tests;
 
-use kailash_core::{Registry, Result, Text, Value, import::SdkConfig};
+use kailash_core::{
+    Map, Registry, Result, Text, Value,
+    import::{SdkConfig, SdkNode},
+};
 
 pub use kailash_nodes_kit::output_form::OutputForm;
 
@@ -29,6 +37,14 @@ pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register_body(health_check::spec(), health_check::build)?;
     registry.register_body(metrics_collector::spec(), |_| Ok(metrics_collector::body()))?;
     registry.register_body(saga_coordinator::spec(), |_| Ok(saga_coordinator::body()))
+}
+
+/// Registers the types that only imported documents use.
+pub(crate) fn register_imported(registry: &mut Registry) -> Result<()> {
+    registry.register::<convergence::ConvergenceReport>()?;
+    registry.register::<multi_criteria::MultiCriteriaConvergence>()?;
+    registry.register::<document_processor::DocumentProcessor>()?;
+    registry.register::<chunker::HierarchicalChunker>()
 }
 
 /// Returns whether a config comes from the SDK, as opposed to a native config in a document without `format`.
@@ -114,4 +130,32 @@ pub(crate) fn saga_coordinator(config: &mut SdkConfig<'_>) {
     if is_sdk_config(config, saga_coordinator::KEYS) {
         config.set_type("SDKSagaCoordinator");
     }
+}
+
+/// Imports the SDK's ConvergenceCheckerNode as a ConvergenceReport, unless the document uses features of Kailash's own
+/// ConvergenceChecker.
+pub(crate) fn convergence_checker() -> SdkNode {
+    SdkNode::new().rewrite(|config| {
+        let uses_native = config.has_input("history") || config.has_output("history");
+        if uses_native || config.get("history").is_some() || config.get("expression").is_some() {
+            return;
+        }
+        if config.get("custom_expression").is_some() {
+            let message = "`custom_expression` is Python: write it as `expression`, without calls";
+            config.refuse("custom_expression", message);
+            return;
+        }
+        let mut criterion = Map::new();
+        for key in convergence::FIELDS {
+            if let Some(value) = config.take(key) {
+                criterion.insert(key, value);
+            }
+        }
+        config.take("custom_expression");
+        if !criterion.is_empty() {
+            config.set("criterion", criterion);
+        }
+        config.set_type("ConvergenceReport");
+        config.keep_state("_cycle_state");
+    })
 }

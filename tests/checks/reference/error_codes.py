@@ -26,7 +26,7 @@ ASSEMBLED = {
 }
 
 # Test support that users call, and whose codes are therefore public.
-PUBLIC_TEST_SUPPORT = ("kailash-core/src/testing/node.rs", "src/testing/")
+PUBLIC_TEST_SUPPORT = ("kailash-core/src/testing/node.rs", "testing/src/")
 
 # Every dotted string literal counts as a code unless it matches one of these patterns.
 # A literal that is passed to a constructor of errors, issues or findings always counts.

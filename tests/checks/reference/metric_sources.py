@@ -113,7 +113,7 @@ class MetricFile:
 
 def find(root):
     """Returns all metrics of hosts and workers, sorted by name."""
-    sources = rust.sources(root / "src") | rust.sources(root / "host")
+    sources = rust.sources(root / "cli") | rust.sources(root / "host")
     crate = "\n".join(sources.values())
     files = [MetricFile(path, text, crate) for path, text in sources.items() if "prometheus_client" in text]
     found = [metric for file in files for metric in (*file.registered(), *file.described(), *file.rows())]

@@ -58,6 +58,8 @@ fn lex(file: &Path) -> TokenStream {
 
 #[derive(Default)]
 struct ImportGraph {
+    /// The modules of the crate root that only group others. Each module in them counts as a top-level one.
+    groups: &'static [&'static str],
     /// For each top-level module, the names of the crate root that it uses.
     uses: BTreeMap<String, BTreeSet<String>>,
     /// The module of each name that the crate root imports.
@@ -111,12 +113,24 @@ impl ImportGraph {
     }
 
     fn add_uses(&mut self, tree: &[TokenTree], module: &[String]) {
-        let Some(top) = module.first() else { return };
+        let Some(user) = self.top_level_name(module) else { return };
         for WrittenPath { segments, .. } in expand(tree, WrittenPath::default()) {
             let ascents = segments.iter().take_while(|segment| *segment == "super").count();
-            if ascents == 0 || ascents == module.len() {
-                self.uses.entry(top.clone()).or_default().extend(segments.get(ascents.max(1)).cloned());
+            let base = if ascents == 0 { &[] } else { &module[..module.len().saturating_sub(ascents)] };
+            let from_root = [base, &segments[ascents.max(1)..]].concat();
+
+            let used = self.top_level_name(&from_root);
+            self.uses.entry(user.clone()).or_default().extend(used);
+        }
+    }
+
+    /// Returns the name of the top-level module that `path`, which starts at the crate root, is in.
+    fn top_level_name(&self, path: &[String]) -> Option<String> {
+        match path {
+            [group, module, ..] if self.groups.contains(&group.as_str()) => {
+                Some(format!("{group}::{module}"))
             }
+            _ => path.first().cloned(),
         }
     }
 
@@ -140,15 +154,37 @@ impl ImportGraph {
     }
 }
 
+fn assert_no_cycle(folder: &str, groups: &'static [&'static str]) {
+    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).join("src");
+    let mut graph = ImportGraph { groups, ..ImportGraph::default() };
+    graph.scan(lex(&sources.join("lib.rs")), &[], &sources);
+
+    let modules = graph.modules_in_cycles();
+    assert!(modules.is_empty(), "these modules of {folder} import each other: {modules:?}");
+}
+
 #[test]
 fn top_level_modules_form_no_import_cycle() {
     for folder in layered_crates() {
-        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join(&folder).join("src");
-        let mut graph = ImportGraph::default();
-        graph.scan(lex(&sources.join("lib.rs")), &[], &sources);
-        let modules = graph.modules_in_cycles();
-        assert!(modules.is_empty(), "these modules of {folder} import each other: {modules:?}");
+        assert_no_cycle(&folder, &[]);
     }
+}
+
+#[test]
+fn modules_of_the_command_line_form_no_import_cycle() {
+    let groups =
+        &["analysis", "client", "clusters", "documents", "everyday", "host", "local", "shell", "terminal"];
+    assert_no_cycle("cli", groups);
+}
+
+#[test]
+fn cycle_is_found_within_a_group() {
+    let code =
+        "mod group { mod a { use super::b::B; } mod b { use crate::group::a::A; } mod c { use super::a; } }";
+    let mut graph = ImportGraph { groups: &["group"], ..ImportGraph::default() };
+    graph.scan(code.parse().expect("Rust source"), &[], Path::new(""));
+
+    assert_eq!(graph.modules_in_cycles(), ["group::a", "group::b"]);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 #![expect(clippy::expect_used, reason = "a test panics if its setup fails")]
 
+mod ci_parts;
 mod imports;
 mod statements;
 
@@ -13,12 +14,15 @@ use std::{
 use proc_macro2::TokenTree;
 use serde_json::Value;
 
+use crate::repository;
+
 /// For each crate of the workspace, the crates of the workspace that it may depend on. A layer also stands for the
 /// crates in its own row.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("base2histogram", &[]),
     ("first-run", &["kailash"]),
     ("kailash-benches", &["kailash", "kailash-core", "kailash-functions", "kailash-sync"]),
+    ("released-api", &["kailash"]),
     ("kailash-core", &[]),
     ("kailash-derive", &[]),
     ("kailash-test-support", &["kailash-core"]),
@@ -38,18 +42,25 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("kailash-nodes-ai", &["kailash-nodes-net"]),
     ("kailash-nodes-pipeline", &["kailash-nodes-ai"]),
     ("kailash-nodes-edge", &["kailash-edge", "kailash-nodes-python", "kailash-nodes-sql"]),
+    ("kailash-nodes-wasm", &["kailash-functions", "kailash-nodes-net"]),
     (
         "kailash-nodes",
-        &["kailash-functions", "kailash-nodes-edge", "kailash-nodes-opcua", "kailash-nodes-pipeline"],
+        &["kailash-nodes-edge", "kailash-nodes-opcua", "kailash-nodes-pipeline", "kailash-nodes-wasm"],
     ),
     ("kailash-graph", &["kailash-core"]),
-    ("kailash-host-base", &["kailash-nodes", "kailash-runtime"]),
+    // Without the catalog and `kailash-nodes-data`, a change of those does not rebuild the lower crates of the host.
+    (
+        "kailash-host-base",
+        &["kailash-nodes-edge", "kailash-nodes-pipeline", "kailash-nodes-wasm", "kailash-runtime"],
+    ),
     ("kailash-host-runs", &["kailash-host-base"]),
     ("kailash-host-fleet", &["kailash-host-runs"]),
     ("kailash-host-devices", &["kailash-host-runs"]),
-    ("kailash-host", &["kailash-host-devices", "kailash-host-fleet"]),
-    ("kailash-host-api", &["kailash-graph", "kailash-host"]),
-    ("kailash", &["kailash-derive", "kailash-host-api"]),
+    ("kailash-host", &["kailash-host-devices", "kailash-host-fleet", "kailash-nodes"]),
+    ("kailash-host-api", &["kailash-graph", "kailash-host", "kailash-test-support"]),
+    ("kailash-testing", &["kailash-host-api"]),
+    ("kailash-cli", &["kailash-host-api", "kailash-testing"]),
+    ("kailash", &["kailash-cli", "kailash-derive", "kailash-host-api", "kailash-testing"]),
 ];
 
 /// The folders whose crates are layers.
@@ -73,13 +84,17 @@ fn sources(tree: &str) -> Vec<(String, String)> {
         .collect()
 }
 
+/// Returns the folder of each member of the workspace.
+fn members() -> Vec<String> {
+    let manifest: toml::Table = repository::read("Cargo.toml").parse().expect("valid TOML");
+    let members = manifest["workspace"]["members"].as_array().expect("members");
+    members.iter().filter_map(toml::Value::as_str).map(str::to_owned).collect()
+}
+
 /// Returns the folder of each crate that is a layer.
 fn layered_crates() -> Vec<String> {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
-    let manifest: toml::Table = std::fs::read_to_string(path).expect("a file").parse().expect("valid TOML");
-    let members = manifest["workspace"]["members"].as_array().expect("members");
-    let is_layer = |folder: &&str| LAYERED_TREES.iter().any(|tree| folder.starts_with(tree));
-    members.iter().filter_map(toml::Value::as_str).filter(is_layer).map(str::to_owned).collect()
+    let is_layer = |folder: &String| LAYERED_TREES.iter().any(|tree| folder.starts_with(tree));
+    members().into_iter().filter(is_layer).collect()
 }
 
 fn may_depend_on(name: &str, dependency: &str) -> bool {
@@ -151,12 +166,23 @@ fn crates_have_only_allowed_workspace_dependencies() {
 }
 
 #[test]
+fn architecture_page_names_every_crate() {
+    let page = repository::read("guides/architecture.md");
+    for folder in members() {
+        assert!(page.contains(&format!("`{folder}`")), "guides/architecture.md lacks {folder}");
+    }
+}
+
+#[test]
 fn tests_of_a_layer_build_nothing_above_it() {
     let dependencies = dependencies(Some("dev"));
     for folder in layered_crates() {
         let name = format!("kailash-{}", folder.replace('/', "-"));
         for used in dependencies[&name].iter().filter(|used| dependencies.contains_key(*used)) {
-            let is_allowed = used == "kailash-test-support" || may_depend_on(&name, used);
+            // A host's tests run workflows, for which the catalog has the node types.
+            let is_catalog_for_host = used == "kailash-nodes" && folder.starts_with("host");
+            let is_allowed =
+                used == "kailash-test-support" || is_catalog_for_host || may_depend_on(&name, used);
             assert!(is_allowed, "the tests of {name} must not depend on {used}");
         }
     }
@@ -175,6 +201,8 @@ fn source_files_have_a_module_doc_and_at_most_600_lines() {
     let mut long = Vec::new();
     let trees = [
         "src",
+        "cli",
+        "testing",
         "kailash-core/src",
         "kailash-runtime/src",
         "kailash-runtime/functions/src",
@@ -229,6 +257,13 @@ fn host_crates_log_under_the_target_of_the_facade() {
 }
 
 #[test]
+fn command_line_logs_under_the_target_of_the_facade() {
+    // `logs` also names the types of `tracing`, and `flow watch` asks whether another crate's target is enabled.
+    let is_checked = |path: &str| !path.contains("terminal/logs/") && !path.ends_with("flow/watch.rs");
+    assert_log_targets(sources("cli").into_iter().filter(|(path, _)| is_checked(path)), &["kailash::cli::"]);
+}
+
+#[test]
 fn raft_builds_without_linfa_and_statistics_without_raft() {
     let cluster = crates_of("kailash-cluster", "");
     let insights = crates_of("kailash-insights", "");
@@ -256,9 +291,7 @@ fn core_and_local_runtime_depend_on_at_most_66_crates() {
 
 #[test]
 fn each_test_belongs_to_exactly_one_tier() {
-    // With `include_str!`, each change of the file would compile all integration tests again.
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/.config/nextest.toml");
-    let config: toml::Table = std::fs::read_to_string(path).expect("a file").parse().expect("valid TOML");
+    let config: toml::Table = repository::read(".config/nextest.toml").parse().expect("valid TOML");
     let filter = |tier: &str| config["profile"][tier]["default-filter"].as_str().expect("a filter");
     assert_eq!(filter("quick"), format!("not (\n{})", filter("slow")));
 }
@@ -282,9 +315,30 @@ fn first_command_compiles_no_host_or_protocol() {
 }
 
 #[test]
+fn tests_of_the_sdk_compile_no_host_or_protocol() {
+    let script = Command::new("tests/run").arg("--packages").current_dir(env!("CARGO_MANIFEST_DIR")).output();
+    let options = String::from_utf8(script.expect("the script runs").stdout).expect("text");
+    let tree = Command::new(env!("CARGO"))
+        .args(["tree", "--prefix", "none", "--format", "{p}"])
+        .args(options.split_whitespace())
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .output()
+        .expect("cargo tree runs");
+
+    let tree = String::from_utf8_lossy(&tree.stdout);
+    let crates: BTreeSet<&str> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
+    assert!(crates.contains("kailash-cluster"), "{options}");
+    for forbidden in ["async-opcua-client", "aws-lc-sys", "clap", "kailash-host-base", "sqlx", "wasmtime"] {
+        assert!(!crates.contains(forbidden), "tests/run compiles {forbidden}");
+    }
+}
+
+#[test]
 fn host_starts_its_tasks_behind_erased_types() {
-    for (path, text) in
-        ["host", "src"].into_iter().flat_map(sources).filter(|(path, _)| !path.contains("/tests"))
+    for (path, text) in ["cli", "host", "src", "testing"]
+        .into_iter()
+        .flat_map(sources)
+        .filter(|(path, _)| !path.contains("/tests"))
     {
         let code = text.split("\nmod tests {").next().unwrap_or_default();
         for call in ["tokio::spawn(", "tokio::task::spawn_blocking("] {

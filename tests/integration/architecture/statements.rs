@@ -33,6 +33,7 @@ fn packed_bindings(code: TokenStream) -> Vec<String> {
 fn statements_pack_no_bindings_into_a_tuple() {
     let trees = [
         "benches",
+        "cli",
         "examples",
         "host",
         "kailash-core",
@@ -40,6 +41,7 @@ fn statements_pack_no_bindings_into_a_tuple() {
         "kailash-runtime",
         "nodes",
         "src",
+        "testing",
         "tests",
     ];
     let mut packed = Vec::new();

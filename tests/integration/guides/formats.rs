@@ -54,7 +54,9 @@ fn collect_sources(folder: &Path, files: &mut Vec<PathBuf>) {
 fn constants() -> BTreeMap<String, String> {
     let mut files = Vec::new();
     let mut constants = BTreeMap::new();
-    for folder in ["src", "cli", "testing", "kailash-core", "kailash-runtime", "kailash-edge", "nodes", "host"] {
+    for folder in
+        ["src", "cli", "testing", "kailash-core", "kailash-runtime", "kailash-edge", "nodes", "host"]
+    {
         collect_sources(&root().join(folder), &mut files);
     }
     for file in files {

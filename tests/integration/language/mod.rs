@@ -7,8 +7,14 @@ mod names;
 mod phrases;
 
 /// Build output, third-party code and data, and the frozen record of earlier releases.
-const SKIPPED: [&str; 6] =
-    ["target", "tests/data", "tests/checks/released", "tests/integration/language", "fuzz/corpus", "host/api/src/page/vendor"];
+const SKIPPED: [&str; 6] = [
+    "target",
+    "tests/data",
+    "tests/checks/released",
+    "tests/integration/language",
+    "fuzz/corpus",
+    "host/api/src/page/vendor",
+];
 
 /// Returns the path from the repository's root and the text of each file with one of `extensions`.
 fn files(extensions: &[&str]) -> Vec<(String, String)> {

@@ -18,8 +18,8 @@ use crate::{
     faults::harness,
 };
 
-const FAHRENHEIT: &str = include_str!("../../../src/cli/function/templates/wat/function.wat");
-const COUNT: &str = include_str!("../../../nodes/src/wasm/tests/count.wat");
+const FAHRENHEIT: &str = include_str!("../../../cli/src/host/function/templates/wat/function.wat");
+const COUNT: &str = include_str!("../../../nodes/wasm/src/tests/count.wat");
 
 /// Returns the program with its cache of compiled modules in `folder`.
 fn command(folder: &Folder, arguments: &[&str]) -> Command {

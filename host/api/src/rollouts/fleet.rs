@@ -41,7 +41,7 @@ fn changes_host(api: Operation) -> Operation {
         .error(404, "There is no such host.")
 }
 
-/// The fleet.
+/// The rollout targets.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[schemars(title = "FleetHosts")]
 pub struct FleetList<H> {

@@ -1,4 +1,4 @@
-//! Handlers that start, show and steer rollouts, and those of the fleet. No response contains a payload.
+//! Handlers that start, show and steer rollouts, and those of their targets. No response contains a payload.
 
 #[cfg(feature = "sql")]
 mod devices;

@@ -17,6 +17,7 @@ use futures_util::FutureExt;
 use kailash_core::{
     Error, Result, RunStatus,
     exec::{Clock, SystemClock, Timestamp},
+    folders::readable_paths,
     locks::MutexExt,
 };
 use kailash_edge::coordination::{Coordination, Coordinator};
@@ -235,8 +236,7 @@ fn save(file: &Path, checkpoint: ClockCheckpoint) -> Result<()> {
 
 /// Returns the time of the last write to a journal in the data folder.
 fn last_write(data: &Path) -> Option<Timestamp> {
-    let files =
-        ["journal/log", "cluster"].into_iter().filter_map(|folder| fs::read_dir(data.join(folder)).ok());
-    let newest = files.flatten().filter_map(|file| file.ok()?.metadata().ok()?.modified().ok()).max()?;
+    let files = ["journal/log", "cluster"].into_iter().flat_map(|folder| readable_paths(&data.join(folder)));
+    let newest = files.filter_map(|file| fs::symlink_metadata(file).ok()?.modified().ok()).max()?;
     Some(Timestamp::from_unix_millis(0).after(newest.duration_since(UNIX_EPOCH).ok()?))
 }

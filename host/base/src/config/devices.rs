@@ -64,7 +64,7 @@ impl DevicesSection {
 
     #[cfg(feature = "sql")]
     fn validate_database(&self) -> Result<()> {
-        let address = self.database.as_deref().map(kailash_nodes::sql::Address::from);
+        let address = self.database.as_deref().map(kailash_nodes_sql::Address::from);
         address.map_or(Ok(()), |address| address.validate()).map_err(|error| error.at("devices.database"))
     }
 

@@ -1,7 +1,7 @@
 //! The `[distributed]` config section: the Redis through which workers run the nodes.
 
 use kailash_core::{Error, Result, exec::check_queue};
-use kailash_nodes::SecretRef;
+use kailash_nodes_kit::secret::SecretRef;
 use serde::{Deserialize, Serialize};
 
 use super::RuntimeName;

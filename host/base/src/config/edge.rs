@@ -3,7 +3,7 @@
 use std::{fmt, path::PathBuf};
 
 use kailash_core::{Error, Result, path_text, secrets::MASK};
-use kailash_nodes::SecretRef;
+use kailash_nodes_kit::secret::SecretRef;
 use serde::{Deserialize, Serialize};
 
 use super::{Config, Endpoint, JournalStorage, validate::MAX_SECONDS};

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use kailash_core::Map;
-use kailash_nodes::policy::PolicySettings;
+use kailash_nodes_kit::policy::PolicySettings;
 use serde::{Deserialize, Serialize};
 
 use super::{

@@ -48,10 +48,10 @@ impl FunctionsSection {
     /// Returns the compiler of this section, for `ServiceOptions::compiler`.
     #[cfg(feature = "wasm")]
     #[must_use]
-    pub fn compiler(&self) -> kailash_nodes::wasm::ModuleCompiler {
+    pub fn compiler(&self) -> kailash_nodes_wasm::ModuleCompiler {
         let command =
             self.compile_command.iter().map(|word| kailash_core::path_text::decode(word).into_os_string());
-        kailash_nodes::wasm::ModuleCompiler::new(command, self.max_compile_mb, self.max_compile_s)
+        kailash_nodes_wasm::ModuleCompiler::new(command, self.max_compile_mb, self.max_compile_s)
     }
 
     /// Rejects limits of zero.

@@ -3,9 +3,9 @@
 use std::{num::NonZeroU8, path::PathBuf};
 
 use kailash_core::{Error, Result, path_text};
-use kailash_nodes::SecretRef;
 #[cfg(feature = "http")]
-use kailash_nodes::llm::{LanguageModelSettings, ServerApi};
+use kailash_nodes_ai::llm::{LanguageModelSettings, ServerApi};
+use kailash_nodes_kit::secret::SecretRef;
 use serde::{Deserialize, Serialize};
 
 /// The default server and models of the nodes that call language models. The host contacts it only when a node does.

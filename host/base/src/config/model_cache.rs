@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use kailash_core::{Error, Result, path_text};
 #[cfg(feature = "http")]
-use kailash_nodes::llm::files::ModelCache;
+use kailash_nodes_ai::llm::files::ModelCache;
 use serde::{Deserialize, Serialize};
 
 use super::Config;

@@ -21,7 +21,7 @@ impl ModelsSection {
     /// Rejects a malformed address, and one with a password.
     #[cfg(feature = "sql")]
     pub(super) fn validate(&self) -> Result<()> {
-        let address = self.database.as_deref().map(kailash_nodes::sql::Address::from);
+        let address = self.database.as_deref().map(kailash_nodes_sql::Address::from);
         address.map_or(Ok(()), |address| address.validate()).map_err(|error| error.at("models.database"))
     }
 

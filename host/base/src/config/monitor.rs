@@ -11,7 +11,7 @@ use kailash_edge::{
         series::StoreSettings,
     },
 };
-use kailash_nodes::SecretRef;
+use kailash_nodes_kit::secret::SecretRef;
 use serde::{Deserialize, Serialize};
 
 use super::Endpoint;

@@ -1,7 +1,7 @@
 //! Builds the node policy from the `[nodes]` config section.
 
 use kailash_core::Result;
-use kailash_nodes::policy::NodePolicy;
+use kailash_nodes_kit::policy::NodePolicy;
 
 use super::Config;
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use kailash_core::{Map, path_text, workflow::Coordinates};
-use kailash_nodes::{SecretRef, policy::PolicySettings};
+use kailash_nodes_kit::{policy::PolicySettings, secret::SecretRef};
 use serde::{Deserialize, Serialize};
 
 use super::{

@@ -14,7 +14,7 @@ mod worker;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use kailash_core::{Error, Event, Result, SyncBox, Text, event::EventKind, locks::MutexExt};
-use kailash_nodes::ops::NodeMetrics;
+use kailash_nodes_kit::metrics::NodeMetrics;
 use kailash_runtime::Hook;
 use prometheus_client::{
     collector::Collector,

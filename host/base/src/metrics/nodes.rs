@@ -1,6 +1,6 @@
 //! Exports the metrics that nodes define together with the host's metrics.
 
-use kailash_nodes::ops::{Family, MetricKind, NodeMetrics, Sample};
+use kailash_nodes_kit::metrics::{Family, MetricKind, NodeMetrics, Sample};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet},

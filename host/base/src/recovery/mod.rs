@@ -13,7 +13,7 @@ use std::{
 
 use kailash_core::{
     Error, Result,
-    folders::sync_folder,
+    folders::{readable_paths, sync_folder},
     log::{Folder, RESTORED_MARK},
 };
 use kailash_edge::coordination::SurvivingMember;
@@ -124,8 +124,7 @@ fn replicated_folders(data: &Path) -> impl Iterator<Item = PathBuf> {
 }
 
 fn subfolders(data: &Path, name: &str) -> impl Iterator<Item = PathBuf> {
-    let entries = fs::read_dir(data.join(name)).into_iter().flatten().flatten();
-    entries.map(|entry| entry.path()).filter(|path| path.is_dir())
+    readable_paths(&data.join(name)).filter(|path| path.is_dir())
 }
 
 fn begin_copy(source: &Path, target: &Path) -> Result<()> {

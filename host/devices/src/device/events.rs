@@ -128,7 +128,7 @@ impl AlertForwarder {
             waiting.filter(|notification| Some(notification.sequence) > *copied).cloned().collect()
         });
         for notification in notifications {
-            let alert = kailash_nodes::edge::readable(&notification)?;
+            let alert = kailash_nodes_edge::edge::readable(&notification)?;
             let record = new_record(RecordContent::Alert(alert));
             // An idle device on a busy machine must not write. After a restart, a lasting cause raises the alert again.
             if self.spare_flash && MachineMetrics::is_about_machine(&notification.alert) {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use kailash_core::{Error, Map, Result, RunId, RunStatus, Text, Value, Workflow, exec::Priority, from_value};
 use kailash_edge::sync::Store;
 use kailash_host_runs::runs::{Request, RunOutcome, Runs, SubmitError, Submitter, flatten_error};
-use kailash_nodes::pipeline::{self, Includes};
+use kailash_nodes_pipeline::{self as pipeline, Includes};
 use serde::Serialize;
 
 use super::{DeliveryState, StoredResult, pipelines::PipelineTable, recorder};

@@ -2,7 +2,7 @@
 
 use kailash_core::{Map, Result, RunId, Value, Workflow};
 use kailash_host_runs::workflows::Version;
-use kailash_nodes::pipeline::PipelineSource;
+use kailash_nodes_pipeline::PipelineSource;
 
 use super::{CachedPipeline, Device, ExecuteOptions, PipelineRun, ResultFilter, ResultPage, StoredResult};
 

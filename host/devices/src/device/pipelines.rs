@@ -13,7 +13,7 @@ use kailash_core::{
 use kailash_edge::sync::{Change, Entry, Store, Write};
 use kailash_host_base::clock::HostClock;
 use kailash_host_runs::workflows::{Version, Workflows, check_name};
-use kailash_nodes::pipeline::{self, Environment, Includes, PipelineSource};
+use kailash_nodes_pipeline::{self as pipeline, Environment, Includes, PipelineSource};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

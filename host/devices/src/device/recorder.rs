@@ -15,7 +15,7 @@ use kailash_host_base::{
     unusable_files::UnusableFiles,
 };
 use kailash_host_runs::runs::{ResultStore, RunStorage, RunSummary};
-use kailash_nodes::pipeline;
+use kailash_nodes_pipeline as pipeline;
 use kailash_runtime::{EndRecorder, Results, RunEnd, RunEnding, task};
 
 use super::{DeliveryState, FOLDER, StoredResult, result_key::ResultKey, result_log::ResultLog};

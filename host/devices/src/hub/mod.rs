@@ -43,7 +43,7 @@ use std::{fmt, sync::Arc};
 use kailash_core::{Error, Result, Services, SyncBox};
 use kailash_host_base::{clock::HostClock, config::Config};
 use kailash_host_runs::{runs::Runs, workflows::Workflows};
-use kailash_nodes::policy::NodePolicy;
+use kailash_nodes_kit::policy::NodePolicy;
 use tokio::sync::Notify;
 
 use self::{

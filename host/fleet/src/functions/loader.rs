@@ -10,7 +10,7 @@ use kailash_host_base::{
     artifacts::{Artifacts, UploadStart},
     config::FunctionsSection,
 };
-use kailash_nodes::policy::NodePolicy;
+use kailash_nodes_kit::policy::NodePolicy;
 use kailash_runtime::task;
 
 use super::{ArtifactPeers, FunctionLanguage, python::PythonFunction};
@@ -57,7 +57,7 @@ impl FunctionLoader {
 
     #[cfg(feature = "wasm")]
     async fn compile(&self, code: Bytes, mut spec: FunctionSpec) -> Result<EdgeFunction> {
-        use kailash_nodes::wasm::{ModuleCompiler, check_grants, http_access};
+        use kailash_nodes_wasm::{ModuleCompiler, check_grants, http_access};
 
         // `nodes.types` may be all that keeps callers from the files and hosts that the policy allows.
         let policy = NodePolicy::of(&self.services);

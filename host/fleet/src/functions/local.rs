@@ -167,13 +167,15 @@ mod tests {
         let old = version("1", code);
         let new = version("2", code);
         let broken = version("3", "(((");
+        let services =
+            kailash_nodes_python::add_services(kailash_core::Services::builder(), &Default::default());
         let loader = FunctionLoader {
             #[cfg(feature = "wasm")]
             sandbox: config.sandbox(),
             limits: config.functions,
             artifacts,
             peers: None,
-            services: kailash_nodes::default_services().unwrap(),
+            services: services.unwrap().build(),
         };
         let local = LocalFunctions::new("here", loader);
 

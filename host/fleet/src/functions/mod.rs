@@ -114,7 +114,7 @@ impl FunctionsSetup {
         }));
         self.link.connect(&functions);
         placement.serve_functions(Arc::<FunctionService>::downgrade(&functions.0));
-        if let Some(node_artifacts) = host.services.get::<kailash_nodes::NodeArtifacts>() {
+        if let Some(node_artifacts) = host.services.get::<kailash_nodes_kit::artifacts::NodeArtifacts>() {
             let link = self.link;
             node_artifacts.connect(move |hash| {
                 let link = link.clone();

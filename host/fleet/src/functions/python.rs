@@ -5,10 +5,8 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Map, Result, Value};
 use kailash_functions::{CallContext, FunctionBody, FunctionSpec, Grants, errors};
-use kailash_nodes::{
-    code::python::{Call, Mode, PythonError, PythonPool, PythonSettings, Reply, Sandbox},
-    policy::NodePolicy,
-};
+use kailash_nodes_kit::policy::NodePolicy;
+use kailash_nodes_python::python::{Call, Mode, PythonError, PythonPool, PythonSettings, Reply, Sandbox};
 use serde_json::json;
 
 /// The address space that the interpreter needs before it runs a function.

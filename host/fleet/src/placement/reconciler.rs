@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use kailash_core::{Error, Result, Value};
+use kailash_core::{Error, Result, Value, folders::readable_paths};
 use kailash_edge::{
     desired::{DesiredState, Reconciler, reconcile},
     orchestration::ClusterView,
@@ -96,7 +96,7 @@ async fn copy_artifacts(builder: Arc<FlowBuilder>, document: Value) {
 /// Deletes the copies that were given up while this host was down, or the dead letters of removed flows.
 async fn remove_copies_except(folder: PathBuf, needed: BTreeSet<PathBuf>) {
     let removed = task::blocking(move || {
-        let copies = std::fs::read_dir(&folder).into_iter().flatten().flatten().map(|entry| entry.path());
+        let copies = readable_paths(&folder);
         copies.filter(|copy| copy.is_dir() && !needed.contains(copy)).try_for_each(|copy| remove_copy(&copy))
     });
     if let Err(error) = removed.await {

@@ -331,7 +331,7 @@ pub(super) fn hosts_at_completion(rollout: &FleetRollout<SelectedVersion>, hosts
 }
 
 pub(super) fn unknown_host(host: &str) -> Error {
-    Error::missing("rollout.unknown_host", format!("the fleet has no host {host:?}"))
+    Error::missing("rollout.unknown_host", format!("no rollout target has the id {host:?}"))
         .with_hint("`kailash fleet list` shows the ids of the hosts")
 }
 

@@ -73,7 +73,7 @@ impl Rollouts {
         let decide = |view: &RolloutView, now| {
             let Some(last) = view.rollouts.get(&key).map(|record| &*record.value) else {
                 if view.rollouts.len() >= MAX_ROLLOUTS {
-                    return Err(limit(format!("the fleet already has {MAX_ROLLOUTS} rollouts"))
+                    return Err(limit(format!("there are already {MAX_ROLLOUTS} rollouts"))
                         .with_fixed_limit("remove those that are no longer needed"));
                 }
                 let targets = choose_targets(&key, &hosts, &candidate.selector, &[])?;

@@ -9,7 +9,7 @@ use std::{
 use kailash_core::{
     Error, ErrorKind, Map, Result, Retry, Workflow, node::BoxFuture, validate::Issues, workflow::Params,
 };
-use kailash_nodes::policy::NodePolicy;
+use kailash_nodes_kit::policy::NodePolicy;
 use kailash_runtime::{
     FlowControl, FlowRuntime, IsolatedControl, IsolatedRuntime, ItemAges, NodeHealth, NodeStats,
 };
@@ -77,7 +77,7 @@ impl FlowLauncher {
             let flow = self.runtime.start(workflow, params)?;
             return Ok((LaunchedFlow::InProcess(flow.control()), Box::pin(flow.wait())));
         };
-        let sockets = kailash_nodes::TemporaryFolder::new_in(&std::env::temp_dir())?;
+        let sockets = kailash_nodes_kit::temporary::TemporaryFolder::new_in(&std::env::temp_dir())?;
         let isolation = isolation.clone();
         let isolated = IsolatedRuntime::new(self.runtime.clone(), move || isolation.build_command());
         let flow = isolated.start(workflow, params, sockets.path())?;

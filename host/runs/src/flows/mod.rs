@@ -99,7 +99,7 @@ impl Flows {
         let store = Arc::new(FlowStore::new(&config.host.data));
         let command = config.flows.part.clone().into();
         let folder = config.host.folder.clone();
-        let policy = kailash_nodes::policy::NodePolicy::of(&services);
+        let policy = kailash_nodes_kit::policy::NodePolicy::of(&services);
         let redis = config.distributed.clone();
         let isolation = IsolationConfig { command, folder, policy };
         Self(Arc::new(SyncBox::new(Inner {

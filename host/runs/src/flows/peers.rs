@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, fmt, io, sync::Mutex, time::Duration};
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, locks::MutexExt};
 use kailash_host_base::{config::DistributedSection, http_client::client_builder};
-use kailash_nodes::policy::NodePolicy;
+use kailash_nodes_kit::policy::NodePolicy;
 use kailash_runtime::{FlowControl, LinkTransport, PeerConnector};
 use reqwest::{
     Client, Url,

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use futures_util::FutureExt;
 use kailash_core::{Error, Map, Result, RunId, Workflow, exec::Priority};
 use kailash_host_base::caller_params::{self, InputRights};
-use kailash_nodes::logic::{RunLauncher, started_workflows};
+use kailash_nodes_kit::run_launcher::{RunLauncher, started_workflows};
 
 use super::{Request, SubmitKey, Submitter, WeakRuns, stopping};
 use crate::workflows::Workflows;

@@ -8,7 +8,7 @@ use std::{
 
 use kailash_core::{Error, Registry, Text, Value, Workflow, WorkflowBuilder, workflow::Document};
 use kailash_host_base::unusable_files::UnusableFiles;
-use kailash_nodes::pipeline::is_pipeline;
+use kailash_nodes_pipeline::is_pipeline;
 
 use super::{name, store};
 

@@ -10,6 +10,7 @@ use std::{
 use kailash_core::{
     Error, ErrorKind, MAX_DEPTH, Result, Text,
     exec::Timestamp,
+    folders::list_paths,
     format::{Syntax, write},
     workflow::{Dialect, Document},
 };
@@ -17,7 +18,7 @@ use kailash_host_base::{
     files::{open_regular, private_folder, write_atomically},
     unusable_files::UnusableFiles,
 };
-use kailash_nodes::pipeline::{self, FolderSource};
+use kailash_nodes_pipeline::{self as pipeline, FolderSource};
 
 /// The maximum size of a document.
 const MAX_BYTES: u64 = 64 << 20;
@@ -181,10 +182,7 @@ pub(super) fn read_text(file: &Path) -> Result<String> {
 }
 
 pub(super) fn list_entries(folder: &Path) -> Result<Vec<PathBuf>> {
-    let listed = fs::read_dir(folder).and_then(|entries| {
-        entries.map(|entry| entry.map(|entry| entry.path())).collect::<io::Result<Vec<_>>>()
-    });
-    let mut listed = listed.map_err(|error| Error::io(folder, error))?;
+    let mut listed = list_paths(folder).map_err(|error| Error::io(folder, error))?;
     listed.sort_unstable();
     Ok(listed)
 }

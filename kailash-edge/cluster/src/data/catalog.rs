@@ -7,14 +7,18 @@
 //! ```
 
 use std::{
-    fs::{self, DirBuilder, File},
-    io::{self, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    fs::{self, DirBuilder},
+    io,
+    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
 use kailash_core::{
-    Error, FormatVersion, Result, Value, folders::sync_folder, from_value, log::disk_error, to_value,
+    Error, FormatVersion, Result, Value,
+    folders::{replace_private_file, sync_folder},
+    from_value,
+    log::disk_error,
+    to_value,
 };
 use serde::{Deserialize, Serialize};
 
@@ -77,11 +81,7 @@ impl CatalogFolder {
     fn write(&self, path: &Path, text: &str) -> Result<()> {
         let write = || {
             DirBuilder::new().recursive(true).mode(0o700).create(self.0.join("replicas"))?;
-            let new = path.with_extension("new");
-            let mut file = File::options().create(true).write(true).truncate(true).mode(0o600).open(&new)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(new, path)?;
+            replace_private_file(path, &path.with_extension("new"), text.as_bytes())?;
             path.ancestors().skip(1).take(2).try_for_each(sync_folder)
         };
         write().map_err(|error| disk_error(&error, "writing the catalog of collections"))

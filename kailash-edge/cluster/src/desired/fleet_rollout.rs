@@ -1,4 +1,4 @@
-//! The rollout of one subject, such as a function, to a fleet: its record, and the requests that change it.
+//! The rollout of one subject, such as a function, to its targets: its record, and the requests that change it.
 //!
 //! ```text
 //! pending ── all hosts have staged ──> in_progress ── the last step passes the gates ──> completed
@@ -41,7 +41,7 @@ pub(super) struct PendingVerdict {
     pub(super) called_since: Option<Timestamp>,
 }
 
-/// The change of a fleet to the version `V`.
+/// The change of the rollout targets to the version `V`.
 ///
 /// A driver repeats three things until the [state](Self::state) has ended: each host follows its
 /// [assignment](Self::assignment), the hosts report, and [`step`](Self::step) decides.

@@ -13,8 +13,8 @@ use kailash_nodes_kit::{policy::FileAccess, seconds::SECOND};
 
 use super::{logged_model::LoggedModel, on_wall_clock, read_number};
 use crate::{
-    data::table::read_holidays,
     keyed::{self, Emitted, Event, Key, KeyReader, KeyedLogic, Micros, Seconds, keyed_config, with_fields},
+    table::read_holidays,
 };
 
 const FORECASTS: usize = 0;

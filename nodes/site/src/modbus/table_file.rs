@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use kailash_core::{Error, Map, Result, Value, comparison::parse_number, from_value, nearest};
-use kailash_nodes_data::data::table::{Table, TableSettings};
+use kailash_nodes_data::table::{Table, TableSettings};
 
 use super::register::{Register, RegisterConfig, RegisterDefaults};
 

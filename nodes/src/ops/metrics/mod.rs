@@ -1,11 +1,6 @@
-//! Counters, gauges and histograms that workflows record.
+//! The node type that records counters, gauges and histograms.
 
-mod family;
 mod names;
 mod node;
-mod registry;
-mod text;
 
-pub use family::{Family, MetricKind, Sample, Series};
 pub use node::MetricsCollector;
-pub use registry::{MetricsLimits, NodeMetrics};

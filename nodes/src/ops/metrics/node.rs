@@ -6,13 +6,11 @@ use kailash_core::{
     node::{Body, BuildContext, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
     validate::Issue,
 };
+use kailash_nodes_kit::metrics::{MetricChange, MetricKind, MetricUpdate, NodeMetrics, Sample};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{
-    MetricKind, NodeMetrics, Sample, names,
-    registry::{MetricChange, MetricUpdate},
-};
+use super::names;
 
 /// Records a host metric: increments a counter, sets a gauge or adds an observation to a histogram.
 ///

@@ -71,7 +71,7 @@ mod needs_schemathesis {
     fn schema_accepts_the_valid_documents_of_the_repository() {
         let mut texts = Vec::new();
         let mut documents = Vec::new();
-        for folder in ["nodes/src/examples", "examples", "src/cli/new", "guides"] {
+        for folder in ["nodes/src/examples", "examples", "cli/src/everyday/new", "guides"] {
             let before = documents.len();
             for (name, text) in yaml_texts(folder) {
                 if let Some(document) = native_document(&text) {

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use kailash_core::{Map, RunId, Value, value};
 use kailash_host_base::config::{Config, Layers};
-use kailash_nodes::pipeline::Includes;
+use kailash_nodes_pipeline::Includes;
 
 use self::host::DeviceHost;
 use super::{Device, ExecuteOptions, ResultFilter, StoredResult};

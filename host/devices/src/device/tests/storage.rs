@@ -64,7 +64,7 @@ async fn run_that_is_submitted_as_a_workflow_is_stored_and_an_unstored_one_is_no
     let options = ExecuteOptions { store_result: false, ..ExecuteOptions::default() };
     device.execute("echo", text_input("a"), options).await.unwrap();
     let registered = host.workflows.newest("echo").unwrap();
-    let params: Params = kailash_nodes::pipeline::params(&registered.workflow, text_input("b"));
+    let params: Params = kailash_nodes_pipeline::params(&registered.workflow, text_input("b"));
     let workflow = registered.workflow;
     let version = registered.number;
     let priority = Default::default();
@@ -245,7 +245,7 @@ async fn unreadable_result_and_damaged_dead_letter_are_reported_by_themselves() 
 async fn idempotency_key_outlasts_later_runs_and_a_restart() {
     let send = async |host: &DeviceHost, text: &str| {
         let workflow = host.workflows.newest("echo").unwrap().workflow;
-        let params = kailash_nodes::pipeline::params(&workflow, text_input(text));
+        let params = kailash_nodes_pipeline::params(&workflow, text_input(text));
         let key = Some(SubmitKey::new("echo", "order-17", text.as_bytes()));
         let request = Request {
             workflow,

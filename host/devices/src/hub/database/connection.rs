@@ -1,7 +1,7 @@
 //! [`HubConnection`]: runs the hub's statements, also for many rows, and reports their failures.
 
 use kailash_core::Result;
-use kailash_nodes::sql::{SqlLease, StatementOutput};
+use kailash_nodes_sql::{SqlLease, StatementOutput};
 use kailash_runtime::task;
 
 use super::{SqlParam, SqlRow, failure::FailureReporter, stopped};

@@ -21,7 +21,7 @@ use kailash_host_base::{
     config::DevicesSection,
     files::{create_private, private_folder},
 };
-use kailash_nodes::sql::{Address, DedicatedPool, SqlLease};
+use kailash_nodes_sql::{Address, DedicatedPool, SqlLease};
 use tokio::sync::{Mutex, OnceCell};
 
 use self::failure::FailureReporter;

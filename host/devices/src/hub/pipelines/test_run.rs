@@ -7,10 +7,8 @@ use kailash_host_runs::{
     runs::{Request, RunOutcome, Runs, SubmitError, Submitter},
     workflows::Workflows,
 };
-use kailash_nodes::{
-    pipeline::{self, Environment},
-    policy::NodePolicy,
-};
+use kailash_nodes_kit::policy::NodePolicy;
+use kailash_nodes_pipeline::{self as pipeline, Environment};
 use kailash_runtime::{Results, RunError};
 
 use super::{PipelineRow, versions::build};

@@ -7,7 +7,7 @@ use kailash_core::{
 };
 use kailash_host_base::clock::HostClock;
 use kailash_host_runs::workflows::Workflows;
-use kailash_nodes::pipeline;
+use kailash_nodes_pipeline as pipeline;
 use kailash_runtime::task;
 
 use super::{PipelineRow, SELECT_PIPELINES, catalog, unknown_pipeline};

@@ -17,7 +17,7 @@ use std::{
 
 use kailash_core::{
     Error, Result, Text,
-    folders::sync_folder,
+    folders::{readable_paths, sync_folder},
     log::{create_private_folder, disk_error},
 };
 use kailash_edge::orchestration::Workload;
@@ -86,8 +86,7 @@ impl MoveFolder {
     /// Returns the path of a workload, and its folders in all migrations.
     pub(super) fn all(data: &Path, workload: &Workload) -> Result<(PathBuf, Vec<Self>)> {
         let (parent, name) = locate(data, workload)?;
-        let migrations = fs::read_dir(parent.join(MOVES)).into_iter().flatten().flatten();
-        let migrations = migrations.filter_map(|entry| migration_of(&entry.path()));
+        let migrations = readable_paths(&parent.join(MOVES)).filter_map(|path| migration_of(&path));
         let folders = migrations.filter_map(|migration| Self::new(data, &migration, workload).ok());
         Ok((parent.join(name), folders.collect()))
     }

@@ -31,13 +31,12 @@ mod turn;
 mod wire;
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use async_trait::async_trait;
-use kailash_core::{Result, Text};
+use kailash_core::{Result, Text, folders::readable_paths};
 use kailash_edge::orchestration::Workload;
 use kailash_runtime::task;
 
@@ -83,7 +82,7 @@ impl FileStore {
             for moves in moves_folders(&store.data) {
                 let trash = moves.join(TRASH);
                 remove(&trash)?;
-                for path in fs::read_dir(&moves).into_iter().flatten().flatten().map(|entry| entry.path()) {
+                for path in readable_paths(&moves) {
                     if migration_of(&path).is_some_and(|migration| !is_active(&migration)) {
                         // A sender may learn before this host that a migration is active.
                         store.turns.unless_in_use(&path, || rename(&path, &trash))?;

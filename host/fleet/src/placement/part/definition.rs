@@ -8,7 +8,7 @@ use kailash_core::{
 use kailash_edge::orchestration::FlowSpec;
 use kailash_host_base::caller_params::{self, InputRights};
 use kailash_host_runs::{flows::invalid_flow, workflows::Workflows};
-use kailash_nodes::NodeArtifacts;
+use kailash_nodes_kit::artifacts::NodeArtifacts;
 use kailash_runtime::{DeadLetters, FlowRuntime, standby::MovablePart};
 
 /// A part in one version of its flow.

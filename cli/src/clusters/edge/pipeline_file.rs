@@ -1,0 +1,96 @@
+//! Reads a pipeline from a file, with the pipelines beside it that it needs.
+
+use std::path::Path;
+
+use kailash_core::{
+    Text, Value,
+    format::{self, Syntax},
+    validate::Issues,
+    workflow::Dialect,
+};
+use kailash_host_api::device::CachedPipelineList;
+use kailash_host_devices::device::CachedPipeline;
+use kailash_nodes::pipeline::{self, FolderSource, Includes, PipelineSource};
+
+use super::client::{DeviceClient, decode};
+use crate::{
+    client::remote::encode_segment,
+    terminal::refusal::{Refusal, source::SourceText},
+};
+
+/// A pipeline or a workflow document, in the form in which a device takes it.
+pub(super) struct PipelineFile {
+    pub(super) document: Value,
+    /// What it needs from its folder. The device adds what it has cached.
+    pub(super) includes: Includes,
+    source: SourceText,
+}
+
+/// Finds pipelines in a folder first, and then among those of a device.
+struct FolderThenDevice<'a>(&'a FolderSource, &'a Includes);
+
+impl PipelineSource for FolderThenDevice<'_> {
+    fn find(&self, name: &str, version: Option<&str>) -> kailash_core::Result<Option<Value>> {
+        self.0.find(name, version)?.map_or_else(|| self.1.find(name, version), |found| Ok(Some(found)))
+    }
+}
+
+impl PipelineFile {
+    pub(super) async fn read(path: &Path, device: &DeviceClient) -> Result<Self, Refusal> {
+        let source = SourceText::read(path)?;
+        let document = match parse(&source) {
+            Ok(document) => document,
+            Err(issues) => return Err(Refusal::in_source(source, issues)),
+        };
+        let folder = FolderSource::beside(path);
+        let includes = match pipeline::is_pipeline(&document).then(|| pipeline::includes(&document, &folder))
+        {
+            None => Ok(Includes::new()),
+            Some(Ok(includes)) => Ok(includes),
+            Some(Err(_)) => {
+                let cached = cached_documents(device).await?;
+                pipeline::includes(&document, &FolderThenDevice(&folder, &cached)).map(|mut includes| {
+                    // The device has masked the secrets in these copies.
+                    includes.retain(|_, included| cached.values().all(|copy| copy != &*included));
+                    includes
+                })
+            }
+        };
+        match includes {
+            Ok(includes) => Ok(Self { document, includes, source }),
+            Err(issues) => Err(Refusal::in_source(source, issues)),
+        }
+    }
+
+    /// Shows the issues of `refusal` at their lines in this file.
+    pub(super) fn locate(self, refusal: Refusal) -> Refusal {
+        Refusal::in_source(self.source, Issues(refusal.issues))
+    }
+}
+
+fn parse(source: &SourceText) -> Result<Value, Issues> {
+    match source.syntax {
+        Syntax::Json => Ok(Value::from_json(&source.text)?),
+        Syntax::Yaml => Ok(format::write(&format::read(&source.text, Syntax::Yaml)?, Dialect::Own)?),
+    }
+}
+
+async fn cached_documents(device: &DeviceClient) -> Result<Includes, Refusal> {
+    let mut documents = Includes::new();
+    for CachedPipeline { name, .. } in
+        decode::<CachedPipelineList>(&device.get("/pipelines").await?)?.pipelines
+    {
+        let pipeline = device.get(&pipeline_path(&name)).await?;
+        documents.extend(pipeline.get("config").map(|document| (name, document.clone())));
+    }
+    Ok(documents)
+}
+
+pub(super) fn pipeline_path(name: &Text) -> String {
+    format!("/pipelines/{}", encode_segment(name))
+}
+
+/// Converts `includes` to the member of a request.
+pub(super) fn includes_value(includes: &Includes) -> Value {
+    includes.clone().into_iter().collect::<kailash_core::Map>().into()
+}

@@ -1,0 +1,219 @@
+//! Commands for flows that run on hosts.
+
+mod deploy;
+mod engines;
+mod follow;
+mod parts;
+pub(super) mod tap;
+
+use std::{io::Write, process::ExitCode};
+
+use anyhow::Result;
+use kailash_host_api::flows::{FlowHealth, FlowList, FlowOverview, FlowResponse};
+use kailash_runtime::NodeStats;
+use reqwest::Method;
+use serde_json::{Value as Json, json};
+
+use self::engines::EngineOptions;
+pub(super) use self::{
+    deploy::{DeployArgs, main as deploy},
+    follow::{LogsArgs, WaitArgs, logs, wait},
+};
+use super::{
+    live::{LiveTable, REFRESH_INTERVAL},
+    table,
+};
+use crate::{
+    client::remote::{ClientError, HostClient, HostOptions, encode_segment},
+    local::executor::block_on,
+    terminal::{
+        refusal::Refusal,
+        term::{TermPainter, aligned, columns, err, one_line, out, padded, sanitize, width},
+    },
+};
+
+/// The arguments that select a deployed flow.
+#[derive(Debug, clap::Args)]
+pub(super) struct FlowArgs {
+    /// Name of the flow, which is the name of its workflow
+    name: String,
+    #[command(flatten)]
+    engines: EngineOptions,
+}
+
+impl FlowArgs {
+    /// Fetches the flow from each host, with `None` for a host whose request fails. Fails only if all requests fail.
+    async fn fetch(&self, clients: &[HostClient]) -> Result<Vec<Option<FlowResponse>>, ClientError> {
+        let path = format!("flows/{}", encode_segment(&self.name));
+        let mut last_error = None;
+        let mut flows = Vec::new();
+        for client in clients {
+            let response = client.get_json(&path, &[]).await;
+            flows.push(response.map_err(|error| last_error = Some(error)).ok());
+        }
+        match last_error {
+            Some(error) if flows.iter().all(Option::is_none) => Err(error),
+            _ => Ok(flows),
+        }
+    }
+}
+
+/// The arguments of `top` and `status`.
+#[derive(Debug, clap::Args)]
+pub(super) struct TopArgs {
+    #[command(flatten)]
+    flow: FlowArgs,
+    /// Print JSON once, one line for each host
+    #[arg(long)]
+    json: bool,
+}
+
+/// List the flows of a host
+#[derive(Debug, clap::Args)]
+pub(super) struct ListArgs {
+    #[command(flatten)]
+    host: HostOptions,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Runs `kailash flow start`, `stop`, `restart` or `remove`. Sends the request to every host, even if one of them fails.
+pub(super) fn change(args: &FlowArgs, action: &str) -> Result<ExitCode> {
+    let path = format!("flows/{}", encode_segment(&args.name));
+    let mut first_error = None;
+    for client in args.engines.clients()? {
+        let changed = if action == "remove" {
+            let removed = block_on(client.send_empty(Method::DELETE, &path))?;
+            removed.map(|()| writeln!(err(), "{} was removed", sanitize(&args.name)))
+        } else {
+            block_on(post(&client, &path, action))?.map(|flow| print_status(&flow.overview))
+        };
+        match changed {
+            Ok(printed) => printed?,
+            Err(error) => drop(first_error.get_or_insert(error)),
+        }
+    }
+    first_error.map_or(Ok(ExitCode::SUCCESS), |error| Err(Refusal::from(error).into()))
+}
+
+async fn post(client: &HostClient, path: &str, mut action: &str) -> Result<FlowResponse, ClientError> {
+    if action == "start" {
+        let flow: FlowResponse = client.get_json(path, &[]).await?;
+        if flow.overview.status == "running" {
+            return Ok(flow);
+        }
+        action = "restart";
+    }
+    client.send_json(Method::POST, &format!("{path}/{action}"), &json!({})).await
+}
+
+/// Prints the status of a flow, and the hosts of a placed one.
+fn print_status(flow: &FlowOverview) -> std::io::Result<()> {
+    writeln!(err(), "{} (version {}) is {}", sanitize(&flow.name), flow.version, sanitize(&flow.status))?;
+    parts::lines(flow).iter().try_for_each(|line| writeln!(err(), "{line}"))
+}
+
+/// Returns the status, or `failing` for a flow that runs with a failing node.
+fn shown_status(flow: &FlowOverview) -> &str {
+    if flow.status == "running" && flow.health == FlowHealth::Failing { "failing" } else { &flow.status }
+}
+
+/// Returns indented lines about the failing node and the dead letters of a flow, if it has any.
+fn health_lines(flow: &FlowOverview) -> impl Iterator<Item = String> + use<> {
+    let letters = (flow.dead_letters > 0).then(|| {
+        format!("dead letters: {}; see `kailash dlq list --flow {} --url URL`", flow.dead_letters, flow.name)
+    });
+    flow.failure.clone().into_iter().chain(letters).map(|line| format!("  {}", sanitize(&line)))
+}
+
+/// Runs `kailash flow list`.
+pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
+    let client = args.host.client()?;
+    let body: Json = block_on(client.get_json("flows", &[]))?.map_err(Refusal::from)?;
+    let FlowList { flows } = client.decode(&body)?;
+    let mut out = out();
+    let paint = TermPainter::stdout();
+    if args.json {
+        writeln!(out, "{}", body["flows"])?;
+    } else if flows.is_empty() {
+        writeln!(err(), "the host has no flows: deploy one with `kailash flow deploy FILE`")?;
+    }
+    let name_width = flows.iter().map(|flow| columns(&flow.name)).max().unwrap_or(0);
+    for flow in flows.iter().filter(|_| !args.json) {
+        let status = format!("{:8}", sanitize(shown_status(flow)));
+        let status = match shown_status(flow) {
+            "running" => paint.green(status),
+            "failed" | "failing" => paint.red(status),
+            _ => paint.dim(status),
+        };
+        let restarts =
+            if flow.restarts > 0 { format!("  {} restarts", flow.restarts) } else { String::new() };
+        let note = flow.note.as_deref().filter(|note| *note != flow.status).unwrap_or_default();
+        let line = format!("version {}  since {}{restarts}  {note}", flow.version, flow.since);
+        let name = padded(&sanitize(&flow.name), name_width);
+        writeln!(
+            out,
+            "{}  {status}  {}",
+            paint.bold(name),
+            one_line(&line, width().saturating_sub(name_width + 12))
+        )?;
+        for line in health_lines(flow).chain(parts::lines(flow)) {
+            writeln!(out, "{}", one_line(&line, width()))?;
+        }
+    }
+    out.flush()?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Runs `kailash flow top` and `status`. If it `is_live` and stderr is a terminal, it updates its table until Ctrl-C.
+pub(super) fn top(TopArgs { flow: args, json }: &TopArgs, is_live: bool) -> Result<ExitCode> {
+    let clients = args.engines.clients()?;
+    if *json {
+        for client in &clients {
+            let path = format!("flows/{}", encode_segment(&args.name));
+            let flow: Json = block_on(client.get_json(&path, &[]))?.map_err(Refusal::from)?;
+            crate::terminal::file::write(None, &format!("{flow}\n"))?;
+        }
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut live = if is_live { LiveTable::new() } else { None };
+    block_on(async {
+        loop {
+            let flows = args.fetch(&clients).await.map_err(Refusal::from)?;
+            let describe = |flow: &Option<FlowResponse>| match flow {
+                Some(FlowResponse { overview: glance, .. }) => {
+                    let failing = if shown_status(glance) == "failing" { ", failing" } else { "" };
+                    format!("{} since {}{failing}", sanitize(&glance.status), glance.since)
+                }
+                None => "unreachable".to_owned(),
+            };
+            let statuses: Vec<String> = flows.iter().map(describe).collect();
+            let mut heading = vec![format!("{}: {}", sanitize(&args.name), statuses.join(", "))];
+            // Every member of a cluster reports the same parts.
+            let hosts = flows.iter().flatten().take(1).flat_map(|flow| parts::lines(&flow.overview));
+            let health = flows.iter().flatten().flat_map(|flow| health_lines(&flow.overview));
+            let links = flows.iter().flatten().flat_map(|flow| &flow.links);
+            let links =
+                aligned(links.map(|link| [format!("  {} -> {}", link.from, link.to), link.carrier.clone()]));
+            heading.extend(health.chain(hosts).chain(links).map(|line| one_line(&line, width())));
+            let heading = heading.join("\n");
+            let nodes: Vec<_> =
+                flows.into_iter().flatten().flat_map(|flow| flow.nodes).map(NodeStats::from).collect();
+            let Some(live) = &mut live else {
+                let mut out = out();
+                writeln!(out, "{heading}")?;
+                for line in table::totals(&nodes, TermPainter::stdout(), width()) {
+                    writeln!(out, "{line}")?;
+                }
+                return Ok(out.flush()?);
+            };
+            live.show(nodes, &heading);
+            tokio::select! {
+                () = tokio::time::sleep(REFRESH_INTERVAL) => {}
+                _ = tokio::signal::ctrl_c() => return Ok(()),
+            }
+        }
+    })?
+    .map(|()| ExitCode::SUCCESS)
+}

@@ -1,0 +1,323 @@
+//! `DirectoryReader`: lists the files of a directory with their types and sizes.
+
+use std::path::PathBuf;
+
+use kailash_core::{
+    Error, Kind, Map, Result, Value,
+    import::SdkNode,
+    node::{
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup,
+        Source, Spec,
+    },
+    value,
+};
+use kailash_nodes_kit::{
+    policy::FileAccess,
+    seconds::{SECOND, Seconds},
+};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::{
+    pattern::{check_configured, validate_pattern},
+    scan::{DirectoryQuery, FileEntry},
+    watch::{WatchSource, WatchTimes},
+};
+use crate::rotation::needs_flow_error;
+
+/// Lists the files of a directory.
+#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct DirectoryReader {
+    /// The maximum number of matching files; more are an error.
+    max_files: usize,
+    /// Whether `file_path` is absolute even if `directory_path` is not.
+    absolute_paths: bool,
+    /// Whether to add a `mime_type` to each file, based on its extension.
+    mime_types: bool,
+    /// Whether a flow watches the directory, and emits each file once when it is complete, with an absolute `file_path`.
+    /// `discovered_files` is then the only output.
+    watch: bool,
+    /// With `watch`, the time between two listings [default: 1s].
+    every: Seconds,
+    /// With `watch`, how long the size and the time of a file must stay the same before it counts as complete
+    /// [default: 2s].
+    settle: Seconds,
+}
+
+impl Default for DirectoryReader {
+    fn default() -> Self {
+        Self {
+            max_files: 100_000,
+            absolute_paths: false,
+            mime_types: false,
+            watch: false,
+            every: Seconds(SECOND),
+            settle: Seconds(2 * SECOND),
+        }
+    }
+}
+
+const DIRECTORY_PATH: usize = 0;
+const RECURSIVE: usize = 1;
+const FILE_PATTERNS: usize = 2;
+const EXCLUDE_PATTERNS: usize = 3;
+const INCLUDE_HIDDEN: usize = 4;
+const PATTERN: usize = 5;
+
+impl NodeType for DirectoryReader {
+    fn spec() -> Spec {
+        let patterns = "Glob patterns with `*`, `?`, `[a-z]` and `{a,b}`, such as `*.csv`; a file's name must match one. A pattern with `/` matches the relative path.";
+        Spec::new("DirectoryReader", "data", "Lists the files of a directory, or watches it for new ones.")
+            .inputs([
+                Input::required("directory_path", Kind::Text, "The directory to list."),
+                Input::with_default("recursive", Kind::Bool, false, "Whether to list subdirectories too."),
+                Input::with_default("file_patterns", Kind::List, Value::list(Vec::new()), patterns),
+                Input::with_default(
+                    "exclude_patterns",
+                    Kind::List,
+                    Value::list(Vec::new()),
+                    "Glob patterns of files to exclude.",
+                ),
+                Input::with_default(
+                    "include_hidden",
+                    Kind::Bool,
+                    false,
+                    "Whether to list files and directories whose names start with a dot.",
+                ),
+                Input::optional("pattern", Kind::Text, "A single pattern that is added to `file_patterns`."),
+            ])
+            .outputs([
+                Output::new(
+                    "discovered_files",
+                    Kind::List,
+                    "The files, sorted by path: maps of file_path, file_name, file_type, file_extension, file_size (bytes) \
+                     and modified_time (RFC 3339).",
+                ),
+                Output::new("files_by_type", Kind::Map, "The same maps, grouped into lists by `file_type`."),
+                Output::new(
+                    "directory_stats",
+                    Kind::Map,
+                    "A map of total_files, total_size (bytes), file_types, files_by_type_count, directory_path and recursive.",
+                ),
+            ])
+            .effect(Effect::Idempotent)
+    }
+
+    fn sdk(_: &str) -> SdkNode {
+        SdkNode::new().set("absolute_paths", true).set("mime_types", true)
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        check_configured(setup, &["file_patterns", "pattern", "exclude_patterns"]);
+        if self.watch {
+            setup.ports.outputs = [setup.ports.outputs[0].clone().streaming()].into();
+        }
+        self.every.positive("every").map(drop)
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let dir = FileAccess::of(cx);
+        let this = *self;
+        if self.watch {
+            let times = WatchTimes { every: self.every.duration(), settle: self.settle.duration() };
+            let source = move |mut inputs: Inputs, cx: &Context| {
+                cx.flow_start().ok_or_else(|| needs_flow_error("watch"))?;
+                Ok(Box::new(WatchSource::new(this.listing(&mut inputs, &dir)?, times)) as Box<dyn Source>)
+            };
+            return Ok(Body::inline(|_, _| Err(needs_flow_error("watch"))).with_source(source));
+        }
+        Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
+            let directory_path = inputs.get(DIRECTORY_PATH).cloned().unwrap_or_default();
+            let listing = this.listing(&mut inputs, &dir);
+            async move {
+                let listing = listing?;
+                let recursive = listing.query.depth > 1;
+                Ok(Outcome::Done(outputs(&listing.list(&cx).await?.1, directory_path, recursive)))
+            }
+        }))
+    }
+
+    fn overrides() -> &'static [(&'static str, &'static [&'static str])] {
+        &[("pattern", &["file_patterns"])]
+    }
+}
+
+impl DirectoryReader {
+    fn listing(self, inputs: &mut Inputs, dir: &FileAccess) -> Result<Listing> {
+        let mut patterns = read_patterns(inputs, FILE_PATTERNS)?;
+        if let Some(value @ Value::Str(_)) = inputs.get(PATTERN) {
+            patterns.push(validate_pattern(value)?.to_owned());
+        }
+        let query = DirectoryQuery {
+            directory: dir.readable(inputs.value(DIRECTORY_PATH)?.as_str().unwrap_or_default())?,
+            depth: if inputs.bool(RECURSIVE)?.unwrap_or(false) { usize::MAX } else { 1 },
+            include_hidden: inputs.bool(INCLUDE_HIDDEN)?.unwrap_or(false),
+            patterns,
+            patterns_input: "file_patterns",
+            exclude: read_patterns(inputs, EXCLUDE_PATTERNS)?,
+            max_files: self.max_files,
+            policy: dir.policy.clone(),
+        };
+        // Other nodes would take a relative path to start at the document's folder once more.
+        Ok(Listing { query, is_absolute: self.absolute_paths || self.watch, has_mime_types: self.mime_types })
+    }
+}
+
+/// What to list, and how to describe the files.
+#[derive(Clone)]
+pub(super) struct Listing {
+    pub(super) query: DirectoryQuery,
+    is_absolute: bool,
+    has_mime_types: bool,
+}
+
+impl Listing {
+    /// Returns the folder in which the files were found, and the files.
+    pub(super) async fn list(mut self, cx: &Context) -> Result<(PathBuf, Vec<FileEntry>)> {
+        let task_cx = cx.clone();
+        cx.blocking(move || {
+            let mut directory = self.query.directory;
+            if self.is_absolute {
+                directory =
+                    std::fs::canonicalize(&directory).map_err(|error| Error::io(&directory, error))?;
+            }
+            self.query.directory = directory.clone();
+            let mut entries = self.query.scan(&task_cx)?;
+            if self.has_mime_types {
+                entries.iter_mut().for_each(FileEntry::add_mime_type);
+            }
+            Ok((directory, entries))
+        })
+        .await
+    }
+}
+
+pub(super) fn read_patterns(inputs: &mut Inputs, index: usize) -> Result<Vec<String>> {
+    inputs.list(index)?.iter().map(|value| validate_pattern(value).map(str::to_owned)).collect()
+}
+
+fn outputs(entries: &[FileEntry], directory: Value, recursive: bool) -> Outputs {
+    let mut types: Vec<(&'static str, Vec<Value>)> = Vec::new();
+    for file in entries {
+        match types.iter_mut().find(|(kind, _)| *kind == file.kind) {
+            Some((_, files)) => files.push(file.info.clone()),
+            None => types.push((file.kind, vec![file.info.clone()])),
+        }
+    }
+    let counts: Map = types.iter().map(|(kind, files)| ((*kind).into(), files.len().into())).collect();
+    let names: Value = types.iter().map(|(kind, _)| Value::from(*kind)).collect();
+    let stats = value!({
+        "total_files": (entries.len()),
+        "total_size": (entries.iter().map(|file| file.size).sum::<u64>()),
+        "file_types": names,
+        "files_by_type_count": counts,
+        "directory_path": directory,
+        "recursive": recursive,
+    });
+    let files: Value = entries.iter().map(|file| file.info.clone()).collect();
+    let by_type: Map = types.into_iter().map(|(kind, files)| (kind.into(), files.into())).collect();
+    [Some(files), Some(by_type.into()), Some(stats)].into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use kailash_core::{Services, testing::NodeTest};
+    use kailash_nodes_kit::files::WorkDir;
+
+    use super::*;
+
+    fn tree() -> tempfile::TempDir {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir_all(dir.path().join("sub/deep")).unwrap();
+        fs::create_dir(dir.path().join(".git")).unwrap();
+        for (name, content) in [
+            ("b.csv", "12"),
+            ("a.JSON", "3"),
+            (".hidden", ""),
+            ("sub/c.csv", "4"),
+            ("sub/deep/d.csv", "5"),
+            (".git/x", ""),
+        ] {
+            fs::write(dir.path().join(name), content).unwrap();
+        }
+        dir
+    }
+
+    async fn list(dir: &tempfile::TempDir, config: Value) -> Result<Map> {
+        let services = Services::builder().with(WorkDir(dir.path().into())).unwrap().build();
+        NodeTest::new::<DirectoryReader>(config, &services)?.run(value!({"directory_path": "."})).await
+    }
+
+    async fn names(dir: &tempfile::TempDir, config: Value) -> Vec<String> {
+        let listing = list(dir, config).await.unwrap();
+        let files = listing.get("discovered_files").and_then(Value::as_list).unwrap().iter();
+        files.map(|file| file.get("file_name").and_then(Value::as_str).unwrap().to_owned()).collect()
+    }
+
+    #[tokio::test]
+    async fn files_are_listed_by_path_with_type_and_size() {
+        let dir = tree();
+        let listing = list(&dir, value!({})).await.unwrap();
+        let first = listing.get("discovered_files").and_then(Value::as_list).unwrap()[0].clone();
+        assert_eq!(first.get("file_name"), Some(&value!("a.JSON")));
+        assert_eq!(first.get("file_type"), Some(&value!("json")));
+        assert_eq!(first.get("file_extension"), Some(&value!(".json")));
+        let modified = first.get("modified_time").and_then(Value::as_str).unwrap();
+        assert!(modified.starts_with("20") && modified.ends_with('Z'), "{modified}");
+        let stats = value!({
+            "total_files": 2, "total_size": 3, "file_types": ["json", "csv"],
+            "files_by_type_count": {"json": 1, "csv": 1}, "directory_path": ".", "recursive": false,
+        });
+        assert_eq!(listing.get("directory_stats"), Some(&stats));
+        let csv = listing.get("files_by_type").and_then(|types| types.get("csv")).and_then(Value::as_list);
+        assert_eq!(csv.map(<[Value]>::len), Some(1));
+    }
+
+    #[tokio::test]
+    async fn patterns_filter_files_and_hidden_files_are_opt_in() {
+        let dir = tree();
+        assert_eq!(names(&dir, value!({"file_patterns": ["*.csv", "?.txt"]})).await, ["b.csv"]);
+        assert_eq!(names(&dir, value!({"pattern": "a.*"})).await, ["a.JSON"]);
+        assert_eq!(names(&dir, value!({"pattern": "*.{txt,json}"})).await, ["a.JSON"]);
+        assert_eq!(names(&dir, value!({"pattern": "A.json"})).await, [""; 0]);
+        assert_eq!(names(&dir, value!({"exclude_patterns": ["*.csv"]})).await, ["a.JSON"]);
+        let csv = value!({"recursive": true, "pattern": "*.csv"});
+        assert_eq!(names(&dir, csv).await, ["b.csv", "c.csv", "d.csv"]);
+        assert_eq!(names(&dir, value!({"recursive": true, "pattern": "sub/*.csv"})).await, ["c.csv"]);
+        let hidden = value!({"recursive": true, "include_hidden": true, "exclude_patterns": ["*.*"]});
+        assert_eq!(names(&dir, hidden).await, ["x"]);
+        assert_eq!(names(&dir, value!({"include_hidden": true, "pattern": ".h*"})).await, [".hidden"]);
+    }
+
+    #[tokio::test]
+    async fn symlink_loop_terminates() {
+        let dir = tree();
+        std::os::unix::fs::symlink(dir.path(), dir.path().join("sub/loop")).unwrap();
+        std::os::unix::fs::symlink(dir.path().join("b.csv"), dir.path().join("link.csv")).unwrap();
+        let csv = value!({"recursive": true, "pattern": "*.csv"});
+        assert_eq!(names(&dir, csv).await, ["b.csv", "link.csv", "c.csv", "d.csv"]);
+    }
+
+    #[tokio::test]
+    async fn invalid_input_is_rejected() {
+        let dir = tree();
+        let error = list(&dir, value!({"max_files": 1})).await.unwrap_err();
+        assert_eq!(error.code(), "directory.max_files");
+        assert_eq!(error.hint(), Some("narrow `file_patterns`, or raise `max_files`"));
+        for config in [value!({"file_patterns": [1]}), value!({"pattern": "[bad"})] {
+            let error = list(&dir, config).await.unwrap_err();
+            assert!(error.message().contains("[directory.pattern]"), "{error}");
+        }
+        let node = NodeTest::new::<DirectoryReader>(value!({}), &Services::default()).unwrap();
+        let file = dir.path().join("b.csv");
+        for (path, code) in
+            [("/no/such", "io.not_found"), (file.to_str().unwrap(), "io.not_directory"), ("", "file.path")]
+        {
+            let error = node.run(value!({"directory_path": path})).await.unwrap_err();
+            assert_eq!(error.code(), code);
+        }
+    }
+}

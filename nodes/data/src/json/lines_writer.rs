@@ -1,0 +1,186 @@
+//! `JSONLinesWriter`: writes a list or a stream of values to a file, one JSON value per line.
+
+use std::{
+    io::Write,
+    path::{Path, PathBuf},
+};
+
+use kailash_core::{
+    Error, Kind, Result, Text, Value,
+    node::{
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Setup, Spec, Stage, TextSyntax,
+    },
+};
+use kailash_nodes_kit::{atomic::AtomicFile, policy::FileAccess};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::writer::serialize_error;
+use crate::{
+    appending::{Appender, writer_body},
+    blocking_rows::{BlockingHandle, FileStage, RowWriter, write_rows, writer_outputs},
+    columns::{self, ColumnsConfig},
+    growing_file::{GrowingFile, RowEncoder},
+};
+
+/// Writes a JSON Lines file.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct JsonLinesWriter {
+    /// The keys of each line in their order: a list of fields, or a map with an expression for each.
+    columns: Option<ColumnsConfig>,
+    /// Whether to append to the file in place instead of replacing it.
+    append: bool,
+}
+
+impl NodeType for JsonLinesWriter {
+    fn spec() -> Spec {
+        Spec::new("JSONLinesWriter", "data", "Writes values to a file, one JSON value per line.")
+            .inputs([
+                Input::required("data", Kind::List, "The values, one per line.").streaming(),
+                Input::required(
+                    "file_path",
+                    Kind::Text,
+                    "The file to write. It is replaced atomically, unless it grows.",
+                ),
+            ])
+            .outputs([
+                Output::new("file_path", Kind::Text, "The `file_path` input, unchanged."),
+                Output::new("rows_written", Kind::Int, "The number of lines written."),
+            ])
+            .effect(Effect::Idempotent)
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        columns::syntax(parameter)
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        if self.append {
+            setup.effect = Effect::Effectful;
+        }
+        ColumnsConfig::check(self.columns.as_ref(), setup)
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let append = self.append;
+        let dir = FileAccess::of(cx);
+        let stage_dir = dir.clone();
+        let appender = append.then(|| JsonAppender(dir.clone()));
+        let write_all = move |mut inputs: Inputs, cx: Context| {
+            let dir = dir.clone();
+            async move {
+                let rows = inputs.list(0)?;
+                let file_path = inputs.text(1)?;
+                let path = dir.writable(&file_path)?;
+                if append {
+                    let count = rows.len() as u64;
+                    cx.blocking(move || GrowingFile::new(path, JsonEncoder).append(&rows, true)).await?;
+                    return Ok(writer_outputs(&file_path, count).into());
+                }
+                write_rows(move || JsonRowWriter::create(&path), rows, file_path, &cx).await
+            }
+        };
+        let stage = move |mut inputs: Inputs, cx: &Context| {
+            let file_path = inputs.text(1)?;
+            let path = stage_dir.writable(&file_path)?;
+            if append || cx.is_behind_durable_link() {
+                return Ok(GrowingFile::new(path, JsonEncoder).into_stage(file_path, !append));
+            }
+            let sink = BlockingHandle::lazy(move || JsonRowWriter::create(&path));
+            Ok(Box::new(FileStage { sink, file_path }) as Box<dyn Stage>)
+        };
+        ColumnsConfig::apply(self.columns.as_ref(), writer_body(write_all, appender).with_stage(stage))
+    }
+}
+
+struct JsonAppender(FileAccess);
+
+impl Appender for JsonAppender {
+    type Encoder = JsonEncoder;
+
+    fn rows(&self, inputs: &mut Inputs) -> Result<(Text, Vec<Value>)> {
+        Ok((inputs.text(1)?, inputs.list(0)?))
+    }
+
+    fn file(&self, file_path: &Text, _: Inputs) -> Result<GrowingFile<JsonEncoder>> {
+        Ok(GrowingFile::new(self.0.writable(file_path)?, JsonEncoder))
+    }
+}
+
+struct JsonEncoder;
+
+impl RowEncoder for JsonEncoder {
+    fn start(&mut self, _: &Path, _: Option<&Value>, _: bool) -> Result<Vec<u8>> {
+        Ok(Vec::new())
+    }
+
+    fn encode(&mut self, row: &Value) -> Result<Vec<u8>> {
+        Ok((row.to_json()? + "\n").into_bytes())
+    }
+
+    fn line_end(&self) -> Vec<u8> {
+        b"\n".to_vec()
+    }
+}
+
+struct JsonRowWriter {
+    file: AtomicFile,
+    path: PathBuf,
+    rows: u64,
+}
+
+impl JsonRowWriter {
+    fn create(path: &Path) -> Result<Self> {
+        Ok(Self { file: AtomicFile::create(path)?, path: path.to_owned(), rows: 0 })
+    }
+}
+
+impl RowWriter for JsonRowWriter {
+    fn write_row(&mut self, row: &Value) -> Result<()> {
+        self.rows += 1;
+        serde_json::to_writer(&mut self.file, row)
+            .map_err(|error| serialize_error(&self.path, error).at(format!("row {}", self.rows)))?;
+        self.file.write_all(b"\n").map_err(|error| Error::io(&self.path, error))
+    }
+
+    fn finish(self) -> Result<u64> {
+        self.file.commit().map(|()| self.rows)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::{Services, testing::NodeTest, value};
+    use kailash_nodes_kit::files::WorkDir;
+
+    use super::*;
+
+    fn node(dir: &Path) -> NodeTest {
+        let services = Services::builder().with(WorkDir(dir.into())).unwrap().build();
+        NodeTest::new::<JsonLinesWriter>(value!({"file_path": "out.jsonl"}), &services).unwrap()
+    }
+
+    #[tokio::test]
+    async fn values_are_written_one_per_line_from_a_list_or_stream() {
+        let dir = tempfile::tempdir().unwrap();
+        let rows = vec![value!({"a": "x\ny"}), value!([1]), value!(null)];
+        let content = || std::fs::read_to_string(dir.path().join("out.jsonl")).unwrap();
+        let outputs = node(dir.path()).run(value!({"data": (rows.clone())})).await.unwrap();
+        assert_eq!(Value::from(outputs), value!({"file_path": "out.jsonl", "rows_written": 3}));
+        assert_eq!(content(), "{\"a\":\"x\\ny\"}\n[1]\nnull\n");
+        let batches = rows.into_iter().map(|row| vec![row]).collect();
+        let streamed = node(dir.path()).stream(value!({}), batches).await.unwrap();
+        assert_eq!(streamed.outputs.get("rows_written"), Some(&value!(3)));
+        assert_eq!(content(), "{\"a\":\"x\\ny\"}\n[1]\nnull\n");
+    }
+
+    #[tokio::test]
+    async fn unserializable_value_reports_its_row_and_leaves_no_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let batches = vec![vec![value!(1)], vec![value!(f64::INFINITY)]];
+        let error = node(dir.path()).stream(value!({}), batches).await.unwrap_err();
+        assert_eq!((error.code(), error.place()), ("json.value", Some("row 2")));
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+}

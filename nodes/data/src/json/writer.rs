@@ -1,0 +1,145 @@
+//! `JSONWriter`: writes a value to a JSON file atomically.
+
+use std::path::Path;
+
+use kailash_core::{
+    Error, Kind, Result, Value,
+    import::SdkNode,
+    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Spec},
+};
+use kailash_nodes_kit::{atomic::AtomicFile, files::create_parent_dirs, policy::FileAccess};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::ser::{PrettyFormatter, Serializer};
+
+/// Writes a JSON file.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct JsonWriter {
+    /// Whether to create missing parent directories.
+    create_directories: bool,
+}
+
+const MAX_INDENT: i64 = 16;
+
+impl NodeType for JsonWriter {
+    fn spec() -> Spec {
+        Spec::new("JSONWriter", "data", "Writes a value to a JSON file.")
+            .inputs([
+                Input::required("file_path", Kind::Text, "The file to write. It is replaced atomically."),
+                Input::required("data", Kind::Any, "The value to write."),
+                Input::with_default(
+                    "indent",
+                    Kind::Int,
+                    2,
+                    "The number of spaces per indentation level, 0 to 16. 0 writes a single line.",
+                ),
+            ])
+            .outputs([Output::new("file_path", Kind::Text, "The `file_path` input, unchanged.")])
+            .effect(Effect::Idempotent)
+    }
+
+    fn sdk(_: &str) -> SdkNode {
+        SdkNode::new().set("create_directories", true)
+    }
+
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let dir = FileAccess::of(cx);
+        let create_directories = self.create_directories;
+        Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
+            let dir = dir.clone();
+            async move {
+                let file_path = inputs.text(0)?;
+                let path = dir.writable(&file_path)?;
+                let data = inputs.value(1)?;
+                let indent = validate_indent(inputs.int(2)?)?;
+                let written = cx.blocking(move || {
+                    if create_directories {
+                        create_parent_dirs(&path)?;
+                    }
+                    write(&path, &data, indent)
+                });
+                written.await?;
+                Ok(Outcome::Done(Outputs::one(file_path)))
+            }
+        }))
+    }
+}
+
+fn validate_indent(value: Option<i64>) -> Result<usize> {
+    let indent = value.unwrap_or(0);
+    usize::try_from(indent).ok().filter(|_| indent <= MAX_INDENT).ok_or_else(|| {
+        Error::invalid("json.indent", format!("indent {indent} is not between 0 and {MAX_INDENT}"))
+    })
+}
+
+fn write(path: &Path, data: &Value, indent: usize) -> Result<()> {
+    let mut file = AtomicFile::create(path)?;
+    let written = if indent == 0 {
+        serde_json::to_writer(&mut file, data)
+    } else {
+        let spaces = b" ".repeat(indent);
+        let formatter = PrettyFormatter::with_indent(&spaces);
+        data.serialize(&mut Serializer::with_formatter(&mut file, formatter))
+    };
+    written.map_err(|error| serialize_error(path, error))?;
+    file.commit()
+}
+
+/// Converts a serde_json error to an I/O error or an invalid-value error.
+pub(super) fn serialize_error(path: &Path, error: serde_json::Error) -> Error {
+    if error.is_io() {
+        return Error::io(path, error.into());
+    }
+    Error::invalid("json.value", error.to_string()).with_hint("replace NaN and infinities with null")
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::{Map, Services, testing::NodeTest, value};
+    use kailash_nodes_kit::files::WorkDir;
+
+    use super::*;
+
+    async fn write(dir: &Path, mut inputs: Value) -> Result<Map> {
+        if let Value::Map(map) = &mut inputs {
+            std::sync::Arc::make_mut(map).insert("file_path", "out.json");
+        }
+        let services = Services::builder().with(WorkDir(dir.into())).unwrap().build();
+        NodeTest::new::<JsonWriter>(value!({}), &services).unwrap().run(inputs).await
+    }
+
+    #[tokio::test]
+    async fn default_indent_is_two_and_the_only_output_is_the_path() {
+        let dir = tempfile::tempdir().unwrap();
+        let outputs = write(dir.path(), value!({"data": [{"id": "é"}]})).await.unwrap();
+        assert_eq!(Value::from(outputs), value!({"file_path": "out.json"}));
+        let content = std::fs::read_to_string(dir.path().join("out.json")).unwrap();
+        assert_eq!(content, "[\n  {\n    \"id\": \"é\"\n  }\n]");
+        write(dir.path(), value!({"data": [1, 2], "indent": 0})).await.unwrap();
+        assert_eq!(std::fs::read_to_string(dir.path().join("out.json")).unwrap(), "[1,2]");
+    }
+
+    #[tokio::test]
+    async fn unserializable_value_leaves_the_old_file() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("out.json"), "old").unwrap();
+        let error = write(dir.path(), value!({"data": [1, (f64::NAN)]})).await.unwrap_err();
+        assert_eq!(error.code(), "json.value");
+        assert_eq!(std::fs::read_to_string(dir.path().join("out.json")).unwrap(), "old");
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
+    }
+
+    #[tokio::test]
+    async fn invalid_indent_is_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        for invalid in [-1, 17] {
+            let error = write(dir.path(), value!({"data": 1, "indent": invalid})).await.unwrap_err();
+            assert_eq!(error.code(), "json.indent");
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! `Aggregate` after a durable link. Each group is a state entry, so a checkpoint writes only the changed groups.
+//!
+//! ```text
+//! "aggregate"   [[fields of group_by], [[field, initial accumulator], ...]]   the settings of the stored groups
+//! "items"       the number of items received
+//! "group/7"     [[keys], [accumulator, ...]]                                  the eighth group, by first appearance
+//! ```
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use async_trait::async_trait;
+use kailash_core::{
+    Error, Result, Value,
+    node::{Context, Emit, Item, Outputs, Stage, StageState},
+};
+use kailash_nodes_kit::field::{UnseenFields, at_item};
+
+use super::{AggregatePlan, GroupState, GroupTable, encode_keys, new_accumulators};
+use crate::list::{metric::Accumulator, total_rows};
+
+const SETTINGS_KEY: &str = "aggregate";
+const ITEMS_KEY: &str = "items";
+
+fn group_key(position: usize) -> String {
+    format!("group/{position}")
+}
+
+/// An aggregation stage whose groups survive a restart.
+pub(in crate::list) struct DurableAggregate {
+    plan: Arc<AggregatePlan>,
+    groups: GroupTable,
+    unseen: UnseenFields,
+    state: StageState,
+}
+
+impl DurableAggregate {
+    pub(in crate::list) fn new(plan: Arc<AggregatePlan>, unseen: UnseenFields) -> Self {
+        Self { plan, groups: GroupTable::default(), unseen, state: StageState::default() }
+    }
+
+    /// Returns the settings that must match for stored groups to be reused. Result names may change.
+    fn settings(&self) -> Value {
+        let metrics = self.plan.metrics.iter().map(|(_, field, accumulator)| {
+            Value::list(vec![
+                field.as_ref().map_or(Value::Null, |field| field.name().into()),
+                accumulator.encode(),
+            ])
+        });
+        Value::list(vec![
+            self.plan.group_by.iter().map(|field| Value::from(field.name())).collect(),
+            metrics.collect(),
+        ])
+    }
+
+    /// Adds an item to all metrics of its group, or to none if one fails. Returns the index of the group.
+    fn add(&mut self, item: &Value, cx: &Context) -> Result<usize> {
+        let plan = &*self.plan;
+        let groups = &mut self.groups;
+        // Failure depends only on the item, so a trial with new accumulators detects it before any state changes.
+        let mut trial = new_accumulators(plan).into_iter().zip(&plan.metrics);
+        if let Err(error) =
+            trial.try_for_each(|(mut accumulator, (_, field, _))| accumulator.add(field.as_ref(), item))
+        {
+            groups.items += 1;
+            return Err(at_item(error, groups.items - 1));
+        }
+        groups.checked(cx, |groups| groups.add(plan, item))
+    }
+
+    fn decode_group(&self, stored: &Value) -> Option<GroupState> {
+        let [keys, accumulators] = stored.as_list()? else { return None };
+        let accumulators = new_accumulators(&self.plan).into_iter().zip(accumulators.as_list()?);
+        let accumulators =
+            accumulators.map(|(initial, stored)| initial.decode(stored)).collect::<Option<_>>()?;
+        Some(GroupState { keys: keys.as_list()?.to_vec(), accumulators })
+    }
+}
+
+#[async_trait]
+impl Stage for DurableAggregate {
+    async fn resume(&mut self, _: &Context) -> Result<()> {
+        let settings = self.settings();
+        if self.state.get(SETTINGS_KEY) != Some(&settings) {
+            if self.state.get(&group_key(0)).is_some() {
+                let message = "the stored groups were computed with different `group_by` or `metrics`";
+                return Err(Error::invalid("flow.state", message)
+                    .with_hint("finish the flow with its previous settings, or remove it to start again"));
+            }
+            self.state.set(SETTINGS_KEY, settings);
+        }
+        while let Some(stored) = self.state.get(&group_key(self.groups.groups.len())) {
+            let group =
+                self.decode_group(stored).ok_or_else(|| Error::internal("cannot decode a stored group"))?;
+            self.groups.by_key.insert(encode_keys(&group.keys)?, self.groups.groups.len());
+            self.groups.groups.push(group);
+        }
+        let items = self.state.get(ITEMS_KEY).and_then(Value::as_u64).unwrap_or(0);
+        self.groups.items = usize::try_from(items).unwrap_or(0);
+        Ok(())
+    }
+
+    async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        self.unseen.observe(&items, cx);
+        let mut changed = BTreeSet::new();
+        // The sums that verify a total are not stored, so leaving it out would depend on restarts.
+        total_rows::warn(items.iter().map(|item| &item.value), cx);
+        for item in items {
+            match self.add(&item.value, cx) {
+                Ok(position) => drop(changed.insert(position)),
+                // Failing the whole batch would make the flow restore all groups for each invalid item.
+                Err(error) => out.leave_out(item, error).await?,
+            }
+        }
+        for position in changed {
+            let GroupState { keys, accumulators } = &self.groups.groups[position];
+            let stored =
+                vec![Value::list(keys.clone()), accumulators.iter().map(Accumulator::encode).collect()];
+            self.state.set(group_key(position), Value::list(stored));
+        }
+        self.state.set(ITEMS_KEY, self.groups.items);
+        Ok(())
+    }
+
+    async fn finish(&mut self, cx: &Context, _: &mut dyn Emit) -> Result<Outputs> {
+        self.unseen.report(cx);
+        self.groups.checked(cx, |groups| Ok(Outputs::one(groups.finish(&self.plan))))
+    }
+
+    fn state(&mut self) -> Option<&mut StageState> {
+        Some(&mut self.state)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::{from_value, value};
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::list::restarts::with_restarts;
+
+    fn plan(ops: &[&str]) -> Arc<AggregatePlan> {
+        let metrics: kailash_core::Map =
+            ops.iter().map(|op| ((*op).into(), value!({"op": (*op), "field": "v"}))).collect();
+        Arc::new(AggregatePlan::new(&["g".to_owned()], &from_value(&metrics.into()).unwrap(), 1000))
+    }
+
+    fn open(ops: &[&str]) -> Box<dyn Stage> {
+        Box::new(DurableAggregate::new(plan(ops), UnseenFields::new(std::iter::empty())))
+    }
+
+    #[test]
+    fn invalid_item_affects_no_metric_and_creates_no_group() {
+        let items = [value!({"g": 1, "v": 2}), value!({"g": 1, "v": "x"}), value!({"g": 2, "v": "y"})];
+        let recording = with_restarts(|_| open(&["count", "sum"]), &items, 2).unwrap();
+        assert_eq!(recording.outputs.get(0), Some(&value!([{"g": 1, "count": 1, "sum": 2}])));
+        assert_eq!(
+            recording.errors.iter().map(Error::place).collect::<Vec<_>>(),
+            [Some("item 1"), Some("item 2")]
+        );
+    }
+
+    #[test]
+    fn total_counts_in_batches_of_any_size() {
+        let items = [value!({"v": 1}), value!({"v": 2}), value!({"k": "Total", "v": 3})];
+        for batch in 1..=3 {
+            let recording = with_restarts(|_| open(&["count"]), &items, batch).unwrap();
+            assert_eq!(recording.outputs.get(0), Some(&value!([{"g": null, "count": 3}])));
+        }
+    }
+
+    #[test]
+    fn checkpoint_writes_only_changed_groups() {
+        let items: Vec<_> = (0..500).map(|n| value!({"g": n, "v": n})).collect();
+        assert_eq!(with_restarts(|_| open(&["sum"]), &items, 5).unwrap().entries_written, 1 + 500 + 100);
+    }
+
+    #[test]
+    fn resume_rejects_groups_stored_with_other_metrics() {
+        let open = |batch| open(if batch == 0 { &["min"] } else { &["max"] });
+        let error = with_restarts(open, &[value!({"g": 1, "v": 2})], 1).unwrap_err();
+        assert_eq!(error.code(), "flow.state");
+    }
+
+    proptest! {
+        #[test]
+        fn restarts_do_not_change_metrics(
+            rows in prop::collection::vec((0_u8..4, prop_oneof![
+                any::<i64>().prop_map(Value::from), (-1e6_f64..1e6).prop_map(Value::from), Just(Value::Null),
+            ]), 0..40),
+            batch in 1_usize..9,
+        ) {
+            let ops = ["count", "sum", "mean", "std", "min", "max", "first", "last"];
+            let items: Vec<Value> = rows.into_iter().map(|(g, v)| value!({"g": g, "v": v})).collect();
+            let plan = plan(&ops);
+            let mut groups = GroupTable::default();
+            for item in &items {
+                groups.add(&plan, item).unwrap();
+            }
+            let recording = with_restarts(|_| open(&ops), &items, batch).unwrap();
+            prop_assert_eq!(recording.outputs, Outputs::one(groups.finish(&plan)));
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! A source of file rows that resumes at its stored position, even after the file is rotated.
+//!
+//! ```text
+//! position (rows, fingerprint) ──> remainder of app.log.2.gz ──> app.log.1 ──> app.log
+//! ```
+//! Only flows store positions. A run reads only the file that it opened. With `follow`, each name has such a cursor,
+//! which waits at the end.
+
+mod claims;
+mod cursor;
+mod file_pattern;
+#[cfg(test)]
+mod follow_tests;
+mod followed_file;
+mod followed_set;
+mod following;
+mod segments;
+#[cfg(test)]
+mod tests;
+
+use std::{path::PathBuf, sync::Arc};
+
+use async_trait::async_trait;
+use kailash_core::{
+    Error, Result, Text, Value,
+    node::{Body, Context, Emit, Inputs, Outcome, Progress, Source, StageState},
+};
+use kailash_nodes_kit::{
+    fingerprint::Fingerprint,
+    policy::{FileAccess, NodePolicy},
+};
+
+use self::{
+    cursor::{ReadPosition, RotationCursor, SegmentOpener},
+    file_pattern::FilePattern,
+    following::FollowingSource,
+    segments::SegmentFinder,
+};
+pub(super) use self::{following::needs_flow_error, segments::FileSegment};
+use super::{
+    blocking_rows::{BlockingHandle, FileSource, RowReader, into_permanent_error},
+    invalid_line::SkipPolicy,
+};
+
+/// State keys: the configured file, and the number of rows emitted from the fingerprinted file.
+const FILE_KEY: &str = "file";
+const ROWS_KEY: &str = "rows";
+
+/// What the readers of text, CSV and JSON Lines have in common as sources.
+#[derive(Clone)]
+pub(super) struct SourceSettings {
+    pub(super) access: FileAccess,
+    /// The output that gets the rows.
+    pub(super) port: usize,
+    pub(super) skip: SkipPolicy,
+    pub(super) follow: bool,
+    pub(super) file_field: Option<Text>,
+}
+
+impl SourceSettings {
+    pub(super) fn check(follow: bool, file_field: Option<&str>) -> Result<()> {
+        let error = || Error::invalid("config.invalid", "`file_field` needs `follow: true`").at("file_field");
+        if file_field.is_some() && !follow { Err(error()) } else { Ok(()) }
+    }
+
+    /// Opens the source for the input `file_path`. Without `follow`, a position is stored under `name`.
+    pub(super) fn open<R: RowReader>(
+        &self,
+        file_path: &str,
+        name: impl Into<Text>,
+        cx: &Context,
+        open: impl Fn(&FileSegment) -> Result<R> + Send + Sync + 'static,
+    ) -> Result<Box<dyn Source>> {
+        let open: SegmentOpener<R> = Arc::new(open);
+        if !self.follow {
+            return Ok(Box::new(RotatingSource::new(
+                self.access.readable(file_path)?,
+                name.into(),
+                self,
+                open,
+            )));
+        }
+        if cx.flow_start().is_none() {
+            return Err(needs_flow_error("follow"));
+        }
+        let pattern = FilePattern::new(file_path, self.access.clone())?;
+        Ok(Box::new(FollowingSource::new(pattern, open, self.clone())))
+    }
+}
+
+/// Returns a body that reads a file at once with `read_all`, or refuses that if the node should `follow` it.
+pub(super) fn whole_form<Fut>(
+    follow: bool,
+    read_all: impl Fn(Inputs, Context) -> Fut + Send + Sync + 'static,
+) -> Body
+where
+    Fut: Future<Output = Result<Outcome>> + Send + 'static,
+{
+    if follow { Body::inline(|_, _| Err(needs_flow_error("follow"))) } else { Body::future(read_all) }
+}
+
+/// A source of the rows of a file and of its rotated predecessors.
+struct RotatingSource<R> {
+    path: PathBuf,
+    /// The configured file name. A position stored under another name is discarded.
+    name: Text,
+    port: usize,
+    policy: NodePolicy,
+    open: SegmentOpener<R>,
+    /// Set once a flow requests the state.
+    state: Option<StageState>,
+    cursor: Option<BlockingHandle<RotationCursor<R>>>,
+    /// Reads the file when positions are not stored.
+    untracked: FileSource<R>,
+}
+
+impl<R: RowReader> RotatingSource<R> {
+    /// Creates a source for the file at `path`, stored as `name` in the state.
+    fn new(path: PathBuf, name: Text, settings: &SourceSettings, open: SegmentOpener<R>) -> Self {
+        let port = settings.port;
+        let open_untracked = Arc::clone(&open);
+        let segment = FileSegment::untracked(&path);
+        let mut untracked = FileSource::new(BlockingHandle::lazy(move || open_untracked(&segment)), port);
+        untracked.skip = settings.skip;
+        Self {
+            path,
+            name,
+            port,
+            policy: settings.access.policy.clone(),
+            open,
+            state: None,
+            cursor: None,
+            untracked,
+        }
+    }
+}
+
+fn load_position(state: &mut StageState, name: &Text) -> Result<ReadPosition> {
+    if state.get(FILE_KEY).and_then(Value::as_str) != Some(name.as_str()) {
+        state.set(FILE_KEY, name.clone());
+        state.remove(ROWS_KEY);
+        Fingerprint::clear(state);
+    }
+    let rows = state.get(ROWS_KEY).and_then(Value::as_u64).unwrap_or(0);
+    Ok(ReadPosition { rows, fingerprint: Fingerprint::load(state)? })
+}
+
+#[async_trait]
+impl<R: RowReader> Source for RotatingSource<R> {
+    async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
+        let Some(state) = &mut self.state else { return self.untracked.pull(cx, out).await };
+        let cursor = match &mut self.cursor {
+            Some(cursor) => cursor,
+            unopened => {
+                let position = load_position(state, &self.name)?;
+                let segments = SegmentFinder::new(self.path.clone(), self.policy.clone(), None);
+                let open = Arc::clone(&self.open);
+                unopened.insert(BlockingHandle::Ready(RotationCursor::new(segments, open, position)))
+            }
+        };
+        let limit = out.room();
+        let task_cx = cx.clone();
+        let next = cursor.with(cx, move |cursor| cursor.next_batch(limit, &task_cx)).await;
+        let Some((chunk, position)) = next.map_err(into_permanent_error)? else { return Ok(Progress::End) };
+        let has_advanced = chunk.rows() > 0;
+        chunk.emit(self.port, self.untracked.skip, cx, out).await.map_err(into_permanent_error)?;
+        if has_advanced {
+            state.set(ROWS_KEY, position.rows);
+            match position.fingerprint {
+                Some(fingerprint) => fingerprint.store(state),
+                None => Fingerprint::clear(state),
+            }
+        }
+        Ok(Progress::More)
+    }
+
+    fn state(&mut self) -> Option<&mut StageState> {
+        Some(self.state.get_or_insert_default())
+    }
+}
