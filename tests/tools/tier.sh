@@ -29,12 +29,30 @@ if python=$(python3 -c 'import sys; print(sys.executable)' 2> /dev/null); then
 fi
 PATH="$reports/bin:$PATH"
 
-# Runs cargo. With all features, clippy compiles our crates: a separate `cargo clippy` would check every crate once more.
-tier_cargo() { # ARGUMENT...
-  local wrapper=
-  [[ " $* " != *" --features $all_features "* ]] || wrapper=$(command -v clippy-driver || true)
-  RUSTC_WORKSPACE_WRAPPER=$wrapper cargo "$@"
+has_part() { [[ " $parts " == *" $1 "* ]]; }
+
+# Sets `selection` to cargo's options for the whole workspace, with the default features and these optional parts.
+select_workspace() { # PARTS
+  local part
+  parts=$1
+  selection=(--workspace --locked)
+  for part in $parts; do
+    [[ $part == deploy || $part == benches ]] || selection+=(--features "kailash/$part")
+  done
+  # These members would compile an engine whether or not its feature is on.
+  has_part opcua || selection+=(--exclude kailash-nodes-opcua)
+  has_part wasm || selection+=(--exclude kailash-nodes-wasm)
+  if ! has_part benches; then
+    selection+=(--exclude kailash-benches)
+  elif has_part wasm; then
+    selection+=(--features kailash-benches/wasm)
+  fi
 }
+
+# Lets clippy compile our crates from here on. A separate `cargo clippy` would check every crate once more.
+lint_while_building() { compiler_wrapper=$(command -v clippy-driver || true); }
+
+tier_cargo() { RUSTC_WORKSPACE_WRAPPER=${compiler_wrapper:-} cargo "$@"; }
 
 # Builds the program, the tests and the examples that they run, once for all steps of a tier.
 build_tests() { # CARGO-OPTION...
@@ -43,7 +61,9 @@ build_tests() { # CARGO-OPTION...
   touch "$reports/build-started"
   use_tool cargo-nextest
   local examples=() file
-  for file in examples/*.rs; do examples+=(--example "$(basename "$file" .rs)"); done
+  if [[ " $* " == *" --workspace "* ]]; then
+    for file in examples/*.rs; do examples+=(--example "$(basename "$file" .rs)"); done
+  fi
   tier_cargo build "$@" --tests "${examples[@]}" --timings
   # With this list nextest needs no cargo, which another step may have locked.
   tier_cargo nextest list "$@" --tests --list-type binaries-only --message-format json > "$reports/binaries.part"
@@ -64,21 +84,33 @@ run_tests() { # PROFILE OPTION...
   return "$status"
 }
 
+# Sets `cpu_seconds` to the CPU time of all processes that this shell has waited for.
+read_cpu_seconds() {
+  local fields
+  cpu_seconds=0
+  read -ra fields 2> /dev/null < "/proc/$BASHPID/stat" || return 0
+  cpu_seconds=$(((fields[15] + fields[16]) / $(getconf CLK_TCK)))
+}
+
 # Runs each step, whether or not an earlier one has failed.
 run_steps() { # STEP...
-  local step start result
+  local step start result cpu_before
   for step; do
     declare -F "step_$step" > /dev/null || { echo "tests/$tier has no step \`$step\`" >&2; usage; }
   done
   for step; do
     printf '\n=== %s\n' "$step"
     start=$SECONDS
+    read_cpu_seconds
+    cpu_before=$cpu_seconds
     # In a condition, bash would ignore `set -e` within the step.
     set +e
     (set -e; "step_$step")
     [ $? = 0 ] && result=ok || result=FAILED
     set -e
-    printf '%6d s  %-12s %s\n' $((SECONDS - start)) "$step" "$result" | tee -a "$reports/steps"
+    read_cpu_seconds
+    printf '%6d s %6d s of CPU  %-12s %s\n' $((SECONDS - start)) $((cpu_seconds - cpu_before)) "$step" "$result" |
+      tee -a "$reports/steps"
   done
 }
 
