@@ -1,8 +1,10 @@
 # Installs the tools of the tests, in pinned versions. Source it from the root of the repository.
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-# What CI builds and tests only for a change that needs it; see .ci/parts. All but the last two are features.
-all_parts="embeddings kafka mcp opcua otlp vision wasm deploy benches"
+# What CI builds and tests only for a change that needs it; see .ci/parts.
+optional_features="embeddings kafka mcp opcua otlp vision wasm"
+other_parts="deploy benches"
+all_parts="$optional_features $other_parts"
 # Released programs run on Debian 10, Ubuntu 20.04 and RHEL 8.
 oldest_glibc=2.28
 

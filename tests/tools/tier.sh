@@ -31,13 +31,21 @@ PATH="$reports/bin:$PATH"
 
 has_part() { [[ " $parts " == *" $1 "* ]]; }
 
+# Prints the optional features that the selection lacks.
+lacking_features() {
+  local part
+  for part in $optional_features; do
+    has_part "$part" || echo "$part"
+  done
+}
+
 # Sets `selection` to cargo's options for the whole workspace, with the default features and these optional parts.
 select_workspace() { # PARTS
   local part
   parts=$1
   selection=(--workspace --locked)
   for part in $parts; do
-    [[ $part == deploy || $part == benches ]] || selection+=(--features "kailash/$part")
+    [[ " $other_parts " == *" $part "* ]] || selection+=(--features "kailash/$part")
   done
   # These members would compile an engine whether or not its feature is on.
   has_part opcua || selection+=(--exclude kailash-nodes-opcua)
