@@ -19,4 +19,4 @@ mod serve;
 mod wasm;
 mod workflow;
 
-use kailash_test_support::{http_client, postgres};
+use kailash_test_support::http_client;

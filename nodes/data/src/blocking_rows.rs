@@ -357,3 +357,12 @@ pub(crate) async fn write_rows<S: RowWriter>(
 pub(crate) fn writer_outputs(file_path: &Text, rows: u64) -> Outputs {
     [Some(Value::Str(file_path.clone())), Some(Value::from(rows))].into_iter().collect()
 }
+
+/// Returns the error for a node whose `parameter` makes it endless, if it is used outside a flow.
+pub(crate) fn needs_flow_error(parameter: &str) -> Error {
+    Error::invalid(
+        "file.follow",
+        format!("with `{parameter}`, the node never ends, so it must be a source of a flow"),
+    )
+    .with_hint(format!("use `kailash flow run`, or remove `{parameter}`"))
+}

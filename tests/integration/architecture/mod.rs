@@ -224,7 +224,7 @@ fn source_files_have_a_module_doc_and_at_most_600_lines() {
 fn assert_log_targets(files: impl Iterator<Item = (String, String)>, prefixes: &[&str]) {
     let mut calls = 0;
     for (path, text) in files {
-        assert!(!text.contains("use tracing"), "{path}: call the macros by their full path");
+        assert!(!text.contains("use tracing::"), "{path}: call the macros by their full path");
         for call in text.split("tracing::").skip(1).filter(|path| !path.starts_with("field::")) {
             let arguments = call.split_once('(').map_or("", |(_, arguments)| arguments.trim_start());
             let target = arguments.strip_prefix("target: \"").unwrap_or_default();
@@ -258,7 +258,7 @@ fn host_crates_log_under_the_target_of_the_facade() {
 
 #[test]
 fn command_line_logs_under_the_target_of_the_facade() {
-    // `logs` also names the types of `tracing`, and `flow watch` asks whether another crate's target is enabled.
+    // The layers in `logs` name the types of `tracing`, and `flow watch` asks whether another crate's target is enabled.
     let is_checked = |path: &str| !path.contains("terminal/logs/") && !path.ends_with("flow/watch.rs");
     assert_log_targets(sources("cli").into_iter().filter(|(path, _)| is_checked(path)), &["kailash::cli::"]);
 }

@@ -187,10 +187,10 @@ fn nodes_on_a_cycle_share_a_process_and_host_local_nodes_run_in_the_parent() {
 fn changed_document_reloads_only_the_changed_nodes() {
     let folder = Folder::with("ticks.yaml", TICKS);
     let engine = start_engine(&folder, "data", "");
-    let url = engine.url.clone();
-    let watch = ["flow", "deploy", "ticks.yaml", "--url", &url, "--watch"];
+    let url = engine.url.as_str();
+    let watch = ["flow", "deploy", "ticks.yaml", "--url", url, "--watch"];
     let _watching = KillOnDrop(folder.command(&watch).stderr(Stdio::null()).spawn().unwrap());
-    let logs = || folder.kailash(&["flow", "logs", "ticks", "--url", &url]).out;
+    let logs = || folder.kailash(&["flow", "logs", "ticks", "--url", url]).out;
     wait_for_more_ticks(&folder);
     for (index, value) in ["-1", "nonsense: [", "-2"].into_iter().enumerate() {
         folder.write("ticks.yaml", TICKS.replace("value: 0", &format!("value: {value}")));

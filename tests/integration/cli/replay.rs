@@ -2,7 +2,7 @@
 
 use std::{fs, io::Write, os::unix::fs::PermissionsExt, process::Command, time::Instant};
 
-use kailash_test_support::{process::ChildProcess, wait::Wait};
+use kailash_test_support::{folder::WorkFolder, process::ChildProcess, wait::Wait};
 use serde_json::{Value, json};
 
 use super::{
@@ -21,7 +21,7 @@ nodes:
   log: { type: JSONLinesLog, from: convert, config: { folder: log } }
 "#;
 
-fn run(folder: &Folder, code: i32, line: &str) -> CommandOutput {
+fn run(folder: &WorkFolder, code: i32, line: &str) -> CommandOutput {
     let output = folder.kailash(&line.split(' ').collect::<Vec<_>>());
     assert_eq!(output.code, code, "{line}: {output:?}");
     output
@@ -38,7 +38,7 @@ fn recorded(document: &str) -> Folder {
     folder
 }
 
-fn replay(folder: &Folder, code: i32, options: &str) -> Value {
+fn replay(folder: &WorkFolder, code: i32, options: &str) -> Value {
     run(folder, code, format!("flow replay rec --json --flow {options}").trim_end()).json()
 }
 

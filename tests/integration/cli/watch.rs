@@ -136,9 +136,9 @@ fn watched_run_determines_the_exit_status() {
     let after = [pair("node.finished", "get"), pair("node.started", "after"), pair("node.finished", "after")];
     assert_eq!(received, [&after[..], &[pair("run.finished", "")]].concat());
     // Watching a run that has ended prints no events, but the exit status still shows its outcome.
-    let url = host.url.clone();
+    let url = host.url.as_str();
     for (name, code) in [(run.as_str(), 0), (failed.as_str(), 1), ("last", 1), (&run[24..], 0)] {
-        let output = folder.kailash(&["runs", "watch", name, "--url", &url, "--json"]);
+        let output = folder.kailash(&["runs", "watch", name, "--url", url, "--json"]);
         assert_eq!((output.code, output.out.as_str()), (code, ""), "{name}: {output:?}");
     }
 }
@@ -215,15 +215,15 @@ fn invalid_url_key_or_run_is_rejected_with_a_hint() {
     folder.write("key", &added.out);
     folder.write("wrong", added.out.trim().chars().rev().collect::<String>());
     let host = start_host(&folder, &["--set", "http.require_key=true"]);
-    let url = host.url.clone();
-    refused(&["--url", &url], "key.none", "--key env:NAME");
-    refused(&["--url", &url, "--key", "file:wrong"], "key.wrong", "--key env:NAME");
-    refused(&["--url", &url, "--key", "file:key"], "key.scope", "--scopes read");
+    let url = host.url.as_str();
+    refused(&["--url", url], "key.none", "--key env:NAME");
+    refused(&["--url", url, "--key", "file:wrong"], "key.wrong", "--key env:NAME");
+    refused(&["--url", url, "--key", "file:key"], "key.scope", "--scopes read");
     let added = folder.kailash(&["keys", "add", "see", "--scopes", "read"]);
     folder.write("key", &added.out);
     let unknown = "01890000-0000-7000-8000-000000000000";
-    refused(&["--url", &url, "--key", "file:key", unknown], "run.unknown", "runs list");
-    refused(&["--url", &url, "--key", "file:key", "last"], "run.unknown", "runs list");
+    refused(&["--url", url, "--key", "file:key", unknown], "run.unknown", "runs list");
+    refused(&["--url", url, "--key", "file:key", "last"], "run.unknown", "runs list");
 }
 
 #[test]

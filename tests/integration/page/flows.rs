@@ -117,7 +117,7 @@ fn node_of_a_placed_flow_moves_with_a_click() {
     assert_readable(&mut browser, "placed-flow");
     assert_eq!(browser.take_errors(), [""; 0]);
 
-    let key = hosts[0].add_key("read");
+    let key = hosts[0].add_key("page", "read");
     browser.js(&format!("sessionStorage.setItem('kailash.key', '{key}')"));
     browser.reload();
     wait_for_count_on(&mut browser, "edge-2");

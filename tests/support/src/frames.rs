@@ -4,8 +4,8 @@ use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 use crate::wait::eventually;
 
-/// A sender of EdgeFlow's frames.
-pub struct FrameSender(TcpStream);
+/// A sender of EdgeFlow's frames. A test writes damaged ones to its connection directly.
+pub struct FrameSender(pub TcpStream);
 
 impl FrameSender {
     /// Waits until a gateway listens at `address`, and connects to it.

@@ -16,7 +16,7 @@ Examples:
   kailash simulate-warming uses.csv --keep-alive 20 --plot uses.svg
   kailash simulate-warming access.csv --time when --key path --json
   printf 'I,resize,0,3,-1\\nI,resize,5,1,5\\n' | kailash simulate-warming --online
-  python3 tests/checks/accuracy/warming/policies.py --policies hybrid240 --cmd 'kailash simulate-warming --online'
+  tests/checks/accuracy/warming/policies.py --policies hybrid240 --cmd 'kailash simulate-warming --online'
 
 The log is replayed minute by minute: the policy learns from earlier uses and decides after each use.
 A use of a key that is not loaded is a cold start, including its first use. Uses of a key within the same

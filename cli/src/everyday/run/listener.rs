@@ -67,7 +67,7 @@ impl RunListener {
                 self.hooks.push(Arc::new(move |event| drop(sender.send(event.clone()))));
             }
             Err(error) => {
-                tracing::warn!(target: "kailash::cli::run::listener", %error, "cannot start the event thread")
+                tracing::warn!(target: "kailash::cli::run::listener", %error, "cannot start the event thread");
             }
         }
     }

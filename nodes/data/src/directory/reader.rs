@@ -23,7 +23,7 @@ use super::{
     scan::{DirectoryQuery, FileEntry},
     watch::{WatchSource, WatchTimes},
 };
-use crate::rotation::needs_flow_error;
+use crate::blocking_rows::needs_flow_error;
 
 /// Lists the files of a directory.
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]

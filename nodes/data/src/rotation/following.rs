@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, Map, Result, Value,
+    Map, Result, Value,
     node::{Context, Emit, Item, Progress, Source, StageState},
 };
 use tokio::time::{Instant, sleep};
@@ -97,13 +97,4 @@ impl<R: RowReader> Source for FollowingSource<R> {
     fn state(&mut self) -> Option<&mut StageState> {
         Some(&mut self.state)
     }
-}
-
-/// Returns the error for a node whose `parameter` makes it endless, if it is used outside a flow.
-pub(crate) fn needs_flow_error(parameter: &str) -> Error {
-    Error::invalid(
-        "file.follow",
-        format!("with `{parameter}`, the node never ends, so it must be a source of a flow"),
-    )
-    .with_hint(format!("use `kailash flow run`, or remove `{parameter}`"))
 }

@@ -30,15 +30,15 @@ use kailash_nodes_kit::{
     policy::{FileAccess, NodePolicy},
 };
 
+pub(super) use self::segments::FileSegment;
 use self::{
     cursor::{ReadPosition, RotationCursor, SegmentOpener},
     file_pattern::FilePattern,
     following::FollowingSource,
     segments::SegmentFinder,
 };
-pub(super) use self::{following::needs_flow_error, segments::FileSegment};
 use super::{
-    blocking_rows::{BlockingHandle, FileSource, RowReader, into_permanent_error},
+    blocking_rows::{BlockingHandle, FileSource, RowReader, into_permanent_error, needs_flow_error},
     invalid_line::SkipPolicy,
 };
 

@@ -43,9 +43,9 @@ fn enrolled_device_syncs_and_sends_rejected_results_again_on_request() {
     drop(hub);
 
     let hub = serve("1024");
-    let url = hub.url.clone();
-    let _device = site.start(&["start", "--cloud-url", &url, "--set", "auto_sync=false"]);
+    let url = hub.url.as_str();
+    let _device = site.start(&["start", "--cloud-url", url, "--set", "auto_sync=false"]);
     assert_fails(&site.edge(&["sync", "-u", &site.closing_url]), 1, "cannot change `cloud_url`");
-    assert_eq!(site.json(&["sync", "-u", &url, "--retry-rejected"])["results"]["synced"], 1);
+    assert_eq!(site.json(&["sync", "-u", url, "--retry-rejected"])["results"]["synced"], 1);
     assert_eq!(site.json(&["list", "--dead-letters"]), json!({ "dead_letters": [] }));
 }

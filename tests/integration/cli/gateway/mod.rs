@@ -10,7 +10,7 @@ use kailash_test_support::{
     free_address,
     http_client::ApiClient,
     process::ChildProcess,
-    wait::{Wait, eventually},
+    wait::Wait,
 };
 use serde_json::{Value, json};
 
