@@ -80,7 +80,7 @@ def make_device(program, root):
 
 
 def write_cache_file(root):
-    """No command writes this file. A test in tests/integration/functions/cache_ops.rs compares it with what `EdgeCache` writes."""
+    """No command writes this file. A test in cache_ops.rs compares it with what `EdgeCache` writes."""
     verbatim = {"$bytes": b64encode(b"\x81\xa6$bytes\xa4aGk=").decode()}
     entry = {"key": "map", "value": {"$bytes": "aGk="}, "ttl_ms": 5000, "verbatim": verbatim}
     content = CACHE_FILE | {"format": "1.1", "entries": [*CACHE_FILE["entries"], entry]}
