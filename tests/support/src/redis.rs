@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    io::{BufRead as _, BufReader},
+    io::{self, BufRead as _, BufReader, Write as _},
     os::unix::net::UnixStream,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -99,9 +99,17 @@ impl RedisServer {
     }
 
     fn wait_until_ready(&self) {
-        block_until("redis-server, of the package redis-server", || {
-            UnixStream::connect(self.socket()).is_ok()
-        });
+        block_until("redis-server, of the package redis-server", || self.has_loaded().unwrap_or(false));
+    }
+
+    /// Redis accepts connections while it loads its data, and refuses their commands.
+    fn has_loaded(&self) -> io::Result<bool> {
+        let mut socket = UnixStream::connect(self.socket())?;
+        socket.write_all(b"PING\r\n")?;
+
+        let mut reply = String::new();
+        BufReader::new(socket).read_line(&mut reply)?;
+        Ok(!reply.is_empty() && !reply.starts_with("-LOADING"))
     }
 
     fn stop(&mut self) {
