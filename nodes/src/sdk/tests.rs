@@ -3,7 +3,6 @@
 use kailash_core::{
     Map, Registry, Result, Value, WorkflowBuilder,
     format::{document_of, write},
-    import::translate,
     testing::NodeTest,
     validate::Issues,
     value,
@@ -77,6 +76,8 @@ fn unsupported_options_are_rejected_with_their_path() {
 #[cfg(feature = "http")]
 #[test]
 fn requests_get_explicit_options() {
+    use kailash_core::import::translate;
+
     let mut source =
         document("AsyncHTTPRequestNode", value!({"url": "http://a", "verify_ssl": false, "timeout": 3}));
     assert_eq!(translate(&mut source, &registry()), []);
