@@ -171,6 +171,10 @@ fn past_times_of_a_schedule_are_filled_once_and_each_run_knows_its_time() {
         site.ok("schedule fill daily --since 2026-01-01 --until 2026-02-01").matches("before").count(),
         2
     );
+    assert_eq!(
+        site.ok("schedule fill daily --since 2026-01-01 --until 2026-02-01 --output share"),
+        "6\n6\n6\n"
+    );
     assert_eq!(audited(&site, "action"), ["2026-01-02", "2026-01-03", "2026-01-01"]);
 }
 

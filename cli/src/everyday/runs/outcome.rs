@@ -71,6 +71,11 @@ impl WaitOptions {
         Ok(self.host.client()?.with_response_limit(MAX_RESPONSE_BYTES))
     }
 
+    /// Returns whether `--output` selects what a run prints.
+    pub(crate) fn selects_outputs(&self) -> bool {
+        self.output.is_set()
+    }
+
     /// Returns a client for a request whose response comes when its run has ended.
     pub(crate) fn patient_client(&self) -> Result<HostClient, Refusal> {
         Ok(self.host.client_with_read_timeout(READ_TIMEOUT)?.with_response_limit(MAX_RESPONSE_BYTES))

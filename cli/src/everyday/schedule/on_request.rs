@@ -96,8 +96,17 @@ pub(super) async fn fill(args: &FillArgs) -> Result<ExitCode> {
             )?;
             continue;
         }
+
         let (body, is_new) = start(&client, &args.name, Some(time)).await.map_err(Refusal::from)?;
         let run = RunReport::decode(&client, &body)?.overview.run_id;
+        if args.wait.selects_outputs() {
+            let status = args.wait.wait_and_print(&client, run, args.json).await?;
+            if status != ExitCode::SUCCESS {
+                return Ok(status);
+            }
+            continue;
+        }
+
         let Some(ended) = args.wait.wait(&client, run).await? else {
             return Ok(ExitCode::from(EXIT_TIMED_OUT));
         };
