@@ -6,8 +6,13 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const ALL: &str = "embeddings kafka mcp opcua otlp vision wasm deploy benches";
 
 fn parts(arguments: &[&str], base: &str) -> String {
-    let mut script = Command::new(Path::new(ROOT).join(".ci/parts"));
-    let output = script.args(arguments).env("KAILASH_CI_BASE", base).output().expect("the script runs");
+    parts_in(Path::new(ROOT), arguments, base)
+}
+
+fn parts_in(root: &Path, arguments: &[&str], base: &str) -> String {
+    let mut script = Command::new("bash");
+    script.arg(".ci/parts").args(arguments).current_dir(root).env("KAILASH_CI_BASE", base);
+    let output = script.output().expect("the script runs");
     assert!(output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
@@ -34,6 +39,17 @@ fn change_of_a_file_that_names_a_feature_needs_that_feature() {
 }
 
 #[test]
+fn change_of_a_manifest_needs_the_features_that_it_defines() {
+    assert_eq!(parts_for("nodes/net/Cargo.toml"), "kafka");
+}
+
+#[test]
+fn file_may_be_named_by_any_path() {
+    assert_eq!(parts_for("./nodes/opcua/src/session.rs"), "opcua");
+    assert_eq!(parts_for(&format!("{ROOT}/nodes/opcua/src/session.rs")), "opcua");
+}
+
+#[test]
 fn change_of_the_lock_file_needs_all_parts() {
     assert_eq!(parts_for("Cargo.lock"), ALL);
 }
@@ -48,5 +64,62 @@ fn unknown_base_needs_all_parts() {
 fn each_listed_path_exists() {
     for path in parts(&["--paths"], "").split_whitespace() {
         assert!(Path::new(ROOT).join(path).exists(), "`.ci/parts` lists {path}");
+    }
+}
+
+mod needs_git {
+    use std::fs;
+
+    use tempfile::TempDir;
+
+    use super::*;
+
+    fn write(root: &Path, file: &str, text: &str) {
+        let path = root.join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+
+    /// Returns a repository whose one commit has the script, and a file with a condition on `kafka`.
+    fn repository() -> TempDir {
+        let root = tempfile::tempdir().unwrap();
+        for file in [".ci/parts", "tests/tools/install.sh"] {
+            write(root.path(), file, &fs::read_to_string(Path::new(ROOT).join(file)).unwrap());
+        }
+        write(root.path(), "src/lib.rs", &format!("#[cfg(feature = {:?})]\nmod broker;\n", "kafka"));
+
+        let commit =
+            "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -m first";
+        for command in ["init", "add .", commit] {
+            let output = Command::new("git").args(command.split(' ')).current_dir(&root).output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+        }
+        root
+    }
+
+    #[test]
+    fn unchanged_repository_needs_no_part() {
+        assert_eq!(parts_in(repository().path(), &[], "HEAD"), "");
+    }
+
+    #[test]
+    fn new_file_with_an_umlaut_needs_its_part() {
+        let root = repository();
+        write(root.path(), "nodes/opcua/größe.rs", "");
+        assert_eq!(parts_in(root.path(), &[], "HEAD"), "opcua");
+    }
+
+    #[test]
+    fn removed_condition_needs_its_feature() {
+        let root = repository();
+        write(root.path(), "src/lib.rs", "mod broker;\n");
+        assert_eq!(parts_in(root.path(), &[], "HEAD"), "kafka");
+    }
+
+    #[test]
+    fn failure_of_git_needs_all_parts() {
+        let root = repository();
+        write(root.path(), ".git/index", "damaged");
+        assert_eq!(parts_in(root.path(), &[], "HEAD"), ALL);
     }
 }
