@@ -297,12 +297,14 @@ impl RecordDriver {
         let settle = |record: &mut ScheduleRecord| {
             let own = record.claim.take_if(|own| own.at == claim.at).ok_or_else(|| unknown(name))?;
             let rule = record.definition.rule()?;
+            let skips = record.definition.overlap == Some(OverlapPolicy::Skip);
             let progress = &mut record.progress;
             match &result {
-                _ if own.is_replaced => {}
+                _ if own.is_replaced => {
+                    progress.resolve_overlap_after_change(&rule, self.scheduler.now(), skips)
+                }
                 Ok(()) => {
                     progress.succeed(&rule);
-                    let skips = record.definition.overlap == Some(OverlapPolicy::Skip);
                     progress.resolve_overlap(&rule, self.scheduler.now(), skips);
                 }
                 Err(error) => progress.fail(&rule, self.scheduler.now(), error.clone(), jitter()),

@@ -267,6 +267,14 @@ impl ScheduleProgress {
         }
     }
 
+    /// Applies the policy for overlap after the run of a former definition. Only the times of a cron pattern can be
+    /// dropped: an interval, a single time and a retry still owe their run.
+    pub(super) fn resolve_overlap_after_change(&mut self, rule: &ScheduleRule, now: Timestamp, skips: bool) {
+        if matches!(rule.timing, ScheduleTiming::Cron(_)) && self.retries == 0 {
+            self.resolve_overlap(rule, now, skips);
+        }
+    }
+
     /// Drops the due times if all of them lie before `up_since`, when this host started. Returns whether it did.
     pub(super) fn skip_missed(&mut self, rule: &ScheduleRule, now: Timestamp, up_since: Timestamp) -> bool {
         let is_missed = self.retries == 0
@@ -336,6 +344,17 @@ mod tests {
             progress.succeed(&rule);
             progress.resolve_overlap(&rule, at(130), skips);
             assert!(!progress.skip_missed(&rule, at(130), at(125)));
+            assert_eq!(progress.due_at(), Some(at(due)));
+        }
+    }
+
+    #[test]
+    fn run_of_a_former_definition_skips_only_the_times_of_a_cron_pattern() {
+        let cron = ScheduleRule::cron("* * * * *", "UTC").unwrap();
+        let interval = ScheduleRule::interval(Duration::from_secs(3600)).unwrap();
+        for (rule, due) in [(cron, 180), (interval, 0), (ScheduleRule::once(at(60)), 60)] {
+            let mut progress = ScheduleProgress::new(&rule, at(0));
+            progress.resolve_overlap_after_change(&rule, at(130), true);
             assert_eq!(progress.due_at(), Some(at(due)));
         }
     }
