@@ -1,5 +1,6 @@
 //! The registry of node types. Every type is registered explicitly.
 
+mod config_issue;
 mod function;
 mod guard;
 mod registered;

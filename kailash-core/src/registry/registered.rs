@@ -8,8 +8,8 @@ use serde_json::{Value as Json, json};
 
 use super::{
     Registry,
+    config_issue::{config_issue, unknown_parameter},
     function::{FunctionTypes, Signature},
-    nearest,
 };
 use crate::{
     Error, Map, Value,
@@ -342,18 +342,14 @@ fn field_issues(registered: &RegisteredType, mut fields: Vec<(&str, &Value)>) ->
         }
         issues.push(config_issue(registered, mismatch.path(), &message));
 
-        // Removing an unknown field reveals the next problem. Any other error hides the later ones.
+        // Removing an unknown parameter reveals the next problem. Any other error hides the later ones.
         let field_count = fields.len();
-        let unknown = unknown_field(&message);
+        let unknown = unknown_parameter(mismatch.path(), &message);
         fields.retain(|(name, _)| Some(*name) != unknown);
         if fields.len() == field_count {
             return issues;
         }
     }
-}
-
-fn unknown_field(message: &str) -> Option<&str> {
-    message.strip_prefix("unknown field `").and_then(|rest| rest.split('`').next())
 }
 
 fn input_value(input: &Input, config: &Map, issues: &mut Vec<Issue>) -> Option<Value> {
@@ -363,31 +359,6 @@ fn input_value(input: &Input, config: &Map, issues: &mut Vec<Issue>) -> Option<V
         issues.push(Issue::error("config.kind", message).at(format!("config.{}", input.name)));
     }
     Some(value.clone())
-}
-
-fn config_issue(registered: &RegisteredType, path: Option<&str>, message: &str) -> Issue {
-    let location = match path {
-        Some(path) => format!("config.{path}"),
-        None => "config".to_owned(),
-    };
-    let Some(unknown) = unknown_field(message) else {
-        let issue = Issue::error("config.invalid", message.to_owned()).at(location);
-        return match message.strip_prefix("missing field `").and_then(|rest| rest.split('`').next()) {
-            Some(field) => issue.hint(format!("set `{field}` in the node's config")),
-            None => issue,
-        };
-    };
-    let schema = registered.schema();
-    let parameters: Vec<&str> =
-        schema["properties"].as_object().map(|p| p.keys().map(String::as_str).collect()).unwrap_or_default();
-    let issue =
-        Issue::error("config.unknown", format!("{} has no parameter `{unknown}`", registered.spec.name))
-            .at(location);
-    match nearest(unknown, parameters.iter().copied()) {
-        Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
-        None if parameters.is_empty() => issue.hint("this node type has no parameters"),
-        None => issue.hint(format!("available parameters: {}", parameters.join(", "))),
-    }
 }
 
 fn schema(spec: &Spec, mut schema: Json) -> Json {
