@@ -6,6 +6,7 @@
 
 use std::{
     collections::HashSet,
+    ffi::OsStr,
     sync::{Arc, OnceLock},
 };
 
@@ -26,14 +27,21 @@ use tokio_rustls::rustls::{
 use x509_cert::{Certificate, der::Decode, ext::pkix::BasicConstraints};
 
 pub(super) fn platform_verifier(provider: &Arc<CryptoProvider>) -> Result<DeviceVerifier> {
-    let verifier = Verifier::new(Arc::clone(provider)).map_err(|error| {
-        let message = "cannot read the trusted certificates of this machine";
-        Error::new(ErrorKind::Unavailable, "tls.platform", message)
-            .with_retry(Retry::Never)
-            .with_hint("install `ca-certificates`, or set SSL_CERT_FILE to a certificate file")
-            .with_source(error)
-    })?;
+    let verifier = Verifier::new(Arc::clone(provider))
+        .map_err(|error| platform_error(std::env::var_os("SSL_CERT_FILE").as_deref()).with_source(error))?;
     Ok(DeviceVerifier { authorities: Arc::new(verifier), trusted: OnceLock::new() })
+}
+
+/// Returns the error for a platform without certificates. `file` is the value of `SSL_CERT_FILE`.
+fn platform_error(file: Option<&OsStr>) -> Error {
+    let mut message = "cannot read the trusted certificates of this machine".to_owned();
+    let mut hint = "install `ca-certificates`, or set SSL_CERT_FILE to a certificate file";
+    if let Some(file) = file {
+        message +=
+            &format!(": SSL_CERT_FILE is `{}`, which is no readable file of certificates", file.display());
+        hint = "correct or unset SSL_CERT_FILE";
+    }
+    Error::new(ErrorKind::Unavailable, "tls.platform", message).with_retry(Retry::Never).with_hint(hint)
 }
 
 pub(super) fn verifier_from_pem(
@@ -117,12 +125,21 @@ impl ServerCertVerifier for RejectAllVerifier {
 #[derive(Debug)]
 pub(super) struct LazyPlatformVerifier {
     provider: Arc<CryptoProvider>,
-    loaded: OnceLock<Result<DeviceVerifier>>,
+    loaded: OnceLock<DeviceVerifier>,
 }
 
 impl LazyPlatformVerifier {
     pub(super) fn new(provider: &Arc<CryptoProvider>) -> Self {
         Self { provider: Arc::clone(provider), loaded: OnceLock::new() }
+    }
+
+    /// A failure is not kept, so that a running host finds certificates that are installed later.
+    fn load(&self) -> Result<&DeviceVerifier> {
+        if let Some(verifier) = self.loaded.get() {
+            return Ok(verifier);
+        }
+        let verifier = platform_verifier(&self.provider)?;
+        Ok(self.loaded.get_or_init(|| verifier))
     }
 }
 
@@ -135,7 +152,7 @@ impl ServerCertVerifier for LazyPlatformVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        match self.loaded.get_or_init(|| platform_verifier(&self.provider)) {
+        match self.load() {
             Ok(verifier) => verifier.verify_server_cert(certificate, intermediates, name, ocsp, now),
             Err(error) => {
                 let reason = format!("{}; {}", error.message(), error.hint().unwrap_or_default());
@@ -243,6 +260,17 @@ impl ServerCertVerifier for DeviceVerifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.authorities.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn platform_without_certificates_names_the_file_of_the_variable() {
+        let error = platform_error(Some(OsStr::new("/absent.pem")));
+        assert!(error.message().contains("SSL_CERT_FILE is `/absent.pem`"), "{error}");
     }
 }
 
