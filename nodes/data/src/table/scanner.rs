@@ -26,6 +26,8 @@ use crate::{
 
 /// Number of bytes read at once.
 const FILL_BYTES: usize = 256 << 10;
+/// The buffer grows by copies of this block. In an unoptimised build, `resize` takes milliseconds for each read.
+static ZEROS: [u8; 4096] = [0; 4096];
 
 /// How cells are separated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,7 +205,10 @@ impl RowScanner {
         // Grow in proportion to the buffer, so that a long row is not rescanned too often.
         let length = text.len();
         let additional = FILL_BYTES.max(text.len());
-        text.resize(length + additional, 0);
+        while text.len() < length + additional {
+            text.extend_from_slice(&ZEROS);
+        }
+
         // Read only once, so that available data from a pipe is not delayed.
         let read = self.source.read(&mut text[length..]);
         text.truncate(length + *read.as_ref().unwrap_or(&0));
