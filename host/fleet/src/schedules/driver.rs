@@ -301,7 +301,7 @@ impl RecordDriver {
             let progress = &mut record.progress;
             match &result {
                 _ if own.is_replaced => {
-                    progress.resolve_overlap_after_change(&rule, self.scheduler.now(), skips)
+                    progress.resolve_overlap_after_change(&rule, self.scheduler.now(), skips);
                 }
                 Ok(()) => {
                     progress.succeed(&rule);
