@@ -67,6 +67,7 @@ fn each_listed_path_exists() {
     }
 }
 
+#[cfg(test)]
 mod needs_git {
     use std::fs;
 
