@@ -13,7 +13,6 @@ nodes:
   store:
     type: CSVWriter
     from: read
-    into: stored
     config: { file_path: orders.csv, append: true, data: "{{ order }}" }
-  done: { type: MoveFile, from: store, config: { to: done/ } }
+  done: { type: MoveFile, from: read, config: { to: done/ } }
   failed: { type: MoveFile, from: read.error.item, config: { to: failed/ } }

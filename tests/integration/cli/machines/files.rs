@@ -68,7 +68,10 @@ fn orders_recipe_imports_each_file_once_despite_kills() {
     for done in [1, FILES / 2] {
         wait_for(&start(&folder, &[]), "more files are done", || count("done") >= done);
     }
-    wait_for(&start(&folder, &[]), "the folder is empty", || count("in") == 0);
+    let flow = start(&folder, &[]);
+    wait_for(&flow, "the folder is empty", || count("in") == 0);
+    wait_for(&flow, "all rows are written", || lines(&folder, "orders.csv").len() > 2 * FILES);
+
     assert_eq!((count("done"), count("failed")), (FILES, 1));
     let mut rows = lines(&folder, "orders.csv");
     assert_eq!(rows.remove(0), "order,pieces");
