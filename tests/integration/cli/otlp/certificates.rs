@@ -150,5 +150,6 @@ fn a_node_needs_no_trusted_certificates_for_plain_http() {
     let plain = request("http");
     let secure = request("https");
     assert_eq!(plain.code, 0, "{plain:?}");
-    assert!(secure.code != 0 && secure.out.contains("install `ca-certificates`"), "{secure:?}");
+    assert_ne!(secure.code, 0, "{secure:?}");
+    assert!(secure.out.contains("correct or unset SSL_CERT_FILE"), "{secure:?}");
 }
