@@ -2,7 +2,7 @@
 //! In Temporal: <https://github.com/temporalio/samples-python/blob/main/tests/hello/hello_activity_test.py>
 
 use axum::{Router, extract::Query, http::StatusCode, routing::get};
-use kailash::{Error, Graph, Map, Value, Workflow, value};
+use kailash::{Error, Graph, Map, ParallelRuntime, Value, Workflow, value};
 
 fn workflow() -> kailash::Result<Workflow> {
     let file = "examples/data/nab/ec2_request_latency_system_failure.csv";
@@ -18,7 +18,7 @@ fn workflow() -> kailash::Result<Workflow> {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let workflow = workflow()?;
-    let runtime = kailash::runtime()?;
+    let runtime = ParallelRuntime::new(kailash::services_in(".")?);
     let handler = async move |Query(query): Query<Map>| {
         let outcome = runtime.execute_async(&workflow, workflow.declared_params(query)?).await;
         outcome?.0.read::<String>("report")

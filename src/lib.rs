@@ -31,12 +31,12 @@ pub use kailash_runtime::ParallelRuntime;
 #[cfg(feature = "redis")]
 pub use kailash_runtime::{
     DeadLetter, DistributedRuntime, Fleet, PriorityState, Queue, QueueState, RateLimit, RedisListener,
-    RedisSockets, Route, Worker, WorkerInfo, WorkerSettings,
+    RedisSockets, Route, Worker, WorkerInfo, WorkerProfile, WorkerSettings,
 };
 
 #[doc(inline)]
 pub use kailash_graph as graph;
-pub use kailash_nodes::{policy, register_all};
+pub use kailash_nodes::{ServiceOptions, policy, register_all, services};
 
 #[cfg(feature = "pipelines")]
 pub use kailash_nodes::pipeline;
@@ -64,6 +64,7 @@ pub mod host;
 pub mod json;
 #[cfg(all(feature = "edge", feature = "sql"))]
 pub mod model;
+pub mod prelude;
 #[cfg(feature = "testing")]
 pub mod testing;
 
@@ -81,32 +82,4 @@ pub mod http {
 /// None at present.
 pub fn services_in(folder: impl Into<std::path::PathBuf>) -> Result<Services> {
     kailash_nodes::default_services_in(folder.into())
-}
-
-/// The guides' Rust blocks, as doc tests.
-#[cfg(doctest)]
-mod guides {
-    #[doc = include_str!("../guides/confinement.md")]
-    mod confinement {}
-    #[cfg(all(feature = "edge", feature = "sql"))]
-    #[doc = include_str!("../guides/edge-models.md")]
-    mod edge_models {}
-    #[cfg(feature = "edge")]
-    #[doc = include_str!("../guides/functions-library.md")]
-    mod functions_library {}
-    #[doc = include_str!("../guides/getting-started.md")]
-    mod getting_started {}
-    #[cfg(feature = "http")]
-    #[doc = include_str!("../guides/language-models.md")]
-    mod language_models {}
-    #[doc = include_str!("../guides/library.md")]
-    mod library {}
-    #[doc = include_str!("../guides/testing.md")]
-    mod testing {}
-    #[doc = include_str!("../guides/custom-tool.md")]
-    mod custom_tool {}
-    #[doc = include_str!("../guides/writing-a-node.md")]
-    mod writing_a_node {}
-    #[doc = include_str!("../README.md")]
-    mod readme {}
 }

@@ -218,16 +218,7 @@ impl Error {
     /// Creates an error for a failed operation on the file or directory `path`.
     #[must_use]
     pub fn io(path: &std::path::Path, source: std::io::Error) -> Self {
-        use std::io::ErrorKind as Io;
-        let (kind, code) = match source.kind() {
-            Io::NotFound => (ErrorKind::Missing, "io.not_found"),
-            Io::PermissionDenied | Io::ReadOnlyFilesystem => (ErrorKind::Denied, "io.denied"),
-            Io::StorageFull | Io::QuotaExceeded | Io::FileTooLarge => (ErrorKind::Limit, "io.full"),
-            Io::InvalidData => (ErrorKind::Invalid, "io.invalid_data"),
-            Io::IsADirectory => (ErrorKind::Invalid, "io.is_directory"),
-            Io::NotADirectory => (ErrorKind::Invalid, "io.not_directory"),
-            _ => (ErrorKind::Unavailable, "io"),
-        };
+        let (kind, code) = classify_io(&source);
         Self::new(kind, code, format!("{}: {source}", path.display())).with_source(source)
     }
 
@@ -374,6 +365,27 @@ impl Error {
     }
 }
 
+/// Lets `?` take an I/O error. [`Error::io`] also names the file, so prefer it where there is one.
+impl From<std::io::Error> for Error {
+    fn from(source: std::io::Error) -> Self {
+        let (kind, code) = classify_io(&source);
+        Self::new(kind, code, source.to_string()).with_source(source)
+    }
+}
+
+fn classify_io(error: &std::io::Error) -> (ErrorKind, &'static str) {
+    use std::io::ErrorKind as Io;
+    match error.kind() {
+        Io::NotFound => (ErrorKind::Missing, "io.not_found"),
+        Io::PermissionDenied | Io::ReadOnlyFilesystem => (ErrorKind::Denied, "io.denied"),
+        Io::StorageFull | Io::QuotaExceeded | Io::FileTooLarge => (ErrorKind::Limit, "io.full"),
+        Io::InvalidData => (ErrorKind::Invalid, "io.invalid_data"),
+        Io::IsADirectory => (ErrorKind::Invalid, "io.is_directory"),
+        Io::NotADirectory => (ErrorKind::Invalid, "io.not_directory"),
+        _ => (ErrorKind::Unavailable, "io"),
+    }
+}
+
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0.place {
@@ -477,5 +489,13 @@ mod tests {
     fn missing_file_has_kind_missing() {
         let error = Error::io("no/file".as_ref(), std::io::ErrorKind::NotFound.into());
         assert_eq!((error.kind(), error.code()), (ErrorKind::Missing, "io.not_found"));
+    }
+
+    #[test]
+    fn io_error_converts_with_its_kind() {
+        let error = Error::from(std::io::Error::from(std::io::ErrorKind::PermissionDenied));
+
+        assert_eq!(error.kind(), ErrorKind::Denied);
+        assert_eq!(error.code(), "io.denied");
     }
 }

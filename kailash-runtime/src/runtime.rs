@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Error, Result, Services, Workflow, node::BoxFuture, validate::Issues, workflow::Params};
+use kailash_core::{
+    Error, Result, Services, Text, Workflow, node::BoxFuture, validate::Issues, workflow::Params,
+};
 
 #[cfg(feature = "redis")]
 use crate::distributed::DistributedRuntime;
@@ -108,6 +110,15 @@ pub trait Runtime: Send + Sync {
     /// # Errors
     /// Every missing service and invalid parameter.
     fn check(&self, workflow: &Workflow, params: &Params) -> Result<(), RunError>;
+
+    /// Returns the nodes of `workflow` that this runtime sends to workers, each with the number of its workflow.
+    ///
+    /// # Errors
+    /// Any problem that would prevent a run from starting.
+    #[doc(hidden)]
+    fn remote_nodes(&self, _workflow: &Workflow) -> Result<Vec<(u64, Text)>, Issues> {
+        Ok(Vec::new())
+    }
 
     /// Compiles and caches the plan of `workflow`, including its node bodies. Then runs the warmups of the bodies
     /// ([`Body::with_warmup`](kailash_core::node::Body::with_warmup)) for up to several seconds and reports each
@@ -215,6 +226,11 @@ macro_rules! runtime {
                 Ok(())
             }
 
+            fn remote_nodes(&self, workflow: &Workflow) -> Result<Vec<(u64, Text)>, Issues> {
+                let plan = self.0.plan(workflow)?;
+                Ok(plan.remote_nodes.iter().map(|node| (node.workflow, node.node.clone())).collect())
+            }
+
             fn warm<'a>(
                 &'a self,
                 workflow: &'a Workflow,
@@ -259,6 +275,9 @@ impl LocalRuntime {
 }
 
 /// A runtime that uses all cores: compute nodes run on a thread pool, async nodes as tasks on the current executor.
+///
+/// Take it for a service. `execute_async` runs no compute node on your task, so a timeout around it also fires while
+/// a function blocks.
 ///
 /// ```
 /// # use kailash_core::{Registry, Services, WorkflowBuilder, workflow::Params};

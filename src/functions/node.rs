@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use kailash_core::{
-    Map, Text,
+    Map, Text, Value,
     exec::{Clock, Monotonic, SystemClock, Timestamp},
 };
 use kailash_edge::fleet::{self, HEARTBEAT_TIMEOUT};
@@ -90,6 +90,48 @@ impl EdgeNode {
             last_heartbeat: (clock.now(), clock.monotonic()),
             clock,
         }
+    }
+
+    /// Sets where it is.
+    #[must_use]
+    pub fn with_location(mut self, location: impl Into<Text>) -> Self {
+        self.location = location.into();
+        self
+    }
+
+    /// Sets the status.
+    #[must_use]
+    pub fn with_status(mut self, status: EdgeNodeStatus) -> Self {
+        self.status = status;
+        self
+    }
+
+    /// Sets what it can do.
+    #[must_use]
+    pub fn with_capabilities(mut self, capabilities: impl IntoIterator<Item: Into<Text>>) -> Self {
+        self.capabilities = capabilities.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Adds an entry to the metadata.
+    #[must_use]
+    pub fn with_metadata(mut self, key: impl Into<Text>, value: impl Into<Value>) -> Self {
+        self.metadata.insert(key, value);
+        self
+    }
+
+    /// Sets its resource usage.
+    #[must_use]
+    pub fn with_resources(mut self, resources: ResourceUsage) -> Self {
+        self.resources = resources;
+        self
+    }
+
+    /// Sets the largest number of functions that it takes.
+    #[must_use]
+    pub fn with_max_functions(mut self, max_functions: usize) -> Self {
+        self.max_functions = max_functions;
+        self
     }
 
     /// Records a heartbeat, and sets the status to `status` or to online.

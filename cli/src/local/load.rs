@@ -26,7 +26,10 @@ use crate::{
     local::custom_tool::CustomTool,
     terminal::{
         params::ParamArgs,
-        refusal::{Refusal, source::SourceText},
+        refusal::{
+            Refusal,
+            source::{SourceText, read_source},
+        },
     },
 };
 
@@ -208,7 +211,7 @@ pub(crate) fn services_in(folder: Option<PathBuf>, policy: NodePolicy) -> Result
 
 /// Reads the document from the file at `path`, or from stdin for `-`. A FlowMason pipeline is translated.
 pub(crate) fn document(path: &Path) -> Result<(SourceText, Document), Refusal> {
-    let source = SourceText::read(path)?;
+    let source = read_source(path)?;
     match pipeline::read(&source.text, source.syntax, &FolderSource::beside(path)) {
         Ok(document) => Ok((source, document)),
         Err(issues) => Err(Refusal::in_source(source, issues)),

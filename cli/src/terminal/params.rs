@@ -15,7 +15,10 @@ use kailash_nodes::pipeline;
 
 use crate::{
     client::remote::{HostClient, encode_segment},
-    terminal::refusal::{Refusal, source::SourceText},
+    terminal::refusal::{
+        Refusal,
+        source::{SourceText, read_source},
+    },
 };
 
 /// Values for inputs and for vars.
@@ -92,7 +95,7 @@ impl ParamArgs {
     /// # Errors
     /// Fails if the file cannot be read.
     pub(crate) fn load_files(&self) -> Result<LoadedParams<'_>, Refusal> {
-        let file = self.inputs.params.as_deref().map(SourceText::read).transpose()?;
+        let file = self.inputs.params.as_deref().map(read_source).transpose()?;
         Ok(LoadedParams { param: &self.inputs.param, file })
     }
 }
@@ -193,7 +196,7 @@ impl LoadedParams<'_> {
 
 /// Reads values that belong to no workflow. `assignments` override those of `file`.
 pub(crate) fn read_variables(file: Option<&Path>, assignments: &[String]) -> Result<Map, Refusal> {
-    let mut values = file.map(|path| from_file(SourceText::read(path)?)).transpose()?.unwrap_or_default();
+    let mut values = file.map(|path| from_file(read_source(path)?)).transpose()?.unwrap_or_default();
     for assignment in assignments {
         let (name, text) = split_assignment(assignment)?;
         values.insert(name, Value::from_json(text).unwrap_or_else(|_| text.into()));
@@ -233,7 +236,7 @@ fn split_target<'n>(name: &'n str, workflow: &Workflow) -> Option<(&'n str, &'n 
 
 /// Reads a `--vars` file. An error quotes neither its text nor the parser's message.
 fn read_vars(path: &Path) -> Result<Map, Refusal> {
-    let source = SourceText::read(path)?;
+    let source = read_source(path)?;
     let mut issue = Issue::error("var.form", "the file is not a map of values in JSON or YAML");
     match parse_file(&source).map(Value::into_map) {
         Ok(Ok(values)) => return Ok(values),

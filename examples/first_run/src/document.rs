@@ -1,22 +1,13 @@
 //! Runs a workflow from a JSON or YAML document.
 
-use std::{collections::BTreeSet, error::Error, fs, path::Path};
+use std::{collections::BTreeSet, error::Error, path::Path};
 
-use kailash::{
-    Map, Params, Results, Value, WorkflowBuilder,
-    format::{self, Syntax},
-    validate::Issues,
-};
+use kailash::{Map, Params, Results, Value, WorkflowBuilder, validate::Issues};
 
 /// Runs the document at `path`, and returns its outputs as text.
 pub async fn run(path: &Path) -> Result<String, Box<dyn Error>> {
-    let bytes = fs::read(path).map_err(|error| format!("cannot read {path:?}: {error}"))?;
-    let text = String::from_utf8(bytes).map_err(|_| format!("cannot read {path:?}: save it as UTF-8"))?;
-    let workflow = format::read(&text, Syntax::of_path(path))
-        .and_then(|mut document| {
-            document.set_file(path);
-            WorkflowBuilder::from(document).build(&kailash::catalog())
-        })
+    let workflow = WorkflowBuilder::from_file(path)
+        .and_then(|builder| builder.build(&kailash::catalog()))
         .map_err(|issues| explain(&issues, path))?;
     let (results, _run_id) = kailash::runtime()?.execute_async(&workflow, Params::new()).await?;
 
@@ -52,8 +43,7 @@ fn explain(issues: &Issues, path: &Path) -> String {
     let mut lines = Vec::new();
     let mut features = BTreeSet::new();
     for issue in issues.errors() {
-        let location = issue.place.as_deref().map(|place| format!(", {place}")).unwrap_or_default();
-        lines.push(format!("{}{location}: {issue}", path.display()));
+        lines.push(issue.to_string());
         let hint = issue.hint.as_deref().unwrap_or_default();
         features.extend(hint.strip_prefix("build with the feature ").map(|name| name.trim_matches('`')));
     }

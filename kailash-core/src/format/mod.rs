@@ -32,6 +32,7 @@ mod raw_de;
 mod redaction;
 mod schema;
 mod signature;
+mod source_text;
 mod sources;
 mod text;
 mod typed;
@@ -42,6 +43,8 @@ mod yaml_digits;
 pub use document::{document_of, write};
 pub use locate::{Position, locate};
 pub use schema::schema;
+#[doc(hidden)]
+pub use source_text::SourceText;
 pub use text::{MAX_CONNECTIONS, MAX_NODES, MAX_TEXT, Syntax, read, to_text};
 #[cfg(feature = "yaml")]
 pub use yaml_digits::keep_digits;

@@ -73,6 +73,13 @@ pub trait NodeType: DeserializeOwned + JsonSchema + Send + Sync + 'static {
         &[]
     }
 
+    /// Returns whether a type with [open inputs](Spec::open_inputs) reads the undeclared ones. If it only tolerates
+    /// them, a run parameter that misspells a declared input is refused.
+    #[must_use]
+    fn reads_open_inputs() -> bool {
+        true
+    }
+
     /// Returns the syntax of the text in `parameter`, which decides how a document of format 2.0 puts values into it.
     #[must_use]
     fn syntax(parameter: &str) -> TextSyntax {

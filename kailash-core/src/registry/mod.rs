@@ -10,6 +10,7 @@ use std::{collections::HashMap, sync::Arc};
 
 pub use function::{AsItem, FunctionOptions, FunctionOutput, NodeFunction, NodeResult};
 pub use guard::NodeGuard;
+pub(crate) use registered::AS_ITEM;
 pub use registered::{NodeConfig, RegisteredType};
 pub use suggest::nearest;
 
@@ -151,8 +152,8 @@ impl Registry {
     /// Kind `Missing`: code `node.type.not_built` for an announced type, otherwise `node.type.unknown` with the most
     /// similar name as a hint.
     pub fn get(&self, name: &str) -> Result<&Arc<RegisteredType>> {
-        if let Some(index) = self.names.get(canonical_name(name)) {
-            return Ok(&self.types[*index]);
+        if let Some(registered) = self.find(name) {
+            return Ok(registered);
         }
         if let Some(hint) = self.announced.get(canonical_name(name)) {
             let message = format!("node type `{name}` is not part of this build");
@@ -164,6 +165,11 @@ impl Registry {
             Some(suggestion) => error.with_hint(format!("did you mean `{suggestion}`?")),
             None => error.with_hint("`kailash nodes` lists the known types"),
         })
+    }
+
+    /// Like [`Registry::get`], without the search for a similar name.
+    pub(crate) fn find(&self, name: &str) -> Option<&Arc<RegisteredType>> {
+        Some(&self.types[*self.names.get(canonical_name(name))?])
     }
 
     /// Returns all types, sorted by category and name.

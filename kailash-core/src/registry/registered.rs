@@ -10,9 +10,10 @@ use super::{
     Registry,
     config_issue::{config_issue, unknown_parameter},
     function::{FunctionTypes, Signature},
+    suggest::misspelling_of,
 };
 use crate::{
-    Error, Map, Value,
+    Error, Kind, Map, Value,
     computed::ComputedInputs,
     import::SdkNode,
     node::{
@@ -43,6 +44,8 @@ pub struct NodeConfig {
     pub(crate) computed: Option<Arc<ComputedInputs>>,
     /// Whether `node` holds a body that computes its inputs already.
     pub(crate) is_built: bool,
+    /// Whether the node is a function whose config has [`AS_ITEM`].
+    pub(crate) takes_struct_whole: bool,
 }
 
 /// Parses the static parameters of a node. This and [`ParsedNode`] are all the code that exists once for each type.
@@ -78,6 +81,9 @@ enum NodeSource {
     Shared(SharedNode),
 }
 
+/// The config key with which a function takes its struct whole, at the input `item`, instead of field by field.
+pub(crate) const AS_ITEM: &str = "as_item";
+
 /// A node type in a registry.
 pub struct RegisteredType {
     spec: Spec,
@@ -88,8 +94,11 @@ pub struct RegisteredType {
     /// The inputs that override other inputs, each with the inputs that it overrides.
     overrides: &'static [(&'static str, &'static [&'static str])],
     code_inputs: &'static [&'static str],
+    reads_open_inputs: bool,
     /// The Rust types of a function node.
     function_types: FunctionTypes,
+    /// The input and the node of a function whose config has [`AS_ITEM`].
+    item_form: Option<(Input, SharedNode)>,
     syntax: fn(&str) -> TextSyntax,
     is_replaceable: bool,
 }
@@ -118,9 +127,11 @@ impl RegisteredType {
             sdk: T::sdk,
             overrides: T::overrides(),
             code_inputs: T::code_inputs(),
+            reads_open_inputs: T::reads_open_inputs(),
             syntax: T::syntax,
             is_replaceable: false,
             function_types: FunctionTypes::default(),
+            item_form: None,
         }
     }
 
@@ -142,9 +153,11 @@ impl RegisteredType {
             sdk: |_| SdkNode::new(),
             overrides: &[],
             code_inputs: &[],
+            reads_open_inputs: true,
             syntax: TextSyntax::of_name,
             is_replaceable: false,
             function_types: FunctionTypes::default(),
+            item_form: None,
         }
     }
 
@@ -159,6 +172,26 @@ impl RegisteredType {
     /// Returns whether both are functions, and the inputs of this one are the fields of the struct that `other` returns.
     pub(crate) fn takes_fields_of(&self, other: &Self) -> bool {
         self.function_types.argument.is_some() && self.function_types.argument == other.function_types.result
+    }
+
+    pub(super) fn with_item_form(self, input: Input, node: SharedNode) -> Self {
+        Self { item_form: Some((input, node)), ..self }
+    }
+
+    /// Returns whether the type is a function that can take its struct whole.
+    pub(crate) fn has_item_form(&self) -> bool {
+        self.item_form.is_some()
+    }
+
+    /// Returns the kind of the items in the list that the function returns, or `Any` if that is not known.
+    pub(crate) fn result_items(&self) -> Kind {
+        self.function_types.result_items
+    }
+
+    /// Returns the kind of the items in the list that the function takes at `input`, or `Any` if that is not known.
+    pub(crate) fn input_items(&self, input: &str) -> Kind {
+        let found = self.function_types.input_items.iter().find(|(name, _)| name == input);
+        found.map_or(Kind::Any, |(_, kind)| *kind)
     }
 
     pub(super) fn replaceable(self) -> Self {
@@ -226,6 +259,23 @@ impl RegisteredType {
         self.code_inputs
     }
 
+    /// Returns [`NodeType::reads_open_inputs`].
+    #[must_use]
+    pub fn reads_open_inputs(&self) -> bool {
+        self.reads_open_inputs
+    }
+
+    /// Returns the input that `name` is probably a misspelling of, if the type would accept `name` and then ignore it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn misspelt_input(&self, name: &str) -> Option<&str> {
+        let ports = &self.spec.ports;
+        if self.reads_open_inputs || ports.input(name).is_some() {
+            return None;
+        }
+        misspelling_of(name, ports.inputs.iter().map(|input| input.name.as_str()))
+    }
+
     /// Parses and validates the config of a node.
     ///
     /// # Errors
@@ -243,6 +293,11 @@ impl RegisteredType {
             return Err(rejections);
         }
 
+        if let Some((input, node)) = &self.item_form
+            && config.get(AS_ITEM) == Some(&Value::Bool(true))
+        {
+            return configure_item_form(self, input, node, config);
+        }
         match &self.source {
             NodeSource::Parsed(parse) => configure_parsed(self, *parse, config, registry, nesting),
             NodeSource::Shared(node) => configure_shared(self, node, config),
@@ -282,6 +337,33 @@ fn configure_shared(
         return Err(issues);
     }
     Ok(NodeConfig::new(Arc::clone(node), ports.clone(), &registered.spec, inputs))
+}
+
+/// Configures a function that takes its struct whole.
+fn configure_item_form(
+    registered: &RegisteredType,
+    input: &Input,
+    node: &SharedNode,
+    config: &Map,
+) -> Result<NodeConfig, Vec<Issue>> {
+    let mut issues = Vec::new();
+    for (key, _) in config {
+        if key != AS_ITEM && *key != input.name {
+            let message = format!("`{key}` cannot be set, because the function takes its argument whole");
+            let issue = Issue::error("config.unknown", message).hint(format!("remove it, or `{AS_ITEM}`"));
+            issues.push(issue.at(format!("config.{key}")));
+        }
+    }
+    let value = input_value(input, config, &mut issues);
+    if !issues.is_empty() {
+        return Err(issues);
+    }
+
+    let ports = Ports { inputs: Arc::new([input.clone()]), ..registered.spec.ports.clone() };
+    Ok(NodeConfig {
+        takes_struct_whole: true,
+        ..NodeConfig::new(Arc::clone(node), ports, &registered.spec, vec![value])
+    })
 }
 
 fn configure_parsed(
@@ -407,6 +489,7 @@ impl NodeConfig {
             constants: None,
             computed: None,
             is_built: false,
+            takes_struct_whole: false,
         }
     }
 

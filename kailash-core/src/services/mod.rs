@@ -53,7 +53,7 @@ impl Services {
 fn missing_service(name: &str) -> Error {
     Error::new(ErrorKind::Unavailable, "service.missing", format!("this host has no service `{name}`"))
         .with_retry(crate::Retry::Never)
-        .with_hint("add this service to the runtime")
+        .with_hint("create the runtime with `kailash::services_in(\".\")?`, which has the services of the built-in node types")
 }
 
 /// Builds [`Services`], with at most one handle per type.

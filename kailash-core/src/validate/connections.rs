@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{
     Issue,
     default_ports::{self, NamedInputs},
+    function_types::check_list_items,
     nesting::MAX_DEPTH,
     validator::Validator,
 };
@@ -28,6 +29,13 @@ impl Validator<'_> {
                 Ok(Some(edge)) => {
                     self.warn_order_only(index, draft, nodes[edge.to].as_ref(), edge.input);
                     self.warn_unknown_names(index, &edge);
+                    if let (Some(source), Some(target)) = (&nodes[edge.from], &nodes[edge.to]) {
+                        let issues =
+                            [check_list_items(source, target, &edge), misspelt_input_warning(target, &edge)];
+                        for issue in issues.into_iter().flatten() {
+                            self.issues.push(issue.at(document.connection_place(index)));
+                        }
+                    }
                     edges.push(edge);
                 }
                 Ok(None) => {}
@@ -227,6 +235,15 @@ impl Validator<'_> {
             }
         }
     }
+}
+
+/// Warns about a connection into a misspelt input that `target` would ignore. It is no error, because earlier releases
+/// stored such documents.
+fn misspelt_input_warning(target: &Node, edge: &Edge) -> Option<Issue> {
+    let name = &target.inputs[edge.input];
+    let intended = target.registered.misspelt_input(name)?;
+    let message = format!("`{}` has no input `{name}`: the connection only sets the order", target.id);
+    Some(Issue::warning("connection.order", message).hint(format!("did you mean `{intended}`?")))
 }
 
 /// Checks that output `output` of `source` can be connected to input `input` of `target`.

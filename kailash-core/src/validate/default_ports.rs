@@ -145,12 +145,11 @@ fn default_input(
     field: ConnectionField,
 ) -> Result<Text, Issue> {
     // A field that accepts any value would silently receive the whole struct.
-    if node.registered.takes_fields_of(&source.registered) {
+    if node.registered.takes_fields_of(&source.registered) && !node.config.takes_struct_whole {
         let message =
             format!("`{}` returns the struct whose fields are the inputs of `{}`", source.id, node.id);
-        return Err(
-            Issue::error("connection.form", message).hint("take it as a whole: `|AsItem(x): AsItem<T>|`")
-        );
+        let hint = "set none of its fields, so that the struct arrives whole, or connect each field by name";
+        return Err(Issue::error("connection.form", message).hint(hint));
     }
     let is_set = |input: &str| named.0.contains(&(&node.id, input));
     let input = match field == ConnectionField::From || node.is_computed() {

@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::{Error, ErrorKind, Text};
+use crate::{Error, ErrorKind, Text, format::Position};
 
 /// Whether an issue prevents the workflow from running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -114,6 +114,12 @@ impl Issue {
 
 impl fmt::Display for Issue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // A path in the document would only repeat the node and the message.
+        if let Some(place) = &self.place
+            && Position::is_position(place)
+        {
+            write!(f, "{place}: ")?;
+        }
         if let Some(node) = &self.node {
             write!(f, "node `{node}`: ")?;
         }

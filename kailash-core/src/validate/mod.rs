@@ -3,6 +3,7 @@
 mod connections;
 mod cycles;
 mod default_ports;
+mod function_types;
 #[cfg(test)]
 mod input_tests;
 mod inputs;

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use super::{Issue, Issues, Nesting, cycles};
+use super::{Issue, Issues, Nesting, cycles, function_types};
 use crate::{
     NodeConfig, RegisteredType, Registry, Text,
     computed::{ComputedInputs, ExpandedConfig, IncomingNames},
@@ -43,6 +43,7 @@ pub(crate) fn validate(
         );
         return Err(Issues(vec![issue.hint("set `short_form` of the document")]));
     }
+    function_types::pass_structs_whole(document, registry);
     let nesting = &nesting.within(document, registry, &mut issues);
     let mut validator = Validator {
         document,

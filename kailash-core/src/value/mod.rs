@@ -19,9 +19,11 @@ pub mod comparison;
 pub mod data_warnings;
 mod de;
 mod encoding;
+mod index;
 mod json;
 mod json_numbers;
 mod kind;
+mod literal;
 mod map;
 mod map_iter;
 pub(crate) mod number;
@@ -62,9 +64,9 @@ pub type List = Arc<Vec<Value>>;
 /// ```
 /// # use kailash_core::{Value, value};
 /// let order = value!({"id": 7, "prices": [2.5, 4]});
-/// assert_eq!(order.get("id").and_then(Value::as_i64), Some(7));
-/// assert_eq!(order.to_json()?, r#"{"id":7,"prices":[2.5,4]}"#);
-/// # Ok::<(), kailash_core::Error>(())
+/// assert_eq!(order["prices"][0].as_f64(), Some(2.5));
+/// assert_eq!(order["customer"], Value::Null);
+/// assert_eq!(order.to_string(), r#"{"id":7,"prices":[2.5,4]}"#);
 /// ```
 #[derive(Clone, Default)]
 pub enum Value {
@@ -319,17 +321,6 @@ impl FromIterator<Value> for Value {
     }
 }
 
-/// A [`Value`] written like JSON: `value!({"a": [1, 2.5, null]})`.
-#[macro_export]
-macro_rules! value {
-    (null) => { $crate::Value::Null };
-    ([ $($item:tt),* $(,)? ]) => { $crate::Value::list(vec![ $( $crate::value!($item) ),* ]) };
-    ({ $($key:tt : $item:tt),* $(,)? }) => {
-        $crate::Value::from($crate::Map::from_iter([ $( ($crate::Text::from($key), $crate::value!($item)) ),* ]))
-    };
-    ($other:expr) => { $crate::Value::from($other) };
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -351,12 +342,5 @@ mod tests {
     fn integers_above_i64_are_exact() {
         assert_eq!(Value::from(u64::MAX).as_u64(), Some(u64::MAX));
         assert!(matches!(Value::from(5_u64), Value::Int(5)));
-    }
-
-    #[test]
-    fn value_macro_accepts_json_syntax() {
-        let v = value!({"a": [1, 2.5, null], "b": {"c": true}});
-        assert_eq!(v.get("a").and_then(|a| a.as_list()).map(<[Value]>::len), Some(3));
-        assert_eq!(v.get("b").and_then(|b| b.get("c")).and_then(Value::as_bool), Some(true));
     }
 }

@@ -38,6 +38,20 @@ impl From<serde_json::Value> for Value {
     }
 }
 
+/// Prints JSON text: `{}` on one line, and `{:#}` indented. A text keeps its quotes; [`Value::as_str`] gives it without.
+///
+/// JSON has no NaN or infinity. A value that contains one is printed as by `{:?}`.
+impl std::fmt::Display for Value {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let json =
+            if f.alternate() { serde_json::to_string_pretty(self) } else { serde_json::to_string(self) };
+        match json {
+            Ok(json) => f.write_str(&json),
+            Err(_) => std::fmt::Debug::fmt(self, f),
+        }
+    }
+}
+
 /// Prints JSON text, with only the size of bytes and arrays. Intended for tests and logs, not for data.
 impl std::fmt::Debug for Value {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -68,6 +82,13 @@ mod tests {
             r#"{"frame":{"$bytes":"AQL/"},"tensor":{"$array":{"dtype":"f32","shape":[2,2],"data":"AACAPwAAAEAAAEBAAACAQA=="}}}"#
         );
         assert_eq!(Value::from_json(&json).unwrap(), v);
+    }
+
+    #[test]
+    fn display_prints_json_and_never_fails() {
+        assert_eq!(value!({"a": [1, "b"]}).to_string(), r#"{"a":[1,"b"]}"#);
+        assert_eq!(format!("{:#}", value!({"a": 1})), "{\n  \"a\": 1\n}");
+        assert_eq!(value!([1, f64::NAN]).to_string(), "[1, NaN]");
     }
 
     #[test]

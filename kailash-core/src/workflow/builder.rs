@@ -9,6 +9,7 @@ use super::{
 use crate::{
     Map, Registry, Text, Value,
     exec::{FailurePolicy, NodeOptions},
+    format::SourceText,
     validate::{Issues, Nesting, validate},
 };
 
@@ -30,18 +31,20 @@ use crate::{
 pub struct WorkflowBuilder {
     document: Arc<Document>,
     malformed: Vec<crate::validate::Issue>,
+    /// The text that the document was read from, until the document changes.
+    pub(super) text: Option<Arc<SourceText>>,
 }
 
 impl WorkflowBuilder {
     /// Creates an empty workflow called `name`.
     #[must_use]
     pub fn new(name: impl Into<Text>) -> Self {
-        let document = Document { name: name.into(), ..Document::default() };
-        Self { document: Arc::new(document), malformed: Vec::new() }
+        Self::from(Document { name: name.into(), ..Document::default() })
     }
 
     /// Returns the document for modification. Copies it first if a built workflow shares it.
     pub fn document_mut(&mut self) -> &mut Document {
+        self.text = None;
         Arc::make_mut(&mut self.document)
     }
 
@@ -265,7 +268,11 @@ impl WorkflowBuilder {
     /// # Errors
     /// All problems that were found.
     pub fn build(&self, registry: &Registry) -> Result<Workflow, Issues> {
-        self.build_inner(registry, &Nesting::default(), &[])
+        let built = self.build_inner(registry, &Nesting::default(), &[]);
+        match &self.text {
+            Some(text) => built.map_err(|issues| text.locate_issues(issues)),
+            None => built,
+        }
     }
 
     /// Validates a nested workflow at the level `nesting`. `external_inputs` lists the (node, input) pairs that the
@@ -301,6 +308,6 @@ impl WorkflowBuilder {
 
 impl From<Document> for WorkflowBuilder {
     fn from(document: Document) -> Self {
-        Self { document: Arc::new(document), malformed: Vec::new() }
+        Self { document: Arc::new(document), malformed: Vec::new(), text: None }
     }
 }

@@ -1,6 +1,7 @@
 //! Workflows: the unvalidated `Document`, the `WorkflowBuilder`, and the validated `Workflow`.
 
 mod builder;
+mod builder_import;
 mod code_inputs;
 mod cycle_limits;
 mod document;

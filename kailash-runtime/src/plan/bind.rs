@@ -11,7 +11,7 @@ use kailash_core::{
     workflow::{DeclaredInput, Node, Params},
 };
 
-use super::{Plan, positions::position};
+use super::{Plan, misspelt::misspelt_params, positions::position};
 
 /// A run parameter's name and value.
 type NamedParam = (Text, Value);
@@ -55,6 +55,9 @@ impl Plan {
     /// value.
     pub(crate) fn bind(&self, params: &Params) -> Result<BoundParams, Issues> {
         let (bound, mut issues) = self.resolve(params);
+        if bound.extra.is_some() {
+            issues.extend(misspelt_params(&self.workflow, params));
+        }
         // A rejected parameter may be the one that a variable lacks.
         let checks_variables = issues.is_empty();
         issues.extend(self.check_supplied(&bound.values));
@@ -64,8 +67,8 @@ impl Plan {
         if issues.is_empty() { Ok(bound) } else { Err(Issues(issues)) }
     }
 
-    /// As [`Plan::bind`], for a run from a journal. Variables are not checked, because earlier releases started runs
-    /// without them.
+    /// As [`Plan::bind`], for a run from a journal. Variables and spelling are not checked, because earlier releases
+    /// started runs without those checks.
     pub(crate) fn bind_recorded(&self, params: &Params) -> Result<BoundParams, Issues> {
         let (bound, mut issues) = self.resolve(params);
         issues.extend(self.check_supplied(&bound.values));

@@ -52,6 +52,7 @@ impl Plan {
             remote,
             interceptor,
             enclosing: Vec::new(),
+            enclosing_rules: Vec::new(),
             scopes: Vec::new(),
             template: Vec::new(),
             versions: NodeVersions::default(),
@@ -152,6 +153,8 @@ pub(super) struct PlanCompiler<'s> {
     interceptor: Option<&'s BodyInterceptor>,
     /// The ids of the nodes that hold the workflow being compiled, outermost first.
     enclosing: Vec<Text>,
+    /// The rules under `place` of those nodes.
+    pub(super) enclosing_rules: Vec<kailash_core::workflow::PlaceRules>,
     pub(super) scopes: Vec<ScopePlan>,
     template: Vec<Option<Value>>,
     versions: NodeVersions,

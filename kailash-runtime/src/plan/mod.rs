@@ -15,6 +15,7 @@ mod enum_checks;
 mod flow;
 mod group;
 mod intercept;
+mod misspelt;
 mod model;
 mod order;
 mod pipeline;

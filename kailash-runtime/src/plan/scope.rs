@@ -21,6 +21,7 @@ use super::{
     order::topological_order,
     pipeline,
     positions::{position, reserve_scope},
+    remote::worker_rules,
     scope_builder::{PendingWire, ScopeBuilder},
     sequence::sequence,
 };
@@ -156,8 +157,10 @@ impl PlanCompiler<'_> {
                 let remote = self.remote.filter(|_| !host_local);
                 let work = match (whole, remote) {
                     (Some(Whole::Compute(_) | Whole::Future(_)), Some(remote)) => {
-                        self.remote_nodes.push(RemoteNode::from_node(definition));
-                        let body = remote.remote_body(source.workflow, *node, self.services.get());
+                        let requirements = RemoteNode::new(source.workflow, *node, &self.enclosing_rules);
+                        let body =
+                            remote.remote_body(source.workflow, *node, &requirements, self.services.get());
+                        self.remote_nodes.push(requirements);
                         UnitWork::Remote(definition.with_computed_inputs(body))
                     }
                     (Some(Whole::Inline(body)), _) => UnitWork::Inline(body),
@@ -167,7 +170,11 @@ impl PlanCompiler<'_> {
                         if !source.is_repeated[*node] {
                             reject_options(definition, "a node that holds a workflow")?;
                         }
-                        self.compile_nested(&definition.id, &scope)?
+                        let outer_count = self.enclosing_rules.len();
+                        self.enclosing_rules.extend(worker_rules(source.workflow, &definition.id));
+                        let nested = self.compile_nested(&definition.id, &scope)?;
+                        self.enclosing_rules.truncate(outer_count);
+                        nested
                     }
                     (None, _) => {
                         let message = "it only works on streams: start the workflow as a flow, or add a stream connection";

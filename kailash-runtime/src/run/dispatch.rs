@@ -79,9 +79,13 @@ impl Run {
                 }
                 UnitWork::Compute(_) if self.deadline.is_some() => state.futures.push_back(ready),
                 UnitWork::Compute(run) if on_driver => self.run_inline(state, planned, &**run, ready, cx),
-                // The only ready unit, and it finishes sooner than another thread could wake up.
+                // The only ready unit, and it finishes sooner than another thread could wake up. A body that is usually
+                // quick may still block, so the task of a caller never runs it.
                 UnitWork::Compute(run)
-                    if in_flight.is_some() && is_only_ready_unit(state) && planned.cost.is_cheap() =>
+                    if in_flight.is_some()
+                        && !self.is_on_callers_task
+                        && is_only_ready_unit(state)
+                        && planned.cost.is_cheap() =>
                 {
                     self.run_inline(state, planned, &**run, ready, cx);
                 }

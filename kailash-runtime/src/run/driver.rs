@@ -49,6 +49,8 @@ pub(crate) struct Run {
     pub(crate) engine: Arc<Engine>,
     pub(crate) shared: Arc<SharedRunState>,
     pub(crate) deadline: Option<Monotonic>,
+    /// Whether the task of the caller drives the run. Its own timeout can only fire while no body blocks that task.
+    pub(super) is_on_callers_task: bool,
     state: Mutex<RunState>,
     /// Notified when the driver has work.
     pub(super) driver_notify: Notify,
@@ -139,6 +141,7 @@ impl Run {
             engine,
             shared,
             deadline,
+            is_on_callers_task: false,
             state: Mutex::new(state),
             driver_notify: Notify::new(),
             journal_notify: Notify::new(),

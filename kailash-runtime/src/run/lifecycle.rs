@@ -37,7 +37,11 @@ pub type Outcome = Result<(Results, RunId), RunError>;
 
 /// Runs a workflow on the task that awaits this.
 pub(crate) async fn execute(engine: &Arc<Engine>, workflow: &Workflow, params: Params) -> Outcome {
-    let (run, _) = build_run(engine, workflow, &params, &StartOptions::default(), None)?;
+    let run = {
+        let (mut run, _) = build_run(engine, workflow, &params, &StartOptions::default(), None)?;
+        run.is_on_callers_task = true;
+        Arc::new(run)
+    };
     run_to_end(&run, None).await
 }
 
@@ -80,7 +84,7 @@ pub(crate) fn prepare_new(
         return Err(Error::invalid("journal.none", "this runtime has no journal for a retry").into());
     }
     let (run, events) = build_run(engine, workflow, params, &start, None)?;
-    Ok(Prepared::new(run, events, start.admission))
+    Ok(Prepared::new(Arc::new(run), events, start.admission))
 }
 
 /// Prepares a run that resumes from its journal.
@@ -109,7 +113,7 @@ pub(crate) fn prepare_resumed(
     let resumed = ResumeState { run, prior, writer, signals, awaited };
     let start = StartOptions { priority, ..start };
     let (run, events) = build_run(engine, workflow, &params, &start, Some(resumed))?;
-    Ok(Prepared::new(run, events, start.admission))
+    Ok(Prepared::new(Arc::new(run), events, start.admission))
 }
 
 /// The state that a run resumes with.
@@ -129,7 +133,7 @@ fn build_run(
     params: &Params,
     start: &StartOptions,
     resumed: Option<ResumeState>,
-) -> Result<(Arc<Run>, Option<Events>), RunError> {
+) -> Result<(Run, Option<Events>), RunError> {
     let tokio = current_executor()?;
     let plan = engine.plan(workflow)?;
     if resumed.is_none() {
@@ -225,7 +229,7 @@ fn build_run(
         spans: spans.map_or_else(OnceLock::new, OnceLock::from),
         tokio,
     });
-    Ok((Arc::new(Run::new(Arc::clone(engine), shared, schedule, deadline, writer, signals)), events))
+    Ok((Run::new(Arc::clone(engine), shared, schedule, deadline, writer, signals), events))
 }
 
 /// Builds the first journal record of a run.

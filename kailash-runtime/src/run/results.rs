@@ -5,6 +5,7 @@ use std::{fmt, sync::Arc};
 use kailash_core::{
     Error, ErrorKind, Map, Retry, Size, SizeCache, Text, Value, Workflow, memory_of, workflow::Node,
 };
+use serde::{Serialize, Serializer, ser::Error as _};
 
 use super::{NodeError, NodeWarning, OutputRetention};
 use crate::{
@@ -35,6 +36,7 @@ pub enum NodeStatus {
 /// assert_eq!(results.read::<Vec<f64>>("sensor.result")?, [20.5, 21.0]);
 /// assert_eq!(results.read::<f64>("sensor.result.1")?, 21.0);
 /// assert_eq!(results.read::<f64>("sensor.reslt").unwrap_err().code(), "result.unknown");
+/// assert_eq!(serde_json::to_string(&results).unwrap(), r#"{"sensor":{"result":[20.5,21.0]}}"#);
 /// # Ok::<(), kailash_core::Error>(())
 /// ```
 #[derive(Clone)]
@@ -192,6 +194,15 @@ fn to_node_status(status: MemberStatus) -> NodeStatus {
         MemberStatus::Done => NodeStatus::Done,
         MemberStatus::Failed => NodeStatus::Failed,
         MemberStatus::Skipped | MemberStatus::Pending => NodeStatus::Skipped,
+    }
+}
+
+/// Writes the outputs of every node that ran, as [`Results::to_map`] returns them. It fails if
+/// [`Results::check_written_size`] does.
+impl Serialize for Results {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.check_written_size().map_err(S::Error::custom)?;
+        Value::from(self.to_map()).serialize(serializer)
     }
 }
 

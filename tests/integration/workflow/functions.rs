@@ -242,9 +242,49 @@ fn integers_and_booleans_are_read_from_text() -> Result<()> {
 fn struct_passes_between_functions_as_an_item() -> Result<()> {
     let order = || Graph::new("orders").function("Order", || Some(Order { id: "a".into(), amount: 2.0 }));
     assert_eq!(order().then_fn("Amount", |AsItem(order): AsItem<Order>| order.amount).execute::<f64>()?, 2.0);
-    let issues =
-        order().then_fn("Amount", |order: Order| order.amount).build().expect_err("fields, not an item");
-    assert!(issues.to_string().contains("AsItem"), "{issues}");
+    assert_eq!(order().then_fn("Amount", |order: Order| order.amount).execute::<f64>()?, 2.0);
+    assert_eq!(order().then_fn("Amount", async |order: Order| order.amount).execute::<f64>()?, 2.0);
+    Ok(())
+}
+
+#[test]
+fn struct_that_arrives_whole_does_so_again_from_the_stored_document() -> Result<()> {
+    let mut registry = Registry::new();
+    registry.function("Order", || Order { id: "a".into(), amount: 2.0 })?;
+    registry.function("Amount", |order: Order| order.amount)?;
+    let mut builder = kailash::WorkflowBuilder::new("orders");
+    builder.add_node("Order", "order", ()).add_node("Amount", "amount", ()).connect("order", "amount");
+
+    let stored = builder.build(&registry)?.document().clone();
+    let workflow = kailash::WorkflowBuilder::from(stored).build(&registry)?;
+    let (results, _) = kailash::runtime()?.execute(&workflow, Params::new())?;
+
+    assert_eq!(results.read::<f64>("amount")?, 2.0);
+    Ok(())
+}
+
+#[test]
+fn struct_is_refused_where_a_field_is_set_too() {
+    let order = Graph::new("orders").function("Order", || Order { id: "a".into(), amount: 2.0 });
+
+    let issues = order.then_fn("Amount", |order: Order| order.amount).set("id", "b").build().unwrap_err();
+
+    assert!(issues.to_string().contains("set none of its fields"), "{issues}");
+}
+
+#[test]
+fn lists_of_other_items_are_reported_when_the_workflow_is_built() -> Result<()> {
+    let numbers = Graph::new("lists").function("Numbers", || vec![1.5]);
+    let issues = numbers.then_fn("Join", |words: Vec<String>| words.concat()).build().unwrap_err();
+    assert!(
+        issues.to_string().contains("returns a list of number, but `Join` takes a list of text"),
+        "{issues}"
+    );
+
+    // Text that holds a number is read as one, so this is only a warning.
+    let texts = Graph::new("lists").function("Texts", || vec!["1.5".to_owned()]);
+    let workflow = texts.then_fn("Sum", |numbers: Vec<f64>| numbers.iter().sum::<f64>()).build()?;
+    assert_eq!(workflow.warnings()[0].code, "connection.kind");
     Ok(())
 }
 
@@ -289,5 +329,27 @@ fn fields_get_their_inputs_with_every_serde_attribute() -> Result<()> {
     for node in &nodes {
         assert_eq!(results.read::<[u8; 2]>(node)?, [1, 2], "{node}");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn timeout_around_a_run_fires_while_a_usually_quick_function_blocks() -> Result<()> {
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let released = Mutex::new(released);
+    let limit = std::time::Duration::from_secs(20);
+    let price = move |blocks: bool| {
+        blocks && released.lock().is_ok_and(|released| released.recv_timeout(limit).is_ok())
+    };
+    let workflow = Graph::new("order").function("Price", price).build()?;
+    let runtime = kailash::ParallelRuntime::new(Services::default());
+    let run = |blocks: bool| runtime.execute_async(&workflow, Params::new().at("Price.item", blocks));
+    for _ in 0..200 {
+        run(false).await?;
+    }
+
+    let outcome = tokio::time::timeout(std::time::Duration::from_millis(10), run(true)).await;
+
+    assert!(outcome.is_err(), "the function has run on this task");
+    drop(release);
     Ok(())
 }

@@ -27,8 +27,11 @@ pub(super) fn compare(args: &Args, path: &Path) -> Result<()> {
         bail!("`{}`: the log contains no uses", path.display());
     }
     uses.sort_unstable();
-    let mut policy = Policy::new(Config::default())?;
-    let adaptive = replay(&uses, |key, minute, count| policy.record_use(&key, minute * MINUTE, count));
+    let mut policy = Policy::new(Config::default())?.with_refits();
+    let adaptive = replay(&uses, |key, minute, count| {
+        policy.refit_if_due();
+        policy.record_use(&key, minute * MINUTE, count)
+    });
     let keep_alive = Duration::from_secs(60 * u64::from(args.keep_alive));
     let fixed = replay(&uses, |_, _, _| Decision { prewarm: Duration::ZERO, keep_alive });
     let fixed_label = format!("fixed {} min", args.keep_alive);

@@ -15,7 +15,10 @@ use kailash_nodes::pipeline::{self, FolderSource, Includes, PipelineSource};
 use super::client::{DeviceClient, decode};
 use crate::{
     client::remote::encode_segment,
-    terminal::refusal::{Refusal, source::SourceText},
+    terminal::refusal::{
+        Refusal,
+        source::{SourceText, read_source},
+    },
 };
 
 /// A pipeline or a workflow document, in the form in which a device takes it.
@@ -37,7 +40,7 @@ impl PipelineSource for FolderThenDevice<'_> {
 
 impl PipelineFile {
     pub(super) async fn read(path: &Path, device: &DeviceClient) -> Result<Self, Refusal> {
-        let source = SourceText::read(path)?;
+        let source = read_source(path)?;
         let document = match parse(&source) {
             Ok(document) => document,
             Err(issues) => return Err(Refusal::in_source(source, issues)),

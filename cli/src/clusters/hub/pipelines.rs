@@ -27,7 +27,7 @@ use crate::{
     host::data::client::DataClient,
     terminal::{
         exit::exit_with,
-        refusal::{Refusal, source::SourceText},
+        refusal::{Refusal, source::read_source},
         term::aligned,
         text::{escaped, json_text},
         warning::warn_of_unreadable,
@@ -60,7 +60,7 @@ pub(super) async fn push(
 
 /// Reads a document, and reports its faults with their lines. The hub checks it against its own node types.
 fn read_draft(file: &Path) -> Result<PipelineDraft, Refusal> {
-    let source = SourceText::read(file)?;
+    let source = read_source(file)?;
     let Some(pipeline) = Value::from_json(&source.text).ok().filter(is_pipeline) else {
         return match read(&source.text, source.syntax) {
             Ok(document) => Ok(PipelineDraft::new(write(&document, Dialect::Own)?)),

@@ -11,7 +11,7 @@ use kailash_core::Error;
 use super::diff::diff;
 use crate::terminal::{
     file,
-    refusal::{Refusal, source::SourceText},
+    refusal::{Refusal, source::read_source},
 };
 
 /// The start of a snapshot, which the name of its case follows.
@@ -28,7 +28,7 @@ impl SnapshotFile {
     /// Reads the snapshots of the cases at `cases`, if there are any.
     pub(super) fn read(cases: &Path) -> Result<Self, Refusal> {
         let path = cases.with_extension("snap");
-        let text = if path.exists() { SourceText::read(&path)?.text } else { String::new() };
+        let text = if path.exists() { read_source(&path)?.text } else { String::new() };
         let mut snapshots: Vec<(String, String)> = Vec::new();
         for line in text.lines() {
             if let Some(name) = line.strip_prefix(SEPARATOR) {

@@ -11,7 +11,10 @@ use super::{
 };
 use crate::{
     local::load,
-    terminal::refusal::{Refusal, source::SourceText},
+    terminal::refusal::{
+        Refusal,
+        source::{SourceText, read_source},
+    },
 };
 
 /// The contents of a file of cases, its document and its snapshots.
@@ -25,7 +28,7 @@ pub(super) struct SuiteFiles {
 impl SuiteFiles {
     /// Reads the files. With `has_dir`, paths start at the working folder, also in the short form.
     pub(super) fn read(path: &CasesPath, has_dir: bool) -> Result<Self, Refusal> {
-        let source = SourceText::read(&path.cases)?;
+        let source = read_source(&path.cases)?;
         let cases = match CasesFile::parse(&source.text) {
             Ok(cases) => cases,
             Err(error) => return Err(Refusal::in_source(source, error.into())),

@@ -30,7 +30,10 @@ use crate::{
     local::load,
     terminal::{
         params::{VarArgs, parse_file},
-        refusal::{Refusal, source::SourceText},
+        refusal::{
+            Refusal,
+            source::{SourceText, read_source},
+        },
     },
 };
 
@@ -168,7 +171,7 @@ fn list_files(folder: &Path) -> Result<Vec<PathBuf>, Error> {
 
 /// An empty file is not skipped: with `--prune`, a document that an editor has truncated would be deleted.
 fn explain_empty(file: &Path, refusal: Refusal) -> Refusal {
-    if !SourceText::read(file).is_ok_and(|source| parse_file(&source).is_ok_and(|value| value.is_null())) {
+    if !read_source(file).is_ok_and(|source| parse_file(&source).is_ok_and(|value| value.is_null())) {
         return refusal;
     }
     let issue = Issue::error("set.invalid", format!("`{}` is empty", file.display()));
@@ -176,7 +179,7 @@ fn explain_empty(file: &Path, refusal: Refusal) -> Refusal {
 }
 
 fn read_manifest<M: Default + DeserializeOwned>(file: &Path) -> Result<M, Refusal> {
-    let source = SourceText::read(file)?;
+    let source = read_source(file)?;
     let parsed = parse_file(&source).and_then(|value| from_value::<Option<M>>(&value));
     parsed.map(Option::unwrap_or_default).map_err(|error| Refusal::in_source(source, error.into()))
 }

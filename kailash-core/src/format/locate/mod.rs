@@ -21,6 +21,19 @@ pub struct Position {
     pub column: usize,
 }
 
+impl Position {
+    /// Returns the position as the place of an issue, such as `rooms.yaml, line 2 column 5`. `file` may be empty.
+    pub(crate) fn in_file(self, file: &str) -> String {
+        let separator = if file.is_empty() { "" } else { ", " };
+        format!("{file}{separator}line {} column {}", self.line, self.column)
+    }
+
+    /// Returns whether `place` is a position, with or without a file, instead of a path in the document.
+    pub(crate) fn is_position(place: &str) -> bool {
+        place.rsplit(", ").next().and_then(parse_position).is_some()
+    }
+}
+
 /// Finds `path` in `text`: the key of a field, or the item of a list. If the full path does not exist, its longest
 /// existing prefix is found. A path of the form `line 2 column 5` is returned as that position.
 ///

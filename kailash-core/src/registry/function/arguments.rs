@@ -21,7 +21,7 @@ use crate::{
 pub(super) const ITEM: &str = "item";
 
 /// An argument of a function node that arrives whole at the input `item`, instead of field by field. Use it for the
-/// items of a stream, and for a struct that another function returns.
+/// items of a stream.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[schemars(inline, description = "")]
 pub struct AsItem<T>(pub T);
@@ -36,6 +36,9 @@ pub struct Arguments {
 }
 
 impl Arguments {
+    /// Reads the whole argument from the first input.
+    pub(super) const WHOLE: Self = Self { fields: None, is_positional: false };
+
     #[inline(always)]
     pub(super) fn read<A: DeserializeOwned + 'static>(&self, inputs: &mut Inputs) -> Result<A> {
         let Some(fields) = &self.fields else { return read_item(inputs.take(0).unwrap_or_default()) };

@@ -1,6 +1,6 @@
 //! [`NodeFunction`]: the shapes of functions that can be nodes, and the bodies that call them.
 
-use std::future::Future;
+use std::{future::Future, sync::Arc};
 
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -27,7 +27,7 @@ pub trait NodeFunction<Marker>: Send + Sync + 'static {
     fn signature() -> Signature;
 
     #[doc(hidden)]
-    fn into_body(self, arguments: Arguments) -> Body;
+    fn into_body(self: Arc<Self>, arguments: Arguments) -> Body;
 }
 
 #[doc(hidden)]
@@ -45,7 +45,7 @@ where
         Signature::without_inputs::<R::Data>()
     }
 
-    fn into_body(self, _: Arguments) -> Body {
+    fn into_body(self: Arc<Self>, _: Arguments) -> Body {
         Body::compute(move |_, _| self().into_outcome())
     }
 }
@@ -60,7 +60,7 @@ where
         Signature::of::<A, R::Data>()
     }
 
-    fn into_body(self, arguments: Arguments) -> Body {
+    fn into_body(self: Arc<Self>, arguments: Arguments) -> Body {
         Body::compute(move |mut inputs, _| self(arguments.read(&mut inputs)?).into_outcome())
     }
 }
@@ -75,7 +75,7 @@ where
         Signature::of::<A, R::Data>()
     }
 
-    fn into_body(self, arguments: Arguments) -> Body {
+    fn into_body(self: Arc<Self>, arguments: Arguments) -> Body {
         Body::compute(move |mut inputs, cx| self(arguments.read(&mut inputs)?, cx.clone()).into_outcome())
     }
 }
@@ -89,8 +89,8 @@ where
         Signature::without_inputs::<<Fut::Output as FunctionOutput<M>>::Data>()
     }
 
-    fn into_body(self, _: Arguments) -> Body {
-        async_body(move |_, _| Ok(self.clone()()))
+    fn into_body(self: Arc<Self>, _: Arguments) -> Body {
+        async_body(move |_, _| Ok(F::clone(&self)()))
     }
 }
 
@@ -104,8 +104,8 @@ where
         Signature::of::<A, <Fut::Output as FunctionOutput<M>>::Data>()
     }
 
-    fn into_body(self, arguments: Arguments) -> Body {
-        async_body(move |inputs, _| arguments.read(inputs).map(self.clone()))
+    fn into_body(self: Arc<Self>, arguments: Arguments) -> Body {
+        async_body(move |inputs, _| arguments.read(inputs).map(F::clone(&self)))
     }
 }
 
@@ -119,8 +119,8 @@ where
         Signature::of::<A, <Fut::Output as FunctionOutput<M>>::Data>()
     }
 
-    fn into_body(self, arguments: Arguments) -> Body {
-        async_body(move |inputs, cx| Ok(self.clone()(arguments.read(inputs)?, cx)))
+    fn into_body(self: Arc<Self>, arguments: Arguments) -> Body {
+        async_body(move |inputs, cx| Ok(F::clone(&self)(arguments.read(inputs)?, cx)))
     }
 }
 

@@ -7,6 +7,7 @@ mod signature;
 
 use std::sync::Arc;
 
+use arguments::Arguments;
 pub use arguments::AsItem;
 pub use call::NodeFunction;
 pub use returned::{FunctionOutput, NodeResult};
@@ -15,7 +16,7 @@ pub(super) use signature::{FunctionTypes, Signature};
 use super::{RegisteredType, Registry};
 use crate::{
     Result,
-    node::{Body, BuildContext, Configured, Effect, Spec, StreamAdapter},
+    node::{Body, BuildContext, Configured, Effect, SharedNode, Spec, StreamAdapter},
 };
 
 impl Registry {
@@ -23,6 +24,8 @@ impl Registry {
     ///
     /// - If its argument is a struct, each field is an input, required unless it is an `Option` or has a default. Any
     ///   other argument, such as [`AsItem`], is the input `item`. A [`Context`](crate::node::Context) may follow.
+    /// - If the function before it returns that struct, it arrives whole. The config `as_item: true` asks for the same
+    ///   from any other node.
     /// - What it returns is the output `result`. `None` is a branch that is not taken, and `Err` fails the node.
     /// - On a stream or in a flow, it is called for each item.
     /// - It counts as having side effects, unless [`FunctionOptions`] state otherwise.
@@ -53,10 +56,18 @@ impl Registry {
         function: F,
     ) -> Result<FunctionOptions<'_>> {
         let signature = F::signature();
-        let body = function.into_body(signature.arguments()).with_stream_adapter(StreamAdapter::PerItem);
-        let node = FunctionNode { body, always_emits: signature.always_emits };
-        let registered = RegisteredType::from_node(signature.spec(name), Arc::new(node));
+        let function = Arc::new(function);
+        let node = |arguments| -> SharedNode {
+            let body = Arc::clone(&function).into_body(arguments).with_stream_adapter(StreamAdapter::PerItem);
+            Arc::new(FunctionNode { body, always_emits: signature.always_emits })
+        };
+
+        let mut registered = RegisteredType::from_node(signature.spec(name), node(signature.arguments()));
+        if let Some(input) = signature.whole_struct_input() {
+            registered = registered.with_item_form(input, node(Arguments::WHOLE));
+        }
         self.add(&Arc::new(registered.with_signature(signature)))?;
+
         // The type was just added, so no workflow or other registry shares it yet.
         Ok(FunctionOptions(self.types.last_mut().and_then(Arc::get_mut).map(RegisteredType::spec_mut)))
     }

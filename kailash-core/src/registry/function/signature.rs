@@ -12,17 +12,24 @@ use serde_json::{Map as JsonMap, Value as Json};
 
 use super::arguments::{Arguments, ITEM};
 use crate::{
-    Kind, Result,
+    Kind, Result, Text,
     locks::MutexExt,
     node::{Effect, Input, Output, Spec},
+    registry::AS_ITEM,
     value::Mismatch,
 };
 
-/// The schema ids of a function's argument, if that is a struct, and of its result.
+/// What the Rust types of a function tell beyond the kinds of its ports.
 #[derive(Clone, Default)]
 pub(in crate::registry) struct FunctionTypes {
+    /// The schema id of the argument, if that is a struct.
     pub(in crate::registry) argument: Option<String>,
+    /// The schema id of the result.
     pub(in crate::registry) result: Option<String>,
+    /// The kind of the items, if the result is a list.
+    pub(in crate::registry) result_items: Kind,
+    /// The name of each input with the kind of its items, if it takes a list.
+    pub(in crate::registry) input_items: Vec<(Text, Kind)>,
 }
 
 /// The inputs and the output of a function.
@@ -49,7 +56,11 @@ impl Signature {
         let result = id.strip_prefix("Option<").and_then(|inner| inner.strip_suffix('>')).unwrap_or(&id);
         Self {
             inputs: Vec::new(),
-            types: FunctionTypes { argument: None, result: Some(result.to_owned()) },
+            types: FunctionTypes {
+                result: Some(result.to_owned()),
+                result_items: kind_of(&output["items"]),
+                ..FunctionTypes::default()
+            },
             is_struct: true,
             is_positional: false,
             definitions: JsonMap::new(),
@@ -65,7 +76,7 @@ impl Signature {
         let declared = field_names::<A>();
         let Some(declared) = declared.filter(|_| is_struct(&schema)) else {
             let input = input(ITEM, &schema, !is_nullable(&schema));
-            return Self { inputs: vec![(input, schema)], is_struct: false, ..signature };
+            return Self { inputs: vec![(input, schema)], is_struct: false, ..signature }.with_input_items();
         };
         let is_required =
             |name: &str| schema["required"].as_array().is_some_and(|all| all.contains(&name.into()));
@@ -84,6 +95,23 @@ impl Signature {
             summary: summary.map_or(signature.summary, intern_summary),
             ..signature
         }
+        .with_input_items()
+    }
+
+    fn with_input_items(mut self) -> Self {
+        for (input, schema) in &self.inputs {
+            self.types.input_items.push((input.name.clone(), kind_of(&schema["items"])));
+        }
+        self
+    }
+
+    /// Returns the input at which the argument can also arrive whole, if it is a struct.
+    pub(super) fn whole_struct_input(&self) -> Option<Input> {
+        self.types.argument.as_ref()?;
+        if self.inputs.iter().any(|(input, _)| input.name == AS_ITEM) {
+            return None;
+        }
+        Some(Input::required(ITEM, Kind::Map, "The argument of the function.").streaming())
     }
 
     pub(super) fn spec(&self, name: &'static str) -> Spec {
