@@ -7,6 +7,7 @@ mod builder;
 mod columns;
 mod diagnostics;
 mod edge_models;
+mod edge_nodes;
 mod flow_rule;
 mod functions;
 #[cfg(feature = "vision")]

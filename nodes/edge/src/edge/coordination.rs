@@ -20,7 +20,7 @@ use super::{
     events::{EventBatch, hlc_to_value},
     sdk_outputs,
 };
-use crate::edge::unread_failure;
+use crate::edge::reported_failure;
 
 /// Coordinates the hosts of a cluster: elects the leader of a group, commits proposals and orders events.
 ///
@@ -31,6 +31,8 @@ use crate::edge::unread_failure;
 pub struct EdgeCoordination {
     /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
+    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
+    fail_on_error: bool,
 }
 
 const OPERATION: usize = 0;
@@ -133,16 +135,24 @@ impl NodeType for EdgeCoordination {
         operation::validate_configured(setup, CoordinationOperation::parse)
     }
 
+    fn reads_open_inputs() -> bool {
+        false
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let coordination = cx.services.get::<Coordination>().cloned();
         let coordination = coordination
             .ok_or_else(|| Error::missing("coordination.absent", "no coordination service is available"))?;
         let ports = Self::spec().ports;
         let form = self.outputs;
+        let fail_on_error = self.fail_on_error;
         Ok(Body::future(move |inputs, cx| {
             let coordination = coordination.clone();
             let ports = ports.clone();
-            async move { unread_failure::outcome(&ports, run(&coordination, form, inputs, &cx).await?, &cx) }
+            async move {
+                let outputs = run(&coordination, form, inputs, &cx).await?;
+                reported_failure::outcome(&ports, outputs, fail_on_error, &cx)
+            }
         }))
     }
 }

@@ -9,13 +9,13 @@ mod monitoring;
 mod operation_inputs;
 mod operation_set;
 mod outputs;
+mod reported_failure;
 mod resources;
 mod sdk_config;
 mod sdk_outputs;
 mod state;
 #[cfg(test)]
 mod test_orchestrator;
-mod unread_failure;
 mod update;
 mod warming;
 

@@ -9,7 +9,7 @@ use kailash_nodes_kit::{operation, output_form::OutputForm};
 use super::{
     operation_inputs::{InputErrorCodes, OperationInputs},
     outputs::{OperationOutputs, to_port_outputs},
-    unread_failure,
+    reported_failure,
 };
 
 /// The operations of a node type, of which its `operation` input selects one.
@@ -33,6 +33,7 @@ impl OperationSet {
         self,
         ports: Ports,
         form: OutputForm,
+        fail_on_error: bool,
         cx: &BuildContext<'_>,
         run: fn(S, OperationInputs, Context) -> F,
     ) -> Result<Body>
@@ -48,7 +49,7 @@ impl OperationSet {
                 let inputs = OperationInputs::new(&ports, form, self.codes, inputs)?;
                 self.validate(&inputs.operation)?;
                 let outputs = run(service, inputs, cx.clone()).await?;
-                unread_failure::outcome(&ports, to_port_outputs(&ports, outputs), &cx)
+                reported_failure::outcome(&ports, to_port_outputs(&ports, outputs), fail_on_error, &cx)
             }
         }))
     }
@@ -59,18 +60,23 @@ impl OperationSet {
 }
 
 /// Implements `NodeType::configure` and `NodeType::build` from an [`OperationSet`] and the function that runs its
-/// operations. The config must have a field `outputs`. This is a macro because the orphan rule forbids a blanket impl.
+/// operations. The config must have the fields `outputs` and `fail_on_error`. This is a macro because the orphan rule
+/// forbids a blanket impl.
 macro_rules! configure_and_build {
     ($operations:expr, $run:expr) => {
         fn configure(&mut self, setup: &mut ::kailash_core::node::Setup<'_>) -> ::kailash_core::Result<()> {
             $operations.validate_config(setup)
         }
 
+        fn reads_open_inputs() -> bool {
+            false
+        }
+
         fn build(
             &self,
             cx: &::kailash_core::node::BuildContext<'_>,
         ) -> ::kailash_core::Result<::kailash_core::node::Body> {
-            $operations.body(Self::spec().ports, self.outputs, cx, $run)
+            $operations.body(Self::spec().ports, self.outputs, self.fail_on_error, cx, $run)
         }
     };
 }

@@ -28,7 +28,11 @@ use super::operations::{self, OPERATIONS};
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
-pub struct EdgeAffinity {}
+pub struct EdgeAffinity {
+    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
+    #[serde(default)]
+    fail_on_error: bool,
+}
 
 impl NodeType for EdgeAffinity {
     fn spec() -> Spec {
@@ -50,7 +54,7 @@ impl NodeType for EdgeAffinity {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        OPERATIONS.body(Self::spec().ports, OutputForm::Own, cx, operations::run)
+        OPERATIONS.body(Self::spec().ports, OutputForm::Own, self.fail_on_error, cx, operations::run)
     }
 }
 

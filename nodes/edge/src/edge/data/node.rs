@@ -19,7 +19,7 @@ use super::{
     invalid_input,
     request::DataRequest,
 };
-use crate::edge::{operation_inputs::OperationInputs, outputs::to_port_outputs, unread_failure};
+use crate::edge::{operation_inputs::OperationInputs, outputs::to_port_outputs, reported_failure};
 
 /// Reads and writes entries that are replicated between hosts. Only strong ones need a majority; the others can be
 /// written offline, and merge later.
@@ -36,6 +36,9 @@ pub struct EdgeData {
     /// Whether the node is declared idempotent.
     #[serde(skip)]
     is_idempotent: bool,
+    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
+    #[serde(default)]
+    fail_on_error: bool,
 }
 
 impl NodeType for EdgeData {
@@ -86,10 +89,14 @@ impl NodeType for EdgeData {
         &["function"]
     }
 
+    fn reads_open_inputs() -> bool {
+        false
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let service = cx.services.require::<DataService>("data")?.clone();
         let ports = Self::spec().ports;
-        let is_idempotent = self.is_idempotent;
+        let Self { is_idempotent, fail_on_error } = *self;
         Ok(Body::future(move |inputs, cx| {
             let service = service.clone();
             let ports = ports.clone();
@@ -101,7 +108,7 @@ impl NodeType for EdgeData {
                     request.idempotency_key = count_once(is_idempotent, &cx)?;
                 }
                 let outputs = request.run(action).await?;
-                unread_failure::outcome(&ports, to_port_outputs(&ports, outputs), &cx)
+                reported_failure::outcome(&ports, to_port_outputs(&ports, outputs), fail_on_error, &cx)
             }
         }))
     }

@@ -21,6 +21,8 @@ use super::operations::{self, OPERATIONS};
 pub struct EdgeMigration {
     /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
+    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
+    fail_on_error: bool,
 }
 
 impl NodeType for EdgeMigration {
@@ -52,8 +54,12 @@ impl NodeType for EdgeMigration {
         output == "status"
     }
 
+    fn reads_open_inputs() -> bool {
+        false
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        OPERATIONS.body(Self::spec().ports, self.outputs, cx, operations::run)
+        OPERATIONS.body(Self::spec().ports, self.outputs, self.fail_on_error, cx, operations::run)
     }
 }
 

@@ -22,6 +22,8 @@ use crate::edge::operation_set::configure_and_build;
 pub struct EdgeMonitoring {
     /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
+    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
+    fail_on_error: bool,
 }
 
 impl NodeType for EdgeMonitoring {

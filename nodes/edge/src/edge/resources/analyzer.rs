@@ -35,6 +35,8 @@ const OPERATIONS: OperationSet = operations::operation_set(
 pub struct ResourceAnalyzer {
     /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
+    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
+    fail_on_error: bool,
 }
 
 impl NodeType for ResourceAnalyzer {

@@ -44,6 +44,8 @@ const RISK_TOLERANCES: &str = "low medium high";
 pub struct ResourceOptimizer {
     /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
+    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
+    fail_on_error: bool,
 }
 
 impl NodeType for ResourceOptimizer {

@@ -38,6 +38,8 @@ const OUTCOMES: &str = "too_little right too_much";
 pub struct ResourceScaler {
     /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
+    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
+    fail_on_error: bool,
 }
 
 impl NodeType for ResourceScaler {

@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{super::update::UpdateFunction, operations::StateOperations};
-use crate::edge::unread_failure;
+use crate::edge::reported_failure;
 
 /// Stores state in the host's cluster: versioned key-value entries, locks and a lifecycle under one id.
 ///
@@ -26,11 +26,13 @@ pub struct EdgeStateMachine {
     enable_persistence: bool,
     /// Accepted for compatibility and ignored: state is always replicated to a majority of the members.
     enable_replication: bool,
+    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
+    fail_on_error: bool,
 }
 
 impl Default for EdgeStateMachine {
     fn default() -> Self {
-        Self { enable_persistence: true, enable_replication: true }
+        Self { enable_persistence: true, enable_replication: true, fail_on_error: false }
     }
 }
 
@@ -117,10 +119,15 @@ impl NodeType for EdgeStateMachine {
         SdkNode::new().unsupported(&["compliance_zones", "edge_strategy", "preferred_locations"])
     }
 
+    fn reads_open_inputs() -> bool {
+        false
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let coordination = cx.services.require::<Coordination>("coordination")?.clone();
         let pool = cx.services.get::<PythonPool>().cloned();
         let ports = Self::spec().ports;
+        let fail_on_error = self.fail_on_error;
         Ok(Body::future(move |inputs, cx| {
             let coordination = coordination.clone();
             let pool = pool.clone();
@@ -128,7 +135,7 @@ impl NodeType for EdgeStateMachine {
             async move {
                 let coordinator = &coordination.coordinator().await?.on_behalf_of(&cx);
                 let operations = StateOperations { coordinator, pool: pool.as_ref(), cx: &cx };
-                unread_failure::outcome(&ports, operations.run(&ports, inputs).await?, &cx)
+                reported_failure::outcome(&ports, operations.run(&ports, inputs).await?, fail_on_error, &cx)
             }
         }))
     }

@@ -22,6 +22,8 @@ use crate::edge::operation_set::configure_and_build;
 pub struct EdgeWarming {
     /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
+    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
+    fail_on_error: bool,
 }
 
 impl NodeType for EdgeWarming {
@@ -109,7 +111,7 @@ impl NodeType for EdgeWarming {
                 output(
                     "metrics",
                     Kind::Map,
-                    "Warming activity, the savings from it, and the accuracy of each strategy; for get_metrics.",
+                    "Warming activity, the savings from it, the accuracy of each strategy, and the active `model`; for get_metrics.",
                 ),
                 output("auto_warming_active", Kind::Bool, "Whether automatic warming is running; for start_auto and stop_auto."),
                 output("error", Kind::Text, "The reason for a failure."),

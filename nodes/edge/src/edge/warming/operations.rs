@@ -1,6 +1,6 @@
 //! Executes the operations of `EdgeWarming` on the host's warming service.
 
-use kailash_core::{Error, Map, Result, Text, Value, node::Context, to_value, value};
+use kailash_core::{Error, ErrorKind, Map, Result, Text, Value, node::Context, to_value, value};
 use kailash_edge::warming::{
     AutoWarmSettings, WarmOutcome, Warming,
     predict::{GeoPoint, Prediction, PredictionQuery, Strategy, Usage},
@@ -51,11 +51,12 @@ pub(super) async fn run(warming: Warming, inputs: OperationInputs, _: Context) -
         "get_metrics" if inputs.form.is_sdk() => {
             vec![("metrics", sdk_outputs::warming_metrics(&to_value(&warming.metrics())?))]
         }
-        "get_metrics" => vec![("metrics", to_value(&warming.metrics())?)],
-        "start_auto" => {
-            warming.start_auto(auto_settings(inputs)?)?;
-            vec![("auto_warming_active", true.into())]
+        "get_metrics" => {
+            let mut metrics = to_value(&warming.metrics())?.into_map().unwrap_or_default();
+            metrics.insert("model", to_value(&warming.model())?);
+            vec![("metrics", metrics.into())]
         }
+        "start_auto" => start_auto(warming, inputs)?,
         _ => {
             warming.stop_auto();
             vec![("auto_warming_active", false.into())]
@@ -64,6 +65,21 @@ pub(super) async fn run(warming: Warming, inputs: OperationInputs, _: Context) -
     let outputs = if inputs.form.is_sdk() { to_sdk_form(outputs, &inputs.operation) } else { outputs };
     // A failure adds its own status later in the list, which overrides this one.
     Ok(success(outputs))
+}
+
+fn start_auto(warming: &Warming, inputs: &OperationInputs) -> Result<OperationOutputs> {
+    let settings = auto_settings(inputs)?;
+    // The SDK answers `success` wherever it runs, and its documents keep that result.
+    if !warming.has_host() && !inputs.form.is_sdk() {
+        let message =
+            "cannot start automatic warming: this process is not a host; run the workflow in `kailash serve`";
+        let mut outputs = failure(&Error::new(ErrorKind::Unavailable, "warming.no_host", message));
+        outputs.push(("auto_warming_active", false.into()));
+        return Ok(outputs);
+    }
+
+    warming.start_auto(settings)?;
+    Ok(vec![("auto_warming_active", true.into())])
 }
 
 /// Removes the outputs that the SDK does not return for this operation.

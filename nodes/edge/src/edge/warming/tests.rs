@@ -1,9 +1,21 @@
 //! Tests of `EdgeWarming` nodes that share one host's usage history.
 
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
 use kailash_core::{ErrorKind, Result, Services, Value, testing::NodeTest, value};
-use kailash_edge::warming::Warming;
+use kailash_edge::warming::{Warm, WarmReport, Warming};
 
 use super::EdgeWarming;
+
+struct IdleHost;
+
+#[async_trait]
+impl Warm for IdleHost {
+    async fn warm(&self, _: &str) -> Result<WarmReport> {
+        Ok(WarmReport { what: "nothing".to_owned(), took: Duration::ZERO })
+    }
+}
 
 struct WarmingFixture(Services);
 
@@ -64,11 +76,37 @@ async fn predictions_use_records_from_other_nodes() {
     );
     let [metrics] = fixture.expect_outputs(value!({"operation": "get_metrics"}), ["metrics"]).await;
     assert_eq!(metrics.get("patterns_total"), Some(&value!(1)));
+    assert_eq!(metrics["model"]["active"], value!("shipped"));
+}
+
+#[tokio::test]
+async fn automatic_warming_without_a_host_reports_an_error() {
+    let fixture = WarmingFixture::new();
+
+    let outputs = fixture.run(value!({"operation": "start_auto"})).await.unwrap();
+
+    assert_eq!(outputs["status"], value!("error"));
+    assert_eq!(outputs["auto_warming_active"], value!(false));
+    assert!(outputs["error"].to_string().contains("not a host"), "{outputs}");
+    assert!(!fixture.0.get::<Warming>().unwrap().is_auto());
+}
+
+#[tokio::test]
+async fn refusal_fails_a_node_with_fail_on_error() {
+    let fixture = WarmingFixture::new();
+    let node = NodeTest::new::<EdgeWarming>(value!({"fail_on_error": true}), &fixture.0).unwrap();
+
+    let error = node.run(value!({"operation": "warm_nodes", "nodes_to_warm": ["report"]})).await.unwrap_err();
+
+    assert_eq!(error.code(), "edge.failed");
+    assert!(error.message().contains("cannot warm `report`"), "{error}");
+    node.run(usage()).await.unwrap();
 }
 
 #[tokio::test]
 async fn automatic_warming_starts_and_stops() {
     let fixture = WarmingFixture::new();
+    fixture.0.get::<Warming>().unwrap().serve(Arc::new(IdleHost));
     let start = value!({"operation": "start_auto", "confidence_threshold": 0.7, "max_prewarmed_nodes": 10});
     assert_eq!(fixture.expect_outputs(start, ["auto_warming_active"]).await, [value!(true)]);
     assert!(fixture.0.get::<Warming>().unwrap().is_auto());
