@@ -20,6 +20,9 @@ use tokio_util::sync::CancellationToken;
 /// How often the state is saved. A crash loses the changes since the last save.
 const SAVE_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
+/// The time after which a fit of the warming model is given up.
+const REFIT_TIME_LIMIT: Duration = Duration::from_secs(60);
+
 /// A handle to state that can be saved.
 pub(crate) trait Persist: Clone + Send + Sync + 'static {
     /// The name of the state and of its task.
@@ -30,6 +33,9 @@ pub(crate) trait Persist: Clone + Send + Sync + 'static {
     /// # Errors
     /// A storage failure. The previously saved state remains intact.
     fn save(&self) -> Result<()>;
+
+    /// Does the learning that is too slow for the path of a run. It is called before each periodic save. Blocks.
+    fn learn(&self) {}
 
     /// Ends the work that it does by itself, before the last save.
     fn pause(&self) {}
@@ -48,6 +54,18 @@ impl Persist for Warming {
 
     fn pause(&self) {
         self.pause_auto();
+    }
+
+    fn learn(&self) {
+        if let Some(comparison) = self.refit(REFIT_TIME_LIMIT) {
+            tracing::info!(
+                target: "kailash::host::persistence",
+                accepted = comparison.accepted,
+                log_loss_before = comparison.log_loss_before,
+                log_loss_fitted = comparison.log_loss_fitted,
+                "fitted the warming model to the history of this host"
+            );
+        }
     }
 
     fn save(&self) -> Result<()> {
@@ -105,6 +123,11 @@ impl<L: Persist> HostService for StateSaver<L> {
 
 async fn save_until<L: Persist>(state: L, stop: CancellationToken) -> Result<()> {
     while stop.run_until_cancelled(sleep(SAVE_INTERVAL)).await.is_some() {
+        let learner = state.clone();
+        let learned = stop.run_until_cancelled(task::spawn_blocking(move || learner.learn())).await;
+        if let Some(Err(error)) = learned {
+            tracing::error!(target: "kailash::host::persistence", state = L::NAME, %error, "learning panicked");
+        }
         save(&state).await;
     }
     Ok(())

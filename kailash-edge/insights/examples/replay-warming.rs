@@ -4,9 +4,11 @@
 
 use std::error::Error;
 use std::io::{Write, stdin, stdout};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
-use kailash_insights::warming::{Config, Policy, Prior, Tuning, UsageTrace, Use};
+use kailash_insights::warming::{Config, Policy, Prior, Tuning, UsageTrace, Use, Warming, predict::Usage};
 use serde::Deserialize;
 
 const MINUTE: i64 = 60_000_000;
@@ -18,6 +20,8 @@ enum Request {
     Learn { uses: Vec<Use>, end: u32 },
     /// Starts a new policy, and prints one line with `[prewarm, keep_alive]` in minutes for each use.
     Replay { uses: Vec<Use>, tuning: Tuning },
+    /// Records the uses as a host would, with its fits, and saves that state in `folder`.
+    Save { uses: Vec<Use>, folder: PathBuf },
 }
 
 fn decide(mut policy: Policy<u32>, uses: &[Use]) -> Vec<[u64; 2]> {
@@ -25,6 +29,18 @@ fn decide(mut policy: Policy<u32>, uses: &[Use]) -> Vec<[u64; 2]> {
         .map(|(key, minute, count)| policy.record_use(key, i64::from(*minute) * MINUTE, *count))
         .map(|decision| [decision.prewarm, decision.keep_alive].map(|time| time.as_secs() / 60))
         .collect()
+}
+
+fn save(uses: &[Use], folder: &Path) -> kailash_core::Result<()> {
+    let warming = Warming::open(folder)?;
+    for (key, minute, _) in uses {
+        warming.refit(Duration::from_secs(600));
+        let edge_node = &format!("application-{key}");
+        let usage =
+            Usage { edge_node, user_id: None, location: None, workload_type: "general", resource_usage: &[] };
+        warming.record_at(&usage, i64::from(*minute) * MINUTE, 0.0)?;
+    }
+    warming.save()
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -38,6 +54,7 @@ fn main() -> Result<(), Box<dyn Error>> {
                 let policy = Policy::with_prior(Config { tuning, ..Config::default() }, Arc::clone(&prior))?;
                 writeln!(stdout(), "{}", serde_json::to_string(&decide(policy, &uses))?)?;
             }
+            Request::Save { uses, folder } => save(&uses, &folder)?,
         }
     }
     Ok(())

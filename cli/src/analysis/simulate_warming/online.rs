@@ -14,11 +14,12 @@ use crate::terminal::term::{err, out};
 /// Prints a decision for each line of stdin until it ends. An invalid line is reported on stderr and gets `0,0`,
 /// because the caller waits for one response per line.
 pub(super) fn decide() -> Result<()> {
-    let mut policy = Policy::new(Config::default())?;
+    let mut policy = Policy::new(Config::default())?.with_refits();
     let mut out = out();
     for line in stdin().lock().lines() {
         let line = line?;
         let decision = if let Some((key, minute, count)) = parse_use(&line) {
+            policy.refit_if_due();
             policy.record_use(&key.to_owned(), minute.saturating_mul(MINUTE), count)
         } else {
             writeln!(err(), "`{line}` is not I,KEY,MINUTE,COUNT,IDLE")?;

@@ -119,7 +119,7 @@ impl Warming {
         let due = self.0.state.locked().gains.due(now).map(str::to_owned).collect::<Vec<_>>();
         names.extend(due.into_iter().filter(|name| !predicted.contains(name)));
         // Names that need no warming do not count towards the limit.
-        let host = Arc::clone(&self.0.host.locked());
+        let host = self.host();
         names.retain(|name| !self.0.state.locked().gains.is_in_use(name, now) && host.knows(name));
         names.truncate(settings.max_prewarmed_nodes);
         for WarmOutcome { edge_node, outcome } in self.warm(names).await {

@@ -19,10 +19,11 @@ use kailash_core::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AutoWarmSettings, Config, Gains, Policy, Snapshot, Warm, WarmOutcome,
+    AutoWarmSettings, Config, Gains, ModelReport, Policy, Snapshot, Warm, WarmOutcome,
     auto_warm::AutoWarmState,
     gains::GainsTracker,
     predict::{MAX_EDGES, Prediction, PredictionQuery, Predictor, Score, Strategy, Usage},
+    refit::SavedRefits,
     target::NoHost,
 };
 use crate::state_file;
@@ -39,7 +40,8 @@ pub struct Warming(pub(super) Arc<SyncBox<Inner>>);
 pub(super) struct Inner {
     clock: Arc<dyn Clock>,
     pub(super) state: Mutex<WarmingState>,
-    pub(super) host: Mutex<Arc<dyn Warm>>,
+    /// The target that warms, once a host has registered one.
+    host: Mutex<Option<Arc<dyn Warm>>>,
     /// The folder of the state files, if the state is persistent. The lock serializes saves.
     folder: Mutex<Option<PathBuf>>,
     pub(super) automation: Mutex<AutoWarmState>,
@@ -59,6 +61,9 @@ struct SavedWarming {
     /// The settings of automatic warming. Files from earlier releases lack this field.
     #[serde(default)]
     auto: Option<AutoWarmSettings>,
+    /// The fits of the policy's prior. Files of format 1.0 lack this field.
+    #[serde(default)]
+    refits: SavedRefits,
 }
 
 /// The warming activity of a host and the accuracy of its predictions.
@@ -119,24 +124,30 @@ impl Warming {
     pub fn open(folder: &Path) -> Result<Self> {
         create_private_folder(folder).map_err(|error| Error::io(folder, error))?;
         let saved = state_file::read(folder, WARMING_FILE, |saved: SavedWarming| {
-            let valid = saved.predictor.is_valid() && saved.ledger.is_valid();
+            let valid = saved.predictor.is_valid() && saved.ledger.is_valid() && saved.refits.is_valid();
             if valid { Ok(saved) } else { Err("the state contains invalid values") }
         })?;
+        let saved = saved.unwrap_or_default();
         let policy = state_file::read(folder, POLICY_FILE, |snapshot: Snapshot<Box<str>>| {
-            Policy::restore(policy_config(), snapshot)
+            Policy::restore_with_prior(policy_config(), snapshot, saved.refits.prior())
         })?;
-        Self::new(policy, saved.unwrap_or_default(), Some(folder.to_owned()))
+        Self::new(policy, saved, Some(folder.to_owned()))
     }
 
     fn new(policy: Option<Policy<Box<str>>>, saved: SavedWarming, folder: Option<PathBuf>) -> Result<Self> {
-        let SavedWarming { predictor, ledger, auto } = saved;
-        let policy = policy
-            .map_or_else(|| Policy::new(policy_config()), Ok)
-            .map_err(|error| Error::internal(error.to_string()))?;
+        let SavedWarming { predictor, ledger, auto, refits } = saved;
+        let policy = match policy {
+            Some(policy) => policy,
+            None => Policy::with_prior(policy_config(), refits.prior())
+                .map_err(|error| Error::internal(error.to_string()))?,
+        };
+        let mut policy = policy.with_refits();
+        policy.refits = refits.counts;
+
         Ok(Self(Arc::new(SyncBox::new(Inner {
             clock: Arc::new(SystemClock::default()),
             state: Mutex::new(WarmingState { policy, predictor, gains: ledger }),
-            host: Mutex::new(Arc::new(NoHost)),
+            host: Mutex::new(None),
             folder: Mutex::new(folder),
             automation: Mutex::new(AutoWarmState { settings: auto, task: None }),
         }))))
@@ -145,8 +156,18 @@ impl Warming {
     /// Registers `host` as the target that performs the warming. Resumes automatic warming if it was
     /// [started](Self::start_auto) before a restart, which requires a tokio executor.
     pub fn serve(&self, host: Arc<dyn Warm>) {
-        *self.0.host.locked() = host;
+        *self.0.host.locked() = Some(host);
         self.resume_auto();
+    }
+
+    /// Returns whether a host has called [`Self::serve`]. Without one, nothing can be warmed.
+    #[must_use]
+    pub fn has_host(&self) -> bool {
+        self.0.host.locked().is_some()
+    }
+
+    pub(super) fn host(&self) -> Arc<dyn Warm> {
+        self.0.host.locked().clone().unwrap_or_else(|| Arc::new(NoHost))
     }
 
     /// Records a use with a duration of `seconds`, or 0 if it was not measured. Returns the number of uses recorded so
@@ -201,7 +222,7 @@ impl Warming {
     pub async fn warm(&self, names: impl IntoIterator<Item = String>) -> Vec<WarmOutcome> {
         let mut outcomes = Vec::new();
         for edge_node in names {
-            let host = Arc::clone(&self.0.host.locked());
+            let host = self.host();
             let outcome = host.warm(&edge_node).await;
             let seconds = outcome.as_ref().ok().map(|warmed| warmed.took.as_secs_f64());
             let now = self.now();
@@ -237,6 +258,25 @@ impl Warming {
         }
     }
 
+    /// Returns which model the keep-alive policy uses, and how well it predicts.
+    #[must_use]
+    pub fn model(&self) -> ModelReport {
+        self.0.state.locked().policy.model_report()
+    }
+
+    /// Fits the prior of the keep-alive policy to the recorded uses if that is due, and adopts it if it predicts better.
+    /// Returns the comparison. Blocks, but no other call waits for it. It gives up after `time_limit`.
+    #[cfg(feature = "learn-prior")]
+    pub fn refit(&self, time_limit: std::time::Duration) -> Option<super::RefitComparison> {
+        let trial = self.0.state.locked().policy.begin_refit()?;
+        let deadline = self.0.clock.monotonic().after(time_limit);
+        let outcome = trial.run(|| self.0.clock.monotonic() >= deadline)?;
+
+        let comparison = outcome.comparison;
+        self.0.state.locked().policy.finish_refit(outcome);
+        Some(comparison)
+    }
+
     /// Saves the state if this instance is persistent. Blocks.
     ///
     /// # Errors
@@ -249,7 +289,8 @@ impl Warming {
             let state = self.0.state.locked();
             let predictor = state.predictor.clone();
             let ledger = state.gains.clone();
-            (state.policy.snapshot(), SavedWarming { predictor, ledger, auto })
+            let refits = state.policy.saved_refits();
+            (state.policy.snapshot(), SavedWarming { predictor, ledger, auto, refits })
         };
         state_file::write(folder, POLICY_FILE, &policy)?;
         state_file::write(folder, WARMING_FILE, &saved)

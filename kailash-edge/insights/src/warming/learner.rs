@@ -4,7 +4,7 @@
 //! Spiegelhalter and S. L. Lauritzen, 1990). Every trial therefore counts once and need not be stored, and the weights
 //! leave the prior only as far as the data supports.
 
-use super::math::sigmoid;
+use super::math::{ln, sigmoid};
 use super::model::{FEATURE_COUNT, FeatureVector, ModelWeights};
 #[cfg(feature = "learn-prior")]
 use super::regression;
@@ -20,6 +20,12 @@ const MAX_NEWTON_STEPS: usize = 30;
 /// The largest change in the log odds of a trial that one step may cause, and the change below which the iteration
 /// stops.
 const STEP_BOUNDS: [f32; 2] = [4.0, 0.02];
+
+/// The number of trials that [`WeightLearner::refine`] takes.
+#[cfg(feature = "learn-prior")]
+const MAX_REFINING_TRIALS: usize = 30_000;
+/// Bounds the loss of a trial that the weights held to be impossible.
+const MIN_LIKELIHOOD: f32 = 1e-6;
 
 /// One value per weight.
 pub(super) type WeightVector = [f32; WEIGHT_COUNT];
@@ -42,6 +48,15 @@ pub(super) struct WeightLearner {
     batch_size: usize,
     /// The number of trials that the precision represents.
     effective_trials: f32,
+    /// How well the weights predicted each trial before they learned from it.
+    pub(super) loss: LogLoss,
+}
+
+/// The sum of the negative log likelihoods of some trials.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LogLoss {
+    pub(super) sum: f64,
+    pub(super) trials: u64,
 }
 
 impl WeightLearner {
@@ -54,12 +69,18 @@ impl WeightLearner {
             trials: Vec::new(),
             batch_size: BATCH_SIZE,
             effective_trials: 0.0,
+            loss: LogLoss::default(),
         }
     }
 
     /// Adds a trial: whether a key returned in a bin that its idle time reached.
     pub(super) fn add(&mut self, features: &FeatureVector, returned: bool) {
         let features = std::array::from_fn(|index| *features.get(index).unwrap_or(&1.0));
+        let chance = sigmoid(dot(&features, &self.mean));
+        let likelihood = if returned { chance } else { 1.0 - chance };
+        self.loss.sum -= f64::from(ln(likelihood.max(MIN_LIKELIHOOD)));
+        self.loss.trials += 1;
+
         self.trials.push(ReturnTrial { features, returned: f32::from(u8::from(returned)) });
         if self.trials.len() >= self.batch_size {
             self.update();
@@ -126,6 +147,22 @@ impl WeightLearner {
         }
     }
 
+    /// Fits all buffered trials at once, starting from the current weights. Changes nothing if the fit fails.
+    #[cfg(feature = "learn-prior")]
+    pub(super) fn refine(&mut self) {
+        // Every nth trial is a fair sample, and bounds the time of the fit.
+        let step = self.trials.len().div_ceil(MAX_REFINING_TRIALS).max(1);
+        self.trials = self.trials.iter().step_by(step).copied().collect();
+
+        let trials: Vec<_> = self.trials.iter().map(|trial| (trial.features, trial.returned > 0.5)).collect();
+        if let Some(factor) = CholeskyFactor::of(&self.precision)
+            && let Some(weights) = regression::refine(&self.mean, &factor, &trials)
+        {
+            let (precision, _) = self.hessian_and_gradient(&weights);
+            self.set_posterior(weights, precision);
+        }
+    }
+
     /// Returns the posterior precision (the Hessian) and the gradient of the loss at `weights`.
     fn hessian_and_gradient(&self, weights: &WeightVector) -> (WeightMatrix, WeightVector) {
         let mut precision = self.precision;
@@ -162,35 +199,58 @@ impl WeightLearner {
     }
 }
 
-fn dot(a: &WeightVector, b: &WeightVector) -> f32 {
+pub(super) fn dot(a: &WeightVector, b: &WeightVector) -> f32 {
     a.iter().zip(b).map(|(a, b)| a * b).sum()
 }
 
-/// Solves `matrix * x = right` for a positive definite matrix (Cholesky).
+/// Solves `matrix * x = right` for a positive definite matrix.
 fn solve(matrix: &WeightMatrix, right: &WeightVector) -> Option<WeightVector> {
-    let mut lower = [[0.0_f64; WEIGHT_COUNT]; WEIGHT_COUNT];
-    let mut x = [0.0_f64; WEIGHT_COUNT];
-    for row in 0..WEIGHT_COUNT {
-        for column in 0..=row {
-            let sum: f64 = (0..column).map(|index| lower[row][index] * lower[column][index]).sum();
-            let remainder = f64::from(matrix[row][column]) - sum;
-            lower[row][column] = if row == column {
-                if remainder <= 0.0 || !remainder.is_finite() {
-                    return None;
-                }
-                remainder.sqrt()
-            } else {
-                remainder / lower[column][column]
-            };
+    let factor = CholeskyFactor::of(matrix)?;
+    Some(factor.solve_upper(factor.solve_lower(right)).map(|value| value as f32))
+}
+
+/// The lower triangular matrix `L` for which `L` times its transpose is a given matrix.
+pub(super) struct CholeskyFactor([[f64; WEIGHT_COUNT]; WEIGHT_COUNT]);
+
+impl CholeskyFactor {
+    /// Returns `None` unless `matrix` is positive definite.
+    fn of(matrix: &WeightMatrix) -> Option<Self> {
+        let mut lower = [[0.0_f64; WEIGHT_COUNT]; WEIGHT_COUNT];
+        for row in 0..WEIGHT_COUNT {
+            for column in 0..=row {
+                let sum: f64 = (0..column).map(|index| lower[row][index] * lower[column][index]).sum();
+                let remainder = f64::from(matrix[row][column]) - sum;
+                lower[row][column] = if row == column {
+                    if remainder <= 0.0 || !remainder.is_finite() {
+                        return None;
+                    }
+                    remainder.sqrt()
+                } else {
+                    remainder / lower[column][column]
+                };
+            }
         }
-        let sum: f64 = (0..row).map(|index| lower[row][index] * x[index]).sum();
-        x[row] = (f64::from(right[row]) - sum) / lower[row][row];
+        Some(Self(lower))
     }
-    for row in (0..WEIGHT_COUNT).rev() {
-        let sum: f64 = (row + 1..WEIGHT_COUNT).map(|index| lower[index][row] * x[index]).sum();
-        x[row] = (x[row] - sum) / lower[row][row];
+
+    /// Solves `L * x = right`.
+    pub(super) fn solve_lower(&self, right: &WeightVector) -> [f64; WEIGHT_COUNT] {
+        let mut x = [0.0_f64; WEIGHT_COUNT];
+        for row in 0..WEIGHT_COUNT {
+            let sum: f64 = (0..row).map(|index| self.0[row][index] * x[index]).sum();
+            x[row] = (f64::from(right[row]) - sum) / self.0[row][row];
+        }
+        x
     }
-    Some(x.map(|value| value as f32))
+
+    /// Solves the same for the transpose of `L`.
+    pub(super) fn solve_upper(&self, mut x: [f64; WEIGHT_COUNT]) -> [f64; WEIGHT_COUNT] {
+        for row in (0..WEIGHT_COUNT).rev() {
+            let sum: f64 = (row + 1..WEIGHT_COUNT).map(|index| self.0[index][row] * x[index]).sum();
+            x[row] = (x[row] - sum) / self.0[row][row];
+        }
+        x
+    }
 }
 
 #[cfg(test)]

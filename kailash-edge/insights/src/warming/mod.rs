@@ -25,6 +25,9 @@ mod prior;
 #[cfg(feature = "learn-prior")]
 mod prior_training;
 #[cfg(feature = "learn-prior")]
+mod prior_trial;
+mod refit;
+#[cfg(feature = "learn-prior")]
 mod regression;
 mod serde_array;
 mod snapshot;
@@ -33,6 +36,7 @@ mod target;
 mod tests;
 mod trainer;
 mod tuning;
+mod usage_history;
 mod window;
 
 pub use auto_warm::AutoWarmSettings;
@@ -43,6 +47,9 @@ pub use policy::{Decision, Metrics, Policy, UseForecast};
 pub use prior::Prior;
 #[cfg(feature = "learn-prior")]
 pub use prior_training::{UsageTrace, Use};
+#[cfg(feature = "learn-prior")]
+pub use prior_trial::{PriorTrial, TrialOutcome};
+pub use refit::{ModelReport, PriorOrigin, RefitComparison};
 pub use snapshot::{RestoreError, Snapshot};
 pub use target::{Warm, WarmOutcome, WarmReport};
 pub use tuning::Tuning;

@@ -22,8 +22,10 @@ use super::config::{Budget, Config, ConfigError};
 use super::evidence::ReturnEvidence;
 use super::key_history::KeyHistory;
 use super::prior::Prior;
+use super::refit::RefitCounts;
 use super::trainer::ModelTrainer;
 use super::tuning::Tuning;
+use super::usage_history::UsageHistory;
 use super::window::{LoadWindow, WindowCosts, WindowSearch};
 
 /// The loading schedule of a key, from one use until the next.
@@ -93,6 +95,9 @@ pub struct Policy<K> {
     /// The sum of the weights of all keys.
     pub(super) weight: i64,
     metrics: Metrics,
+    /// The recent uses, if the policy [keeps them](Policy::with_refits).
+    pub(super) history: Option<UsageHistory>,
+    pub(super) refits: RefitCounts,
 }
 
 impl<K: Eq + Hash + Clone> Policy<K> {
@@ -124,6 +129,8 @@ impl<K: Eq + Hash + Clone> Policy<K> {
             ledger: BudgetLedger::new(allowance),
             weight: 0,
             metrics: Metrics::default(),
+            history: None,
+            refits: RefitCounts::default(),
             config,
             prior,
         })
@@ -172,6 +179,9 @@ impl<K: Eq + Hash + Clone> Policy<K> {
             }
         };
         self.metrics.uses += 1;
+        if let Some(history) = &mut self.history {
+            history.record(key, self.clock.now(), count);
+        }
         let mean = self.weight as f32 / self.keys.len() as f32;
         let state = self.keys.get_index_mut(index);
         // A restored key has no window yet.

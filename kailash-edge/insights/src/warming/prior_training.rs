@@ -1,4 +1,4 @@
-//! Trains a prior offline on the usage traces of hosts.
+//! Trains a prior on the usage traces of hosts.
 //!
 //! Training uses cross-validation. The keys of each trace are split in half, and each half is evaluated with a pool
 //! built from all other halves. This matches the situation on a new host, and keeps the weights from overrating a pool
@@ -8,6 +8,7 @@ use std::collections::HashMap;
 
 use super::bins::RANGE_TICKS;
 use super::key_history::KeyHistory;
+use super::learner::WeightLearner;
 use super::pool::IdleTimePool;
 use super::prior::Prior;
 use super::trainer::ModelTrainer;
@@ -49,8 +50,14 @@ impl Prior {
         let Some(all) = trainers.reduce(ModelTrainer::merge) else {
             return untrained;
         };
-        let (weights, precision) = all.fit_offline();
+        let (weights, precision) = all.fit_offline(WeightLearner::fit_offline);
         Self { weights, precision, hazards: hazards_without(usize::MAX) }
+    }
+
+    /// Returns this prior with weights that are fitted to `trace`. One host has too few keys to learn them from nothing.
+    pub(super) fn refined(&self, trace: &UsageTrace, tuning: &Tuning) -> Self {
+        let (weights, precision) = replay(trace, self, tuning).fit_offline(WeightLearner::refine);
+        Self { weights, precision, hazards: self.hazards }
     }
 }
 

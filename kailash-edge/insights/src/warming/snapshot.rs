@@ -4,6 +4,7 @@
 //! the weights fitted to them, which become the prior for later updates.
 
 use std::hash::Hash;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +14,7 @@ use super::key_history::KeyHistory;
 use super::model::ModelWeights;
 use super::policy::{KeyState, Policy};
 use super::pool::{IdleHistogram, IdleTimePool, LEVELS};
+use super::prior::Prior;
 use super::trainer::{ModelTrainer, STAGES};
 
 /// The format version that is written, and the only one that is read.
@@ -74,7 +76,16 @@ impl<K: Eq + Hash + Clone> Policy<K> {
     /// # Errors
     /// The settings or the snapshot are invalid.
     pub fn restore(config: Config, snapshot: Snapshot<K>) -> Result<Self, RestoreError> {
-        let mut policy = Self::new(config)?;
+        Self::restore_with_prior(config, snapshot, Arc::default())
+    }
+
+    /// Like [`Policy::restore`], for a policy whose prior was `prior`.
+    pub(super) fn restore_with_prior(
+        config: Config,
+        snapshot: Snapshot<K>,
+        prior: Arc<Prior>,
+    ) -> Result<Self, RestoreError> {
+        let mut policy = Self::with_prior(config, prior)?;
         if snapshot.format != FORMAT {
             return Err(RestoreError::Format(snapshot.format));
         }

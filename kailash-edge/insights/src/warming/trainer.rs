@@ -7,7 +7,7 @@
 use super::bins::{self, BIN_COUNT, BLOCK};
 use super::evidence::ReturnEvidence;
 use super::key_history::KeyHistory;
-use super::learner::{WeightLearner, WeightMatrix};
+use super::learner::{LogLoss, WeightLearner, WeightMatrix};
 use super::model::{HazardModel, ModelWeights, features};
 use super::pool::IdleTimePool;
 use super::prior::Prior;
@@ -70,6 +70,25 @@ impl ModelTrainer {
             next_training: MIN_TRAINING_INTERVAL,
             fits: 0,
         }
+    }
+
+    /// Starts the models again from `prior`. The observed idle times stay.
+    pub(super) fn replace_prior(&mut self, prior: &Prior, tuning: &Tuning) {
+        let pool = IdleTimePool::resume(self.pool.levels.clone(), tuning, prior);
+        let fresh = Self::resume(self.since, pool, prior.weights, &prior.precision, tuning);
+        self.pool = fresh.pool;
+        self.models = fresh.models;
+        self.learners = fresh.learners;
+    }
+
+    /// Returns how well the models have predicted since they started from their prior.
+    pub(super) fn loss(&self) -> LogLoss {
+        let mut total = LogLoss::default();
+        for learner in &self.learners {
+            total.sum += learner.loss.sum;
+            total.trials += learner.loss.trials;
+        }
+        total
     }
 
     /// Returns whether the key at `index`, out of `key_count` keys, belongs to the panel.
@@ -159,10 +178,13 @@ impl ModelTrainer {
         }
     }
 
-    /// Fits a prior to all buffered trials. Returns the weights and their precision.
+    /// Fits each model to all its buffered trials with `fit`. Returns the weights and their precision.
     #[cfg(feature = "learn-prior")]
-    pub(super) fn fit_offline(mut self) -> ([ModelWeights; STAGES], [WeightMatrix; STAGES]) {
-        self.learners.iter_mut().for_each(WeightLearner::fit_offline);
+    pub(super) fn fit_offline(
+        mut self,
+        fit: fn(&mut WeightLearner),
+    ) -> ([ModelWeights; STAGES], [WeightMatrix; STAGES]) {
+        self.learners.iter_mut().for_each(fit);
         (
             self.learners.each_ref().map(WeightLearner::weights),
             self.learners.each_ref().map(WeightLearner::precision),
