@@ -124,6 +124,9 @@ fn contrast(reason: Reason, value: f64, expected: Option<ExpectedRange>) -> Stri
                 seconds / 60.0
             )
         }
+        Reason::EventRate { events, usual_events, .. } => {
+            format!("about {usual_events:.1} bursts or dips, but got {events}")
+        }
         _ => match round([low, high, value]) {
             [low, high, value] if low == high => format!("{low}, but got {value}"),
             [low, high, value] => format!("{low} to {high}, but got {value}"),

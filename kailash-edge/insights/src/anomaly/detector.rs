@@ -2,10 +2,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Alarm, Assessment, DetectorSettings, ExpectedRange, Judgement,
+    Alarm, Assessment, DetectorSettings, ExpectedRange, Judgement, Reason,
     assessment::score,
     cadence::{Cadence, Moment, WEEK},
     counter::CounterCheck,
+    event_rate::EventRate,
     incident::Incidents,
     rarity::RatioHistogram,
     stored::StoredDetector,
@@ -15,7 +16,7 @@ use super::{
 /// Readings are clamped to this magnitude, so that sums stay finite.
 const MAX_MAGNITUDE: f64 = 1e30;
 /// The increase of a counter varies by this share merely because of the moment at which it is read.
-const COUNTER_PRECISION: f64 = 0.02;
+const COUNTER_PRECISION: f32 = 0.02;
 /// By default, less than one ordinary reading in this many raises an alarm.
 const DEFAULT_RARITY: f64 = 10_000.0;
 
@@ -46,16 +47,16 @@ impl DetectorQuality {
 /// Anomaly detector for one stream. Its size does not depend on the length of the stream.
 ///
 /// The detector is serializable, and deserialization validates its state.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Deserialize)]
 #[serde(try_from = "StoredDetector")]
 pub struct Detector {
-    #[serde(rename = "grade")]
     pub(crate) quality: DetectorQuality,
     pub(super) views: StreamViews,
     pub(super) cadence: Cadence,
     pub(super) counter: CounterCheck,
     pub(super) ratios: RatioHistogram,
     pub(super) incidents: Incidents,
+    pub(super) event_rate: EventRate,
 }
 
 impl Detector {
@@ -68,6 +69,7 @@ impl Detector {
             counter: CounterCheck::default(),
             ratios: RatioHistogram::default(),
             incidents: Incidents::new(quality.incidents()),
+            event_rate: EventRate::default(),
         }
     }
 
@@ -93,13 +95,22 @@ impl Detector {
         let is_counter = self.counter.is_counter;
         if is_counter != was_counter || self.views.has_false_start() {
             self.views = StreamViews::new(self.quality);
+            self.event_rate = EventRate::default();
             self.views.precision = if is_counter { COUNTER_PRECISION } else { 0.0 };
         }
         let intervals = if is_counter { intervals } else { 1.0 };
         let value = (value - base) / intervals;
 
         let tolerance = self.tolerance(moment, settings).unwrap_or(1.0);
-        let evidence = self.views.observe(moment, value, tolerance, &settings.tuning);
+        let mut evidence = self.views.observe(moment, value, tolerance, &settings.tuning);
+        let rate_change = self.event_rate.observe(moment, evidence.stands_out, tolerance, &settings.tuning);
+        if let Some(finding) = rate_change {
+            // The odd increases of a counter often come from the moment at which it is read, and their end is no fault.
+            let is_rarer = matches!(finding.reason, Reason::EventRate { events, usual_events, .. } if f64::from(events) < usual_events);
+            if !(is_counter && is_rarer) {
+                evidence.add_rule(finding);
+            }
+        }
         let is_alarm = self.incidents.observe(at_micros, &evidence, &settings.tuning);
         let ratio = evidence.ratio.unwrap_or(0.0);
         let rarity = self.ratios.rarity(ratio * tolerance);

@@ -19,6 +19,8 @@ pub(super) struct Evidence {
     pub(super) expected: Option<ExpectedRange>,
     /// The reading minus the slow level of the stream.
     pub(super) deviation: f64,
+    /// Whether the reading is far from that level, and belongs to no recurring peak.
+    pub(super) stands_out: bool,
 }
 
 impl Evidence {

@@ -6,6 +6,7 @@
 //! reading ── counter? ──┼ baseline ───────── level ─────────── tail ─┼── incident ── assessment
 //!                       ├ matrix profile ─── shape ─────────── tail ─┤
 //!                       ├ run of equal readings ─────────────────────┤
+//!                       ├ the rate of rare events ───────────────────┤
 //!                       └ peaks that return at the same time ────────┘
 //! ```
 //! A *view* measures how far a reading departs from one model. Its *tail* derives a limit from the largest earlier
@@ -16,6 +17,7 @@ mod cadence;
 mod comparison;
 mod counter;
 mod detector;
+mod event_rate;
 mod excursion;
 mod finding;
 mod flatline;

@@ -98,6 +98,15 @@ pub enum Reason {
         /// Its usual duration.
         usual_seconds: f64,
     },
+    /// Rare events, such as bursts or dropouts, come far more or far less often than usual.
+    EventRate {
+        /// The number of events since the rate changed.
+        events: u32,
+        /// The number that is usual for that time.
+        usual_events: f64,
+        /// The time since the rate changed.
+        seconds: f64,
+    },
 }
 
 impl Display for Reason {
@@ -139,6 +148,12 @@ impl Display for Reason {
             }
             Self::PeakDuration { seconds, usual_seconds } => {
                 write!(out, "the recurring peak has lasted {seconds:.0} s instead of {usual_seconds:.0} s")
+            }
+            Self::EventRate { events, usual_events, seconds } => {
+                write!(
+                    out,
+                    "{events} bursts or dips came in {seconds:.0} s instead of about {usual_events:.1}"
+                )
             }
         }
     }

@@ -142,6 +142,11 @@ impl Routine {
             && (-tolerance..=tolerance + running).contains(&self.lateness(excursion.start))
     }
 
+    /// Returns whether `excursion` starts within the least tolerance of the usual time.
+    pub(super) fn is_punctual(&self, excursion: Excursion) -> bool {
+        self.lateness(excursion.start).abs() <= MIN_TIME_TOLERANCE
+    }
+
     /// Returns whether `excursion` is large enough to be taken for this peak.
     pub(super) fn resembles(&self, excursion: Excursion) -> bool {
         excursion.height / self.height() > 1.0 / 3.0

@@ -90,7 +90,13 @@ impl PeakSchedule {
                 && (routine.is_established(moment.interval)
                     || (0.5..2.0).contains(&(ended.height / routine.height())))
         };
-        let is_stray = !self.routines.iter().any(|routine| is_match(routine) && routine.is_regular());
+        // A young routine accepts peaks within an hour, so random ones often match one. That explains nothing.
+        let explains = |routine: &Routine| {
+            is_match(routine)
+                && routine.is_regular()
+                && (routine.was_established || routine.is_punctual(ended))
+        };
+        let is_stray = !self.routines.iter().any(explains);
         let others = self.routines.iter_mut().filter(|routine| !is_match(routine));
         others.for_each(|routine| routine.add_peer(ended, is_stray));
         let matches = self.routines.iter_mut().filter(|routine| is_match(routine));

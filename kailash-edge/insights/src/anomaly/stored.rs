@@ -1,10 +1,10 @@
-//! Reads a serialized detector, also one of release 0.1.0.
-use serde::{Deserialize, de::IgnoredAny};
+//! Writes a detector, and reads one of any release.
+use serde::{Deserialize, Serialize, Serializer, de::IgnoredAny, ser::SerializeMap};
 
 use super::{
-    Detector, DetectorQuality, cadence::Cadence, counter::CounterCheck, flatline::FlatlineDetector,
-    incident::Incidents, mean::MovingMean, profile::SLOTS_PER_WEEK, range::ObservedRange,
-    rarity::RatioHistogram, views::StreamViews,
+    Detector, DetectorQuality, cadence::Cadence, counter::CounterCheck, event_rate::EventRate,
+    flatline::FlatlineDetector, incident::Incidents, mean::MovingMean, profile::SLOTS_PER_WEEK,
+    range::ObservedRange, rarity::RatioHistogram, views::StreamViews,
 };
 
 /// A deserialized detector before validation.
@@ -23,6 +23,26 @@ pub(super) struct CurrentDetector {
     counter: CounterCheck,
     ratios: RatioHistogram,
     incidents: Incidents,
+    /// Format 1.0 lacks this field.
+    #[serde(default)]
+    event_rate: EventRate,
+}
+
+/// Writes a map even where a struct would be stored by position. Earlier releases skip a key that they do not know, but
+/// they would refuse a further position.
+impl Serialize for Detector {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { quality, views, cadence, counter, ratios, incidents, event_rate } = self;
+        let mut map = serializer.serialize_map(Some(7))?;
+        map.serialize_entry("grade", quality)?;
+        map.serialize_entry("views", views)?;
+        map.serialize_entry("cadence", cadence)?;
+        map.serialize_entry("counter", counter)?;
+        map.serialize_entry("ratios", ratios)?;
+        map.serialize_entry("incidents", incidents)?;
+        map.serialize_entry("event_rate", event_rate)?;
+        map.end()
+    }
 }
 
 #[derive(Deserialize)]
@@ -91,11 +111,11 @@ impl TryFrom<StoredDetector> for Detector {
     type Error = &'static str;
 
     fn try_from(saved: StoredDetector) -> Result<Self, Self::Error> {
-        let CurrentDetector { grade, views, cadence, counter, ratios, incidents } = match saved {
+        let CurrentDetector { grade, views, cadence, counter, ratios, incidents, event_rate } = match saved {
             StoredDetector::Current(current) => *current,
             StoredDetector::Released(earlier) => return Ok((*earlier).into()),
         };
-        let detector = Self { quality: grade, views, cadence, counter, ratios, incidents };
+        let detector = Self { quality: grade, views, cadence, counter, ratios, incidents, event_rate };
         let is_valid = detector.views.is_valid(grade) && detector.bytes() == Self::new(grade).bytes();
         is_valid.then_some(detector).ok_or("the saved detector is damaged")
     }

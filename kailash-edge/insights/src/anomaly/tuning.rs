@@ -45,6 +45,12 @@ pub(super) struct Tuning {
     pub(super) flat_factor: f64,
     /// An excursion starts this many mean deviations from the recent level.
     pub(super) excursion_spreads: f64,
+    /// A reading belongs to a rare event if it is this many spreads from the level.
+    pub(super) event_spreads: f64,
+    /// The logarithm of the odds at which the rate of rare events has changed, and the power of their clustering
+    /// that it is multiplied by.
+    pub(super) rate_evidence: f64,
+    pub(super) clustering_power: f64,
     /// An incident ends after this many readings without a finding.
     pub(super) incident_pause: f64,
 }
@@ -75,6 +81,9 @@ impl Tuning {
         profile_noise: 0.8,
         flat_factor: 3.0,
         excursion_spreads: 5.0,
+        event_spreads: 6.0,
+        rate_evidence: 14.0,
+        clustering_power: 3.0,
         incident_pause: 16.0,
     };
 }

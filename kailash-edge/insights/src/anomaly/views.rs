@@ -31,7 +31,7 @@ pub(super) struct StreamViews {
     /// The first level. Models store their distance from it, so that `f32` suffices for small changes of large values.
     pub(super) origin: Option<f64>,
     /// The share of the level that means nothing.
-    pub(super) precision: f64,
+    pub(super) precision: f32,
     baseline: Baseline,
     pub(super) profile: SeasonalProfile,
     pub(super) flatline: FlatlineDetector,
@@ -85,6 +85,9 @@ impl StreamViews {
         let deviation = value - self.baseline.level.value;
         let usual = self.profile.observe(moment, value - origin).map(|usual| usual.map(|end| end + origin));
         let scheduled = self.schedule.observe(moment, value, &self.baseline, tuning);
+        let reach =
+            tuning.event_spreads * self.baseline.spread.value + f64::from(self.precision) * value.abs();
+        let stands_out = scheduled.expected.is_none() && deviation.abs() > reach;
         if scheduled.expected.is_some() || moment.follows_gap() {
             self.unbroken = 0;
         }
@@ -93,6 +96,7 @@ impl StreamViews {
             expected => Evidence { expected, ..Evidence::default() },
         };
         evidence.deviation = deviation;
+        evidence.stands_out = stands_out;
         if scheduled.has_new_routine {
             // Its first peaks must not excuse one at another time.
             self.tails.iter_mut().for_each(Tail::forget_outliers);
@@ -123,7 +127,7 @@ impl StreamViews {
             tuning,
             moment,
             warm_up: if self.baseline.has_changed() { WARM_UP } else { CONSTANT_WARM_UP },
-            resolution: self.baseline.resolution() + self.precision * level.abs() + rounding,
+            resolution: self.baseline.resolution() + f64::from(self.precision) * level.abs() + rounding,
             tolerance,
             evidence: Evidence::default(),
         };

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{Monitor, series::SeriesKey};
 use crate::{anomaly, state_file};
 
-const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+const FORMAT: FormatVersion = FormatVersion::new(1, 1);
 const FILE_NAME: &str = "detectors";
 
 #[derive(Serialize, Deserialize)]

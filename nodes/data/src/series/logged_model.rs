@@ -5,7 +5,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::keyed::Micros;
 
-const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+const FORMAT: FormatVersion = FormatVersion::new(1, 1);
 /// Each checkpoint writes all readings since the snapshot, so a longer log would cost more than it saves.
 const MAX_READINGS: usize = 48;
 

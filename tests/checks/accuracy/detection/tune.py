@@ -52,7 +52,7 @@ GRID = {
 TRIALS = 200
 VIEWS = [name for name in GRID if name.endswith("_margin")]
 # The constants that turn a part off when they are huge.
-PARTS = [*VIEWS, "flat_factor", "excursion_spreads"]
+PARTS = [*VIEWS, "flat_factor", "excursion_spreads", "rate_evidence"]
 METHODS = {
     "linear forecast": ["spike_margin", "burst_margin"],
     "seasonal profile": ["season_margin", "offset_margin"],

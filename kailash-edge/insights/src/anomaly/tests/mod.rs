@@ -1,5 +1,6 @@
 //! Tests of the anomaly detector with ordinary and malformed streams.
 mod aftermath;
+mod event_rates;
 mod false_alarms;
 mod recurring_peaks;
 
