@@ -54,6 +54,7 @@ mod params;
 mod pipes;
 mod placement;
 mod python_nodes;
+mod python_predecessors;
 pub(crate) mod redis;
 mod replay;
 mod run;

@@ -15,7 +15,7 @@ use crate::cli::{
 
 /// Returns a folder with `node.py`, and a flow through a node for each of `configs`. The first is the source. A node
 /// with a `command` is a `Program`. Failed items are logged in `errors`.
-fn chain(code: &str, configs: &[Value]) -> Folder {
+pub(super) fn chain(code: &str, configs: &[Value]) -> Folder {
     let mut nodes = serde_json::Map::new();
     let mut previous = Value::Null;
     let mut errors = Vec::new();
@@ -41,23 +41,23 @@ fn chain(code: &str, configs: &[Value]) -> Folder {
     folder
 }
 
-fn entry(name: &str) -> Value {
+pub(super) fn entry(name: &str) -> Value {
     json!({"entry": name})
 }
 
-fn run(folder: &Folder) -> CommandOutput {
+pub(super) fn run(folder: &Folder) -> CommandOutput {
     folder.kailash(&["flow", "run", "flow.json", "--quiet"])
 }
 
 /// Runs the flow to its end, and returns what has left it.
-fn items(folder: &Folder) -> Value {
+pub(super) fn items(folder: &Folder) -> Value {
     let output = run(folder);
     assert_eq!(output.code, 0, "{output:?} {:?}", folder.logged("errors"));
     json!(folder.logged("out"))
 }
 
 /// Returns the item and the code of each failure.
-fn failures(folder: &Folder) -> Value {
+pub(super) fn failures(folder: &Folder) -> Value {
     folder.logged("errors").iter().map(|error| json!([error["item"], error["code"]])).collect()
 }
 
@@ -463,10 +463,10 @@ fn line_that_a_program_adds_to_its_answers_fails_the_flow() {
 }
 
 /// `tests/slow tools` installs the environment.
-mod needs_numpy {
+pub(super) mod needs_numpy {
     use super::*;
 
-    fn with_numpy(mut config: Value) -> Value {
+    pub(in crate::cli) fn with_numpy(mut config: Value) -> Value {
         let program = std::path::Path::new(env!("CARGO_BIN_EXE_kailash"));
         config["venv"] = json!(program.ancestors().nth(2).unwrap().join("numpy"));
         config

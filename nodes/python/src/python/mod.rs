@@ -26,4 +26,5 @@ pub(crate) mod worker;
 pub use call::{Call, Mode, Reply, Sandbox};
 pub use error::PythonError;
 pub use kailash_nodes_kit::python_settings::PythonSettings;
-pub use pool::PythonPool;
+pub use pool::{Preparation, PythonPool};
+pub use worker::START_TIMEOUT;

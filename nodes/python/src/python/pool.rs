@@ -45,6 +45,19 @@ struct PoolState {
     closed: bool,
 }
 
+/// What a new worker runs before the call for which it starts.
+pub trait Preparation: Sync {
+    /// Is called before the worker starts, and returns the code with its own timeout.
+    ///
+    /// # Errors
+    ///
+    /// The inputs of the code cannot be encoded.
+    fn begin(&self) -> Result<Call, PythonError>;
+
+    /// Is called when the worker is ready, with the time since [`Preparation::begin`] and what the code has printed.
+    fn end(&self, took: Duration, printed: &str);
+}
+
 impl PythonPool {
     /// Creates a pool without starting any process.
     #[must_use]
@@ -82,10 +95,33 @@ impl PythonPool {
         self.call_printing(call, &mut String::new()).await
     }
 
+    /// As [`call`](Self::call). A worker that starts for this call first runs the code of `preparation`, such as imports.
+    ///
+    /// # Errors
+    ///
+    /// As [`call`](Self::call), also for the preparation.
+    pub async fn call_prepared(
+        &self,
+        call: Call,
+        preparation: &dyn Preparation,
+    ) -> Result<Reply, PythonError> {
+        let (reply, _) = self.call_in_worker(call, Some(preparation), &mut String::new()).await?;
+        Ok(reply)
+    }
+
     /// As [`call_timed`](Self::call_timed). If the code fails, `printed` gets what it has printed.
     pub(crate) async fn call_printing(
         &self,
         call: Call,
+        printed: &mut String,
+    ) -> Result<(Reply, Duration), PythonError> {
+        self.call_in_worker(call, None, printed).await
+    }
+
+    async fn call_in_worker(
+        &self,
+        call: Call,
+        preparation: Option<&dyn Preparation>,
         printed: &mut String,
     ) -> Result<(Reply, Duration), PythonError> {
         let _slot = self.inner.slots.acquire().await.map_err(|_| PythonError::Closed)?;
@@ -93,9 +129,10 @@ impl PythonPool {
         let settings = &self.inner.settings;
         loop {
             let requested = Instant::now();
-            let worker = match self.inner.checkout(call.sandbox) {
-                Some(worker) => worker,
-                None => self.start(call.sandbox).await?,
+            let worker = match (self.inner.checkout(call.sandbox), preparation) {
+                (Some(worker), _) => worker,
+                (None, Some(preparation)) => self.start_prepared(call.sandbox, preparation).await?,
+                (None, None) => self.start(call.sandbox).await?,
             };
             let startup = requested.elapsed();
             match worker.call(&call, settings).await {
@@ -137,6 +174,29 @@ impl PythonPool {
             }
             drained.await;
         }
+    }
+
+    async fn start_prepared(
+        &self,
+        confinement: Sandbox,
+        preparation: &dyn Preparation,
+    ) -> Result<PythonWorker, PythonError> {
+        let began = Instant::now();
+        let call = preparation.begin()?;
+        let mut printed = String::new();
+        let mut prepared = None;
+        if let Ok(outcome) = self.start(confinement).await?.call(&call, &self.inner.settings).await {
+            printed = outcome.result?.printed;
+            prepared = outcome.worker;
+        }
+
+        // Code that leaves a thread behind ends its worker. The call then gets one that is not prepared.
+        let worker = match prepared {
+            Some(worker) => worker,
+            None => self.start(confinement).await?,
+        };
+        preparation.end(began.elapsed(), &printed);
+        Ok(worker)
     }
 
     async fn start(&self, confinement: Sandbox) -> Result<PythonWorker, PythonError> {

@@ -23,7 +23,7 @@ use super::supervisor::{ProcessSupervisor, SpawnedProcess, spawn_worker};
 use super::{Call, PythonError, Reply, Sandbox, sandbox};
 
 /// The time limit for a worker to become ready.
-const START_TIMEOUT: Duration = Duration::from_secs(30);
+pub const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A worker process. Dropping it kills the process, for example when a call is cancelled.
 #[derive(Debug)]

@@ -8,10 +8,10 @@ use std::{
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, Map, Result, Text,
+    Error, Map, Result, Text, Value,
     artifact::ArtifactHash,
     node::{BuildContext, Context},
-    value,
+    to_value, value,
 };
 use kailash_nodes_kit::{
     artifacts::NodeArtifacts,
@@ -41,8 +41,8 @@ pub(super) struct PythonLauncher {
     node: Text,
     paths: Arc<NodePaths>,
     artifact: Option<(NodeArtifacts, ArtifactHash)>,
-    entry: Option<String>,
-    arguments: Map,
+    /// What the harness needs to know of the config.
+    description: Map,
     environment: BTreeMap<Text, Text>,
     sandbox: SandboxMode,
     settings: PythonSettings,
@@ -112,12 +112,11 @@ impl PythonLauncher {
                 models: config.models.clone(),
             }),
             artifact: config.artifact.map(|hash| (artifacts, hash)),
-            entry: config.entry.clone(),
-            arguments: config.arguments.clone(),
+            description: describe(config, cx.node)?,
             environment: config.environment.clone(),
             sandbox: config.sandbox_mode,
             settings,
-            frames: (config.images == ImageForm::Array).then(|| Frames::of(cx.services)),
+            frames: (config.images != ImageForm::Bytes).then(|| Frames::of(cx.services)),
             prepared: OnceCell::new(),
         })
     }
@@ -137,6 +136,22 @@ impl PythonLauncher {
         interpreter.readable.extend(models.into_iter().chain([code.path.clone()]));
         Ok((code, Arc::new(interpreter)))
     }
+}
+
+/// Returns the settings that `Session.load` in the harness reads, as far as they are the same for each process.
+fn describe(config: &Python, node: &Text) -> Result<Map> {
+    let description = value!({
+        "id": node.clone(),
+        "entry": config.entry.clone(),
+        "init_fn": config.init_fn.clone(),
+        "arguments": config.arguments.clone(),
+        "images": to_value(&config.images)?,
+        "split_lists": config.split_lists,
+        "takes_batch": config.takes_batch,
+        "fps": config.fps,
+        "has_key": config.key.is_some(),
+    });
+    Ok(description.into_map().unwrap_or_default())
 }
 
 #[async_trait]
@@ -162,14 +177,11 @@ impl Launcher for PythonLauncher {
         );
         // The variables are set once the sandbox is complete: one such as `LD_PRELOAD` would run code before that.
         let environment: Map = environment.into_iter().map(|(name, value)| (name, value.into())).collect();
-        let load = value!({
-            "path": (kailash_core::Value::bytes(code.path.as_os_str().as_encoded_bytes().to_vec())),
-            "entry": (self.entry.clone()),
-            "arguments": (self.arguments.clone()),
-            "environment": environment,
-            "is_source": is_source,
-        });
-        process.load(load).await?;
+        let mut load = self.description.clone();
+        load.insert("path", Value::bytes(code.path.as_os_str().as_encoded_bytes().to_vec()));
+        load.insert("environment", environment);
+        load.insert("is_source", is_source);
+        process.load(load.into()).await?;
         Ok(Box::new(process))
     }
 

@@ -30,9 +30,20 @@ process_config! {
         /// The Python file, or a folder with `__init__.py`, `main.py` or one other Python file. All keys of the config
         /// that are not listed here are arguments of the function or of the constructor.
         path: String,
-        /// The function or class, if there are several: `NAME`, or `MODULE.NAME` in a folder.
+        /// The function or class, if there are several: `NAME`, or `MODULE.NAME` in a folder. `CLASS.METHOD` calls
+        /// that method in place of `loop()`.
         #[serde(default)]
         entry: Option<String>,
+        /// A function or class that makes the state from the arguments. `entry` then gets the state before the item.
+        #[serde(default)]
+        init_fn: Option<String>,
+        /// Whether a returned list means several items, and an empty one none. A source is then passed the number of
+        /// items that it may return.
+        #[serde(default)]
+        split_lists: bool,
+        /// Whether the code is a sink that takes a list of items, although its first parameter is not called `batch`.
+        #[serde(default)]
+        takes_batch: bool,
         /// The artifact that a host reads in place of `path`. The commands that deploy a document upload it, and set this.
         #[serde(default)]
         #[schemars(with = "Option<String>")]
@@ -66,6 +77,8 @@ enum ImageForm {
     /// A numpy array of height, width and RGB.
     #[default]
     Array,
+    /// The same in BGR order, as OpenCV has it. Pictures that the code returns are taken as BGR, too.
+    Bgr,
     /// The bytes of the file.
     Bytes,
 }

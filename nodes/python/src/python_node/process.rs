@@ -19,10 +19,12 @@ use crate::{
 };
 
 /// The modules of the harness, each after those that it imports.
-const MODULES: [(&str, &str); 5] = [
+const MODULES: [(&str, &str); 7] = [
     ("arrays", include_str!("harness/arrays.py")),
     ("shapes", include_str!("harness/shapes.py")),
     ("state", include_str!("harness/state.py")),
+    ("edgeflow", include_str!("harness/edgeflow.py")),
+    ("reflow", include_str!("harness/reflow.py")),
     ("loader", include_str!("harness/loader.py")),
     ("session", include_str!("harness/session.py")),
 ];

@@ -39,6 +39,8 @@ class ArrayCodec:
         self.tag = tag
         self.memory = memoryview(mmap.mmap(SHARED_DESCRIPTOR, shared_bytes) if shared_bytes else b"")
         self.next_offset = 0
+        # Whether the code has pictures in OpenCV's order. In the flow they are always RGB.
+        self.is_bgr = False
         self.views: list[tuple[weakref.ref[Any], int, int]] = []
 
     def begin_answer(self) -> None:
@@ -63,7 +65,7 @@ class ArrayCodec:
             if name == "$array":
                 dtype = DTYPES[content["dtype"]]
                 raw_numbers = bytearray(binascii.a2b_base64(content["data"]))
-                return numpy().frombuffer(raw_numbers, dtype).reshape(content["shape"])
+                return self.swap_colours(numpy().frombuffer(raw_numbers, dtype).reshape(content["shape"]))
         except (KeyError, TypeError, ValueError):
             return fields
         return float(content) if name == "$float" and content in NON_FINITE else fields
@@ -74,7 +76,16 @@ class ArrayCodec:
         numbers = numpy().frombuffer(self.memory, DTYPES[dtype], math.prod(shape), offset)
         # Every view of the array, such as a slice, keeps `numbers` alive.
         self.views.append((weakref.ref(numbers), offset, numbers.nbytes))
-        return numbers.reshape(shape)
+        return self.swap_colours(numbers.reshape(shape))
+
+    def swap_colours(self, array: Any) -> Any:
+        """Turns a picture from RGB to BGR or back, if the code wants that. Other arrays stay as they are."""
+        if not self.is_bgr or array.ndim != 3 or array.shape[2] not in (3, 4) or CARRIERS[array.dtype.name] != "u8":
+            return array
+        swapped = array.copy()
+        swapped[..., 0] = array[..., 2]
+        swapped[..., 2] = array[..., 0]
+        return swapped
 
     def write_bytes(self, content: bytes) -> dict[str, Any]:
         offset = self.allocate(len(content))
@@ -84,6 +95,7 @@ class ArrayCodec:
         return {self.tag: [offset, "bytes", [len(content)]]}
 
     def write_array(self, array: Any) -> dict[str, Any]:
+        array = self.swap_colours(array)
         dtype = CARRIERS[array.dtype.name]
         offset = self.allocate(array.size * int(dtype[1:]) // 8)
         if offset is None:

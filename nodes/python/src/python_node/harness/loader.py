@@ -10,13 +10,46 @@ import os
 import sys
 import types
 import zlib
-from typing import Any
+from typing import Any, cast
 
 from .arrays import NodeError
+from .edgeflow import MODULES as EDGEFLOW_MODULES
+from .edgeflow import EdgeNode
+from .reflow import MODULES as REFLOW_MODULES
 
 # Stored states name the module of their classes, so its name must not depend on that of the file.
 PACKAGE = "__node__"
 SETTINGS = ("path", "entry", "key", "inputs", "fps", "timeout", "environment", "venv", "models", "images", "data")
+
+
+class ProvidedModules:
+    """Lets the code import modules whose content the harness has, by name."""
+
+    def __init__(self, modules: dict[str, dict[str, Any]]) -> None:
+        self.modules = modules
+
+    def find_spec(self, name: str, _path: Any = None, _target: Any = None) -> importlib.machinery.ModuleSpec | None:
+        # A package of the user with the same name must not get submodules from here.
+        parent = sys.modules.get(name.rpartition(".")[0])
+        if name not in self.modules or (parent is not None and parent.__loader__ is not self):
+            return None
+        return importlib.machinery.ModuleSpec(name, cast(Any, self), is_package=True)
+
+    def create_module(self, _spec: Any) -> None:
+        return None
+
+    def exec_module(self, module: types.ModuleType) -> None:
+        vars(module).update(self.modules[module.__name__])
+
+
+def provide_modules() -> None:
+    # EdgeFlow's own classes would connect to Redis, so ours come first. Any other module named `reflow` wins.
+    sys.meta_path.insert(0, ProvidedModules(EDGEFLOW_MODULES))
+    sys.meta_path.append(ProvidedModules(REFLOW_MODULES))
+
+
+def is_node_class(value: Any) -> bool:
+    return inspect.isclass(value) and (hasattr(value, "loop") or issubclass(value, EdgeNode))
 
 
 class NodeCode:
@@ -25,13 +58,24 @@ class NodeCode:
         self.root = os.path.join(path if self.is_folder else os.path.dirname(path), "")
         self.path = path
         self.module_name, _, self.name = (entry or "").rpartition(".")
+        # The method of a class that is called for each item.
+        self.method = "loop"
+        if self.module_name and not self.has_module(self.module_name):
+            self.method = self.name
+            self.module_name, _, self.name = self.module_name.rpartition(".")
+
+    def has_module(self, name: str) -> bool:
+        path = os.path.join(self.path, *name.split("."))
+        return self.is_folder and (os.path.isdir(path) or os.path.isfile(path + ".py"))
 
     def find_entry(self) -> Any:
-        module = self.import_folder() if self.is_folder else execute(self.path, None)
+        module = self.module = self.import_folder() if self.is_folder else execute(self.path, None)
+        if self.method != "loop" and not inspect.isclass(getattr(module, self.name, None)):
+            raise self.unknown_owner()
         if self.module_name and not self.is_folder:
             raise NodeError("`entry` names a module, and `path` is a file", f"write `entry: {self.name}`")
         public = {name: value for name, value in vars(module).items() if self.owns(value) and name[0] != "_"}
-        classes = [name for name, value in public.items() if inspect.isclass(value) and hasattr(value, "loop")]
+        classes = [name for name, value in public.items() if is_node_class(value)]
         functions = [name for name, value in public.items() if not inspect.isclass(value)]
         candidates = classes or functions
         # What the module imports from its neighbours is more likely a helper.
@@ -40,12 +84,28 @@ class NodeCode:
             entry = getattr(module, self.name, None)
         else:
             entry = public[candidates[0]] if len(candidates) == 1 else None
-        if callable(entry) and (not inspect.isclass(entry) or hasattr(entry, "loop")):
+        if inspect.isclass(entry) and self.method != "loop":
+            if not callable(getattr(entry, self.method, None)):
+                raise NodeError(f"the class `{self.name}` has no method `{self.method}`", "correct `entry`")
+            return entry
+        if callable(entry) and (not inspect.isclass(entry) or is_node_class(entry)):
             return entry
         choices = ", ".join(classes + functions)
         hint = f"set `entry` to one of: {choices}" if choices else "define a function, or a class with `loop()`"
         wanted = f"`{self.name}`" if self.name else "the only"
         raise NodeError(f"cannot find {wanted} function or class with `loop()` in the code", hint)
+
+    def unknown_owner(self) -> NodeError:
+        if self.is_folder:
+            return NodeError(f"the code has no module or class `{self.name}`", "correct `entry`")
+        message = f"`entry` names a module, and `path` is a file without a class `{self.name}`"
+        return NodeError(message, f"write `entry: {self.method}`")
+
+    def find_init(self, name: str) -> Any:
+        init = getattr(self.module, name, None)
+        if not callable(init):
+            raise NodeError(f"cannot find the function or class `{name}` in the code", "correct `init_fn`")
+        return init
 
     def import_folder(self) -> types.ModuleType:
         # Last, so that a file such as `random.py` hides no module of the library.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import functools
 import importlib
 import inspect
 import json
@@ -16,12 +17,18 @@ from collections.abc import Iterator
 from typing import Any, Callable
 
 from .arrays import ArrayCodec, NodeError
-from .loader import NodeCode, check_arguments
+from .edgeflow import EdgeNode, call_of, construct
+from .loader import NodeCode, check_arguments, provide_modules
+from .reflow import is_end_of_stream
 from .shapes import Flattener, restore
-from .state import KeyedObject
+from .state import InitialValue, KeyedObject, UnstoredObject
 
 # The time after which a request ends with the current item, so that slow code emits each result at once.
 REQUEST_SECONDS = 0.005
+# How many items a source with `split_lists` is asked for.
+LIMIT = 100
+# The wait after such a source has returned an empty list.
+IDLE_SECONDS = 0.02
 SHAPE = "python"
 MAX_TEXT = 8192
 END = object()
@@ -76,24 +83,60 @@ class Session:
         self.code = NodeCode(os.fsdecode(node["path"]), node["entry"])
         os.environ.update(node["environment"])
         signal.signal(signal.SIGTERM, self.interrupt)
+        provide_modules()
         entry = self.code.find_entry()
         self.classes = self.code.classes(entry)
-        self.call = entry
-        self.arguments = arguments = node["arguments"]
-        if inspect.isclass(entry):
-            check_arguments(entry, [], arguments)
-            self.keyed = KeyedObject(lambda: entry(**copy.deepcopy(arguments)), self.code.version(arguments))
-            self.call = self.keyed.object.loop
-            self.arguments = {}
-        self.check_parameters(node["is_source"])
+        self.splits_lists = node["split_lists"]
+        self.arrays.is_bgr = node["images"] == "bgr"
 
-    def check_parameters(self, is_source: bool) -> None:
+        self.call = entry
+        self.arguments = node["arguments"]
+        if node["init_fn"]:
+            self.load_with_state(entry, self.code.find_init(node["init_fn"]))
+        elif inspect.isclass(entry) and issubclass(entry, EdgeNode):
+            self.load_edgeflow_class(entry, node)
+        elif inspect.isclass(entry):
+            check_arguments(entry, [], self.arguments)
+            self.call = getattr(self.construct(lambda arguments: entry(**arguments)), self.code.method)
+        self.check_parameters(node["is_source"], node["takes_batch"])
+
+    def construct(self, make: Callable[[dict[str, Any]], Any], kind: type[KeyedObject] = KeyedObject) -> Any:
+        """Makes the object that holds the state. It takes the arguments, so the calls get none."""
+        arguments, self.arguments = self.arguments, {}
+        self.keyed = kind(lambda: make(copy.deepcopy(arguments)), self.code.version(arguments))
+        return self.keyed.object
+
+    def load_with_state(self, entry: Any, init: Any) -> None:
+        function = getattr(entry, self.code.method) if inspect.isclass(entry) else entry
+        check_arguments(init, [], self.arguments)
+        holder = self.construct(lambda arguments: InitialValue(init(**arguments)))
+
+        # Each key has its own state, so it is looked up for each call.
+        def call(*items: Any, **named: Any) -> Any:
+            return function(holder.state, *items, **named)
+
+        self.call = functools.update_wrapper(call, functools.partial(function, None))
+        self.call.__name__ = function.__name__
+
+    def load_edgeflow_class(self, entry: type[EdgeNode], node: dict[str, Any]) -> None:
+        self.arrays.is_bgr = True
+        # EdgeFlow stores nothing, so its classes keep cameras and models in any attribute.
+        kind = KeyedObject if node["has_key"] else UnstoredObject
+        made = self.construct(lambda arguments: construct(entry, node, arguments), kind)
+        self.call = call_of(made, node["fps"] is not None)
+
+    def check_parameters(self, is_source: bool, takes_batch: bool) -> None:
         parameters = inspect.signature(self.call).parameters
         names = list(parameters)
-        self.takes_batch = not is_source and names[:1] == ["batch"]
+        if is_source and takes_batch:
+            raise NodeError("the node has `takes_batch`, and no link leads to it", "give the node a `from`")
+        self.takes_batch = takes_batch or (not is_source and names[:1] == ["batch"])
         self.extras = [name for name in ("meta", "input") if name in names[0 if is_source else 1 :]]
         first = parameters[names[0]] if names and names[0] not in [*self.arguments, *self.extras] else None
-        if is_source and first and first.default is first.empty and first.kind is first.POSITIONAL_OR_KEYWORD:
+        lacks_value = first and first.default is first.empty and first.kind is first.POSITIONAL_OR_KEYWORD
+        if is_source and first and lacks_value and self.splits_lists:
+            self.arguments[first.name] = LIMIT
+        elif is_source and first and lacks_value:
             hint = f"give the node a `from`, or set `{first.name}` in its config"
             raise NodeError(f"the code takes `{first.name}`, and no link leads to the node", hint)
         if not is_source and first is None:
@@ -152,8 +195,13 @@ class Session:
             meta = {}
         result = self.wait(self.call(item, **(self.named(meta, input) if self.extras else self.arguments)))
         for value in self.iterate(result) if isinstance(result, GENERATORS) else (result,):
-            if value is not None:
-                emitted.append(self.output(index, value, meta))
+            self.emit(index, value, meta, emitted)
+
+    def emit(self, index: int, value: Any, meta: Any, emitted: list[Any]) -> None:
+        if self.splits_lists and isinstance(value, list):
+            emitted.extend(self.output(index, item, meta) for item in value)
+        elif value is not None:
+            emitted.append(self.output(index, value, meta))
 
     def process_batch(self, input: str, items: list[Any], metas: list[Any], keys: list[str]) -> dict[str, Any]:
         count = len(items)
@@ -176,13 +224,17 @@ class Session:
             self.is_pulling = True
             value = self.produce()
             self.is_pulling = False
-            emitted = [] if value is None or value is END else [self.output(0, value, self.source_meta)]
+            emitted: list[Any] = []
+            if value is not END:
+                self.emit(0, value, self.source_meta, emitted)
+            if self.splits_lists and not emitted and value is not END:
+                time.sleep(IDLE_SECONDS)
             reply = {"emitted": emitted, "has_ended": value is END}
         except MemoryError:
             raise
         except BaseException as error:
             self.is_pulling = False
-            reply = {"failed": [(0, self.describe(error))]}
+            reply = {"has_ended": True} if is_end_of_stream(error) else {"failed": [(0, self.describe(error))]}
         return {**reply, "states": self.save_states()}
 
     def produce(self) -> Any:

@@ -168,3 +168,23 @@ class KeyedObject:
         if len(stored) > MAX_STATE_BYTES:
             raise NodeError("the state exceeds 16 MiB, which is a fixed limit", f"keep less, or {MOVE_TO_SETUP}")
         return stored
+
+
+class UnstoredObject(KeyedObject):
+    """An object whose attributes all stay in its process."""
+
+    def digest(self, value: Any) -> int | None:
+        return None
+
+    def end_setup(self) -> None:
+        pass
+
+    def select(self, key: str) -> None:
+        pass
+
+
+class InitialValue:
+    """Holds what `init_fn` has returned, so that it is state like any attribute."""
+
+    def __init__(self, state: Any) -> None:
+        self.state = state
