@@ -42,6 +42,7 @@ pub struct CallContext<'a> {
     pub(crate) spec: &'a Arc<FunctionSpec>,
     log: &'a FunctionLog,
     reserved_bytes: AtomicU64,
+    has_begun_startup: AtomicBool,
     pub(crate) startup: OnceLock<Duration>,
     pub(crate) cancelled: Option<&'a AtomicBool>,
 }
@@ -50,7 +51,14 @@ impl<'a> CallContext<'a> {
     /// Creates the context of one call.
     #[must_use]
     pub fn new(spec: &'a Arc<FunctionSpec>, log: &'a FunctionLog) -> Self {
-        Self { spec, log, reserved_bytes: AtomicU64::new(0), startup: OnceLock::new(), cancelled: None }
+        Self {
+            spec,
+            log,
+            reserved_bytes: AtomicU64::new(0),
+            has_begun_startup: AtomicBool::new(false),
+            startup: OnceLock::new(),
+            cancelled: None,
+        }
     }
 
     /// Returns the function's definition.
@@ -65,7 +73,20 @@ impl<'a> CallContext<'a> {
         self.spec.environment.get(name).map(|value| value.as_str())
     }
 
-    /// Records how long the call waited for a process to start. The latency in the statistics leaves that time out.
+    /// Stops the timeout until [`CallContext::record_startup`], while a process starts for this call. The body must
+    /// limit that time itself.
+    pub fn begin_startup(&self) {
+        self.has_begun_startup.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether the call is between [`CallContext::begin_startup`] and [`CallContext::record_startup`].
+    #[must_use]
+    pub fn is_starting(&self) -> bool {
+        self.has_begun_startup.load(Ordering::Relaxed) && self.startup.get().is_none()
+    }
+
+    /// Records how long the call waited for a process to start. Neither the timeout nor the latency in the statistics
+    /// includes that time.
     pub fn record_startup(&self, duration: Duration) {
         self.startup.get_or_init(|| duration);
     }

@@ -41,6 +41,9 @@ pub struct FunctionSpec {
     pub max_concurrent: u32,
     /// What it may reach outside its sandbox.
     pub grants: Grants,
+    /// The name of the function in a Python module that is called. Defaults to `handler`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub entry: Option<Text>,
 }
 
 impl Default for FunctionSpec {
@@ -57,6 +60,7 @@ impl Default for FunctionSpec {
             max_output_kb: 4096,
             max_concurrent: 100,
             grants: Grants::default(),
+            entry: None,
         }
     }
 }
@@ -79,6 +83,83 @@ impl FunctionSpec {
     pub fn new(id: impl Into<Text>) -> Self {
         let id = id.into();
         Self { name: id.clone(), id, ..Self::default() }
+    }
+
+    /// Sets the name to display.
+    #[must_use]
+    pub fn with_name(mut self, name: impl Into<Text>) -> Self {
+        self.name = name.into();
+        self
+    }
+
+    /// Sets the version.
+    #[must_use]
+    pub fn with_version(mut self, version: impl Into<Text>) -> Self {
+        self.version = version.into();
+        self
+    }
+
+    /// Sets the most memory of one call, in MiB.
+    #[must_use]
+    pub fn with_memory_mb(mut self, memory_mb: u32) -> Self {
+        self.memory_mb = memory_mb;
+        self
+    }
+
+    /// Sets the longest duration of one call.
+    #[must_use]
+    pub fn with_timeout_seconds(mut self, seconds: f64) -> Self {
+        self.timeout_seconds = seconds;
+        self
+    }
+
+    /// Adds an environment value.
+    #[must_use]
+    pub fn with_environment(mut self, name: impl Into<Text>, value: impl Into<Text>) -> Self {
+        self.environment.insert(name.into(), value.into());
+        self
+    }
+
+    /// Sets the capabilities that a host needs to run it.
+    #[must_use]
+    pub fn with_required_capabilities(mut self, capabilities: impl IntoIterator<Item: Into<Text>>) -> Self {
+        self.required_capabilities = capabilities.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Sets the most fuel of one call.
+    #[must_use]
+    pub fn with_fuel(mut self, fuel: u64) -> Self {
+        self.fuel = Some(fuel);
+        self
+    }
+
+    /// Sets the largest result, in KiB.
+    #[must_use]
+    pub fn with_max_output_kb(mut self, max_output_kb: u32) -> Self {
+        self.max_output_kb = max_output_kb;
+        self
+    }
+
+    /// Sets the most concurrent calls on one host.
+    #[must_use]
+    pub fn with_max_concurrent(mut self, max_concurrent: u32) -> Self {
+        self.max_concurrent = max_concurrent;
+        self
+    }
+
+    /// Sets what it may reach outside its sandbox.
+    #[must_use]
+    pub fn with_grants(mut self, grants: Grants) -> Self {
+        self.grants = grants;
+        self
+    }
+
+    /// Sets the Python function that is called.
+    #[must_use]
+    pub fn with_entry(mut self, entry: impl Into<Text>) -> Self {
+        self.entry = Some(entry.into());
+        self
     }
 
     /// Returns the limits in base units.
@@ -120,6 +201,14 @@ impl FunctionSpec {
         require(self.fuel != Some(0), "`fuel` must be at least 1; omit it for no limit")?;
         require(self.max_output_kb > 0, "`max_output_kb` must be at least 1")?;
         require(self.max_concurrent > 0, "`max_concurrent` must be at least 1")?;
+        if let Some(entry) = &self.entry {
+            let is_name = entry.chars().all(|letter| letter.is_alphanumeric() || letter == '_');
+            require(
+                is_name && (1..=MAX_ID_BYTES).contains(&entry.len()),
+                "`entry` must be the name of a function",
+            )?;
+        }
+
         let mut environment_bytes = 0;
         for (name, value) in &self.environment {
             require(

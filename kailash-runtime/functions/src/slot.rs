@@ -176,14 +176,16 @@ impl DeployedFunction {
             None => self.call_until_timeout(input, &context, start).await,
         };
         let duration = self.clock.monotonic().saturating_since(start);
+        let startup = context.startup.get().copied().unwrap_or_default();
         let result = match result {
             // An inline body cannot be interrupted, but its caller must see the same limit.
-            Ok(_) if duration > self.limits.timeout => Err(errors::timeout(id, self.limits.timeout)),
+            Ok(_) if duration.saturating_sub(startup) > self.limits.timeout => {
+                Err(errors::timeout(id, self.limits.timeout))
+            }
             Err(error) if error.code() == "function.busy" => return Err(error),
             Err(error) => Err(errors::of_body(id, error)),
             Ok(output) => Ok(Invocation { output, duration, is_cold }),
         };
-        let startup = context.startup.get().copied().unwrap_or_default();
         let mut stats = self.stats.locked();
         stats.record(duration.saturating_sub(startup), result.is_ok());
         stats.cold_starts += u64::from(is_cold);
@@ -211,10 +213,27 @@ impl DeployedFunction {
         if let Poll::Ready(result) = poll_fn(|waker| Poll::Ready(call.as_mut().poll(waker))).await {
             return result;
         }
-        let remaining = self.limits.timeout.saturating_sub(self.clock.monotonic().saturating_since(start));
+
         let waiting = WaitingCall::new(self, start);
-        let result = tokio::time::timeout(remaining, call).await;
+        let result = loop {
+            let startup = context.startup.get().copied();
+            let elapsed = self.clock.monotonic().saturating_since(start);
+            let remaining = if context.is_starting() {
+                self.limits.timeout
+            } else {
+                (self.limits.timeout + startup.unwrap_or_default()).saturating_sub(elapsed)
+            };
+            if let Ok(result) = tokio::time::timeout(remaining, call.as_mut()).await {
+                break result;
+            }
+
+            // If a process was starting during that wait, the function has not had all of its time.
+            let was_starting = context.is_starting() || context.startup.get().copied() != startup;
+            if !was_starting {
+                break Err(errors::timeout(&self.function.spec.id, self.limits.timeout));
+            }
+        };
         waiting.end();
-        result.unwrap_or_else(|_| Err(errors::timeout(&self.function.spec.id, self.limits.timeout)))
+        result
     }
 }

@@ -31,12 +31,15 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(disable_version_flag = true)]
 pub(super) struct DeployFunctionArgs {
-    /// Folder of a project, or a file: .wasm, .wat, or .py with a function `handler`
+    /// Folder of a project, or a file: .wasm, .wat, or .py
     #[arg(default_value = ".")]
     path: PathBuf,
     /// Name of the function [default: that of the project or the file]
     #[arg(long)]
     name: Option<String>,
+    /// Function of a Python file that is called [default: handler]
+    #[arg(long, value_name = "FUNCTION")]
+    entry: Option<String>,
     /// Name of the version [default: that of the project, or the start of the hash]
     #[arg(long = "version", value_name = "VERSION")]
     version_name: Option<String>,
@@ -141,6 +144,9 @@ impl DeployFunctionArgs {
         }
         if let Some(version) = self.version_name.as_deref() {
             spec.version = version.into();
+        }
+        if let Some(entry) = self.entry.as_deref() {
+            spec.entry = Some(entry.into());
         }
         self.spec.apply(spec)?;
         check_name(&spec.id)?;

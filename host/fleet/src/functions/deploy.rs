@@ -98,6 +98,9 @@ impl FunctionCode {
             spec.version = digits[..VERSION_DIGITS].into();
         }
         spec.validate()?;
+        if spec.entry.is_some() && language != FunctionLanguage::Python {
+            return Err(errors::invalid(name, "`entry` applies only to Python").with_hint("remove it"));
+        }
         let version = spec.version.clone();
         Ok(SubjectVersion {
             version,

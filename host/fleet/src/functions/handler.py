@@ -1,4 +1,4 @@
-# Runs the module `source` with `environment`, and calls its `handler`. Without `arguments`, it only loads the module.
+# Runs the module `source` with `environment`, and calls its function `entry`. Without `arguments`, it only loads.
 import inspect
 import os
 import sys
@@ -14,9 +14,12 @@ if module is None:
     sys.modules[module.__name__] = module
     try:
         exec(compile(source, "<python>", "exec"), module.__dict__)
-        if not callable(getattr(module, "handler", None)):
-            raise TypeError("the module defines no function `handler`")
-        module.__handler_signature__ = inspect.signature(module.handler)
+        if not callable(getattr(module, entry, None)):
+            own = [value for value in vars(module).values() if inspect.isfunction(value)]
+            names = [value.__name__ for value in own if value.__module__ == module.__name__]
+            way_out = f"; name one with `--entry`: {', '.join(names)}" if names else ""
+            raise TypeError(f"the module defines no function `{entry}`{way_out}")
+        module.__handler_signature__ = inspect.signature(getattr(module, entry))
     except BaseException:
         del sys.modules[module.__name__]
         raise
@@ -31,14 +34,15 @@ def takes_whole(signature, named):
     return False
 
 
+handler = getattr(module, entry)
 if "arguments" not in globals():
     result = None
 elif isinstance(arguments, list):
-    result = module.handler(*arguments)
+    result = handler(*arguments)
 elif isinstance(arguments, dict) and not takes_whole(module.__handler_signature__, arguments):
-    result = module.handler(**arguments)
+    result = handler(**arguments)
 else:
-    result = module.handler() if arguments is None else module.handler(arguments)
+    result = handler() if arguments is None else handler(arguments)
 if isinstance(result, types.CoroutineType):
     import asyncio
 

@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
 use super::{
-    Functions,
+    FunctionLanguage, Functions,
     deploy::FunctionPayload,
     peers::{FunctionRequest, MESSAGE_TIMEOUT, exchange},
+    python,
 };
 use crate::rollouts::SubjectOverview;
 
@@ -126,7 +127,11 @@ impl Functions {
 /// Returns how long a peer may take to call any version of a function.
 fn reply_timeout(record: &SubjectOverview) -> Duration {
     let payloads = record.versions().filter_map(|version| FunctionPayload::of(&record.name, version).ok());
-    payloads.map(|payload| payload.spec.limits().timeout).max().unwrap_or_default() + MESSAGE_TIMEOUT
+    let longest_call = |FunctionPayload { language, spec }| match language {
+        FunctionLanguage::Python => spec.limits().timeout + python::start_limit(&spec),
+        _ => spec.limits().timeout,
+    };
+    payloads.map(longest_call).max().unwrap_or_default() + MESSAGE_TIMEOUT
 }
 
 fn unavailable(SubjectOverview { name, rollout, .. }: &SubjectOverview) -> Error {

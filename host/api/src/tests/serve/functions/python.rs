@@ -43,12 +43,28 @@ async fn handler_with_one_parameter_gets_an_object_whose_keys_do_not_fit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn entry_names_the_handler_and_its_imports_do_not_count_against_the_timeout() {
+    let data = tempfile::tempdir().unwrap();
+    let host = TestServer::member(&data, "one", &[]).await;
+    let slow_import =
+        "import time\ntime.sleep(1.2)\ndef process_sensor(seconds):\n    time.sleep(seconds)\n    return 7\n";
+    let spec = json!({"entry": "process_sensor", "timeout_seconds": 1});
+    assert_eq!(deploy(&host, "sensor", slow_import, python(&spec)).await["state"], "completed");
+
+    assert_eq!(invoke(&host, "sensor", json!([0])).await["output"], 7);
+    assert_eq!(invoke(&host, "sensor", json!([60])).await["code"], "function.timeout");
+
+    let unnamed = deploy(&host, "unnamed", "def process_sensor(): pass\n", python(&json!({}))).await;
+    assert!(unnamed.to_string().contains("name one with `--entry`: process_sensor"), "{unnamed}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn python_function_has_its_limits_and_environment_also_after_a_restart() {
     let data = tempfile::tempdir().unwrap();
     let host = TestServer::member(&data, "one", &[]).await;
     let environment = json!({ "TOKEN": "hunter2" });
     let spec =
-        json!({ "memory_mb": 16, "timeout_seconds": 10, "max_output_kb": 1, "environment": environment });
+        json!({ "memory_mb": 16, "timeout_seconds": 3, "max_output_kb": 1, "environment": environment });
     assert_eq!(deploy(&host, "probe", PROBE, python(&spec)).await["state"], "completed");
 
     for (action, code) in [("loop", "timeout"), ("allocate", "memory_limit"), ("flood", "output_limit")] {
