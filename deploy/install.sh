@@ -81,4 +81,6 @@ tar -c -C "$work" share | tar -x -C "$prefix" --keep-directory-symlink --no-over
 (umask 077; printf 'url=%s\nkey=%s\n' "$url" "$key" > "$prefix/share/kailash/origin")
 sync "$work/bin/kailash"
 mv "$work/bin/kailash" "$prefix/bin/kailash"
+# FlowMason's own program of that name is left alone.
+[ -e "$prefix/bin/fm-edge" ] || [ -L "$prefix/bin/fm-edge" ] || ln -s kailash "$prefix/bin/fm-edge"
 echo "installed $version as $prefix/bin/kailash"

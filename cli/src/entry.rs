@@ -1,6 +1,6 @@
 //! The entry point: parses the arguments, runs the command and maps its result to an exit status.
 
-use std::{ffi::OsString, process::ExitCode};
+use std::{ffi::OsString, path::Path, process::ExitCode};
 
 use clap::FromArgMatches;
 use kailash_core::{Registry, validate::Issue};
@@ -59,8 +59,17 @@ fn parse_arguments(mut arguments: Vec<OsString>) -> Result<Cli, clap::Error> {
 pub fn main() -> ExitCode {
     match container::init::supervise().or_else(upgrade::device::supervise_trial) {
         Some(supervised) => supervised.unwrap_or_else(|error| report_error(&error)),
-        None => run_command(std::env::args_os().collect()),
+        None => run_command(with_implied_command(std::env::args_os().collect())),
     }
+}
+
+/// Under the name of FlowMason's program, which installations provide as a link, this is `kailash edge`.
+fn with_implied_command(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    let name = arguments.first().and_then(|program| Path::new(program).file_name());
+    if name.is_some_and(|name| name == "fm-edge") {
+        arguments.splice(..1, ["kailash".into(), "edge".into()]);
+    }
+    arguments
 }
 
 fn run_command(arguments: Vec<OsString>) -> ExitCode {

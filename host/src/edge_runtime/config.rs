@@ -185,12 +185,12 @@ mod tests {
             llm_base_url: Some("http://models.example".into()),
         };
         let host = Table::try_from(config.host_config().unwrap()).unwrap();
-        let read =
-            fields::FIELDS.iter().map(|field| (field.name.into(), field.value_in(&host).unwrap().clone()));
+        let own = fields::FIELDS.iter().filter(|field| field.name != "ping_interval");
+        let read = own.clone().map(|field| (field.name.into(), field.value_in(&host).unwrap().clone()));
         assert_eq!(EdgeConfig::from_fields(read.collect()).unwrap(), config);
         let names: BTreeSet<String> =
             Table::try_from(&config).unwrap().into_iter().map(|(name, _)| name).collect();
-        assert_eq!(names, fields::FIELDS.iter().map(|field| field.name.to_owned()).collect());
+        assert_eq!(names, own.map(|field| field.name.to_owned()).collect());
         assert!(!format!("{config:?}").contains("12345"));
     }
 

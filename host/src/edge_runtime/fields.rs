@@ -59,6 +59,8 @@ pub const FIELDS: &[ConfigField] = &[
     edge("outbox_mb", FieldKind::Number),
     edge("when_full", FieldKind::Text),
     edge("sync_interval", FieldKind::Number),
+    // `EdgeConfig` lacks this one. A program passes it to `EdgeRuntime::on_connection_change`.
+    edge("ping_interval", FieldKind::Number),
     edge("auto_sync", FieldKind::Flag),
     edge("spare_flash", FieldKind::Flag),
     field("llm_backend", FieldKind::Text, "llm", "backend"),

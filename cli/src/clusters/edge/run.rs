@@ -17,7 +17,7 @@ use super::{
 use crate::terminal::{
     exit::exit_with,
     file,
-    refusal::{Refusal, source::SourceText},
+    refusal::{Refusal, source::read_source},
     signals::StopSignals,
     term::{TermPainter, err, sanitize},
     text::{escape_json_controls, json_text, parse_json},
@@ -62,7 +62,7 @@ pub(super) async fn main(args: &RunArgs, device: &DeviceClient, output: EdgeOutp
 fn read_inputs(args: &RunArgs) -> Result<Map, Refusal> {
     let inputs = match (&args.input, &args.input_json) {
         (Some(path), _) => {
-            let source = SourceText::read(path)?;
+            let source = read_source(path)?;
             Value::from_json(&source.text).map_err(|error| Refusal::in_source(source, Issues::from(error)))?
         }
         (None, Some(json)) => parse_json(json)?,

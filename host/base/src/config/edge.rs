@@ -33,6 +33,10 @@ pub struct EdgeSection {
     pub auto_sync: bool,
     /// Time between two syncs in seconds. A backlog is sent at once.
     pub sync_interval: u64,
+    /// Time between two checks of the connection in seconds; FlowMason's default is 30. When a check finds the hub
+    /// again, the device syncs at once. By default, only syncs check the connection.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ping_interval: Option<u64>,
     /// Seconds for which every sync must have failed before the device raises an alert; 0 for never.
     pub sync_alert_after_s: u64,
     /// Folder of the pipelines, settings and state. The default is `pipelines` in the data folder.
@@ -114,6 +118,7 @@ impl Default for EdgeSection {
             ca_file: None,
             auto_sync: true,
             sync_interval: 60,
+            ping_interval: None,
             sync_alert_after_s: 3600,
             pipeline_cache_dir: None,
             pipeline_cache_size_mb: 100,
@@ -153,6 +158,7 @@ impl Config {
         }
         let limits = [
             ("sync_interval", edge.sync_interval, MAX_SECONDS),
+            ("ping_interval", edge.ping_interval.unwrap_or(1), MAX_SECONDS),
             ("pipeline_cache_size_mb", edge.pipeline_cache_size_mb, MAX_MB),
             ("pipeline_ttl_days", edge.pipeline_ttl_days, MAX_DAYS),
             ("result_retention_days", edge.result_retention_days, MAX_DAYS),
@@ -175,7 +181,7 @@ mod tests {
 
     #[test]
     fn values_out_of_range_are_rejected() {
-        for setting in ["edge.outbox_mb=0", "edge.sync_interval=99999999999"] {
+        for setting in ["edge.outbox_mb=0", "edge.ping_interval=0", "edge.sync_interval=99999999999"] {
             let error = Layers::new().settings([setting]).unwrap().config().unwrap_err();
             assert_eq!((error.code(), error.place()), ("config.bounds", setting.split('=').next()));
         }

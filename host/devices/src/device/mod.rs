@@ -109,6 +109,7 @@ struct Inner {
     sync: Arc<HubSync>,
     started: Instant,
     auto_sync: bool,
+    ping_interval: Option<Duration>,
     spare_flash: bool,
 }
 
@@ -187,6 +188,7 @@ impl Device {
             pipelines: Arc::clone(&pipelines),
             clock: parts.clock.clone(),
             interval: Duration::from_secs(section.sync_interval),
+            reconnected: tokio::sync::Notify::new(),
             session: tokio::sync::Mutex::default(),
             state: tokio::sync::watch::Sender::default(),
             outage: Mutex::default(),
@@ -208,6 +210,7 @@ impl Device {
             sync,
             started,
             auto_sync: section.auto_sync,
+            ping_interval: section.ping_interval.map(Duration::from_secs),
             spare_flash: section.spare_flash,
         }))))
     }

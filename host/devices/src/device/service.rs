@@ -53,6 +53,12 @@ impl HostService for DeviceService {
                 .tasks
                 .start("uplink", FailurePolicy::Restart, move |stop| Arc::clone(&sync).sync_until(stop));
         }
+        if let Some(interval) = self.device.0.ping_interval {
+            let sync = Arc::clone(&self.device.0.sync);
+            startup.tasks.start("ping", FailurePolicy::Restart, move |stop| {
+                Arc::clone(&sync).ping_until(interval, stop)
+            });
+        }
     }
 
     async fn close(&self) {

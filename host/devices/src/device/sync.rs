@@ -14,7 +14,7 @@ use kailash_edge::sync::{Batch, Cursor, Pull, Store};
 use kailash_host_base::{clock::HostClock, config::Endpoint};
 use serde::{Deserialize, Serialize};
 use tokio::{
-    sync::watch,
+    sync::{Notify, watch},
     time::{Instant, sleep},
 };
 use tokio_util::sync::CancellationToken;
@@ -70,6 +70,8 @@ pub(super) struct HubSync {
     pub(super) pipelines: Arc<PipelineTable>,
     pub(super) clock: HostClock,
     pub(super) interval: Duration,
+    /// Notified when a check of the connection finds the hub again.
+    pub(super) reconnected: Notify,
     /// Held during a sync.
     pub(super) session: tokio::sync::Mutex<HubSession>,
     pub(super) state: watch::Sender<SyncState>,
@@ -173,6 +175,22 @@ impl HubSync {
         Ok(())
     }
 
+    /// Checks the connection at each `interval`, until `stop`.
+    pub(super) async fn ping_until(
+        self: Arc<Self>,
+        interval: Duration,
+        stop: CancellationToken,
+    ) -> Result<()> {
+        while stop.run_until_cancelled(sleep(interval)).await.is_some() {
+            let was_offline = self.state.borrow().connection == HubConnection::Disconnected;
+            let is_connected = stop.run_until_cancelled(self.check_connectivity()).await;
+            if was_offline && is_connected == Some(true) {
+                self.reconnected.notify_waiters();
+            }
+        }
+        Ok(())
+    }
+
     async fn sync_forever(&self) {
         let interval = self.interval;
         let mut failures = 0_u32;
@@ -186,13 +204,17 @@ impl HubSync {
                     let next = sleep(interval.mul_f64(1.0 - random / 10.0));
                     tokio::select! {
                         () = next => {}
+                        () = self.reconnected.notified() => {}
                         () = self.uploader.sets.progress.notified() => {}
                         () = self.log.backlog.notified(), if self.credentials.has_hub() => {}
                     }
                 }
                 Err(error) => {
                     failures = failures.saturating_add(1);
-                    sleep(retry_delay(failures, &error, interval, random)).await;
+                    tokio::select! {
+                        () = sleep(retry_delay(failures, &error, interval, random)) => {}
+                        () = self.reconnected.notified() => {}
+                    }
                 }
             }
         }
