@@ -96,7 +96,7 @@ mod trace;
 #[cfg(feature = "redis")]
 pub use distributed::{
     AttachedRun, DeadLetter, DistributedRuntime, FinishedRun, Fleet, PriorityState, Queue, QueueState,
-    QueueWork, RateLimit, Route, Worker, WorkerInfo, WorkerSettings, WorkerStats,
+    QueueWork, RateLimit, Route, Worker, WorkerInfo, WorkerProfile, WorkerSettings, WorkerStats,
 };
 #[doc(hidden)]
 pub use flow::recording;

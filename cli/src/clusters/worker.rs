@@ -10,7 +10,7 @@ use kailash_core::{
 use kailash_host_api::Listener;
 use kailash_host_base::{config::Layers, trace::Spans};
 use kailash_nodes::policy::NodePolicy;
-use kailash_runtime::{Queue, Worker, WorkerSettings, task};
+use kailash_runtime::{Queue, Worker, WorkerProfile, WorkerSettings, task};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -32,6 +32,7 @@ Examples:
   kailash worker --redis redis://10.0.0.5
   kailash worker --queues default:8,images:2         set the concurrency of each queue
   kailash worker --capabilities gpu --concurrency 1  also run nodes that require a gpu
+  kailash worker --zones gdpr --labels site=berlin   also run nodes whose `place` asks for those
   kailash worker --listen                            serve Prometheus metrics on 127.0.0.1:8471
 
 If the URL contains a password, pass it in KAILASH_REDIS, where other users of the machine cannot see it.
@@ -53,6 +54,15 @@ pub(crate) struct Args {
     /// Capabilities that this worker offers to nodes
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = parse_queue_name)]
     capabilities: Vec<String>,
+    /// Compliance zones that this worker is in, for `place`
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    zones: Vec<String>,
+    /// Region of this worker, for `place`
+    #[arg(long, value_name = "NAME")]
+    region: Option<String>,
+    /// Labels of this worker, for `place`
+    #[arg(long, value_name = "NAME=VALUE,...", value_delimiter = ',', value_parser = parse_label)]
+    labels: Vec<(String, String)>,
     /// Concurrent tasks per queue, for queues without a number of their own [default: number of cores]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     concurrency: Option<u16>,
@@ -95,6 +105,11 @@ fn parse_queue_name(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
+fn parse_label(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, such as `site=berlin`")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
 impl Args {
     fn policy(&self) -> kailash_core::Result<NodePolicy> {
         let Some(file) = &self.config else { return Ok(NodePolicy::default()) };
@@ -104,6 +119,15 @@ impl Args {
             return Err(error.at(file.display().to_string()).with_hint("a worker uses no other section"));
         }
         config.node_policy()
+    }
+
+    fn profile(&self) -> WorkerProfile {
+        let mut profile = WorkerProfile::default();
+        profile.zones.extend(self.zones.iter().cloned());
+        profile.region.clone_from(&self.region);
+        profile.capabilities.extend(self.capabilities.iter().cloned());
+        profile.labels.extend(self.labels.iter().cloned());
+        profile
     }
 
     fn settings(&self) -> WorkerSettings {
@@ -149,7 +173,7 @@ pub(crate) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
 async fn run_worker(args: &Args, policy: NodePolicy) -> Result<ExitCode> {
     let mut signals = StopSignals::new()?;
     let (registry, services) = confined_nodes(policy).map_err(Refusal::from)?;
-    let settings = args.settings();
+    let settings = args.settings().with_profile(&args.profile()).map_err(Refusal::from)?;
     let queues = settings.queues.iter().map(|queue| format!("{} ({})", queue.name, queue.concurrency));
     let queues = queues.collect::<Vec<_>>().join(", ");
     let worker =

@@ -134,7 +134,8 @@ impl RequestGuard {
             None if self.key_needed(&host.keys) => return Ok(None),
             None => {}
         }
-        Ok(Some(Caller { key, connection: connection.clone(), route }))
+        let is_forwarded_start = forwarded.is_some_and(|forwarded| forwarded.is_start);
+        Ok(Some(Caller { key, connection: connection.clone(), route, is_forwarded_start }))
     }
 
     async fn authenticate(&self, host: &Host, token: &str, address: IpAddr) -> Result<Arc<Key>, Problem> {

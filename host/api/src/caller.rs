@@ -29,12 +29,16 @@ pub(crate) struct Caller {
     pub(crate) connection: ClientConnection,
     /// The path of the route that it calls, with placeholders.
     pub(crate) route: &'static str,
+    /// Whether another member has forwarded the request, because this one satisfies the `place` of its workflow.
+    pub(crate) is_forwarded_start: bool,
 }
 
 /// Marks a request that another member has authenticated.
 #[derive(Clone)]
 pub(crate) struct Forwarded {
     pub(crate) key: Option<Arc<Key>>,
+    /// Whether the request starts a run. That member has checked that the client may run its document.
+    pub(crate) is_start: bool,
 }
 
 /// The identity by which per-client limits are counted.

@@ -1,6 +1,9 @@
-//! Passes a request about a run to the member of the cluster that has it.
+//! Passes a request about a run to the member of the cluster that has it, or that must execute it.
 //!
-//! The token stays here. That member admits the client only if it has the same key, and applies its own checks.
+//! The token stays here. That member admits the client only if it has the same key, or if both members have
+//! `placement.forward_host_keys`, and applies its own checks.
+
+use std::sync::Arc;
 
 use axum::{
     Extension, Router,
@@ -15,8 +18,11 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use kailash_core::{Error, ErrorKind, Retry, RunId};
 use kailash_host::lifecycle::Host;
-use kailash_host_base::{config::JournalStorage, keys::Key};
-use kailash_host_fleet::placement::{RunApi, RunLookup, StreamHandler};
+use kailash_host_base::{
+    config::JournalStorage,
+    keys::{GuestKey, Key},
+};
+use kailash_host_fleet::placement::{ForwardedClient, RunApi, RunLookup, StreamHandler};
 use kailash_nodes_kit::server::HttpServer;
 use kailash_runtime::{LinkTransport, task};
 
@@ -33,20 +39,54 @@ pub(crate) struct ForwardedApi {
     pub(crate) server: HttpServer,
 }
 
-impl RunApi for ForwardedApi {
-    fn accept(&self, lookup: &RunLookup) -> Option<StreamHandler> {
-        let host = &self.app.0.host;
-        host.runs.summary(lookup.run).ok()?;
-        let key = match &lookup.key {
-            Some(fingerprint) => Some(host.keys.with_fingerprint(fingerprint)?),
-            None if self.app.0.guard.key_needed(&host.keys) => return None,
+impl ForwardedApi {
+    fn admit(&self, client: &ForwardedClient, is_start: bool) -> Option<StreamHandler> {
+        let key = match &client.key {
+            Some(fingerprint) => Some(self.key_of(fingerprint, client.guest.as_ref())?),
+            None if self.app.0.guard.key_needed(&self.app.0.host.keys) => return None,
             None => None,
         };
-        let connection = self.server.try_add(lookup.address)?;
+
+        let connection = self.server.try_add(client.address)?;
         let mut server = self.server.clone();
-        server.router = Router::new().fallback_service(server.router).layer(Extension(Forwarded { key }));
+        server.router =
+            Router::new().fallback_service(server.router).layer(Extension(Forwarded { key, is_start }));
         Some(Box::new(|stream| server.serve(stream, connection).boxed()))
     }
+
+    fn key_of(&self, fingerprint: &str, guest: Option<&GuestKey>) -> Option<Arc<Key>> {
+        let host = &self.app.0.host;
+        if let Some(key) = host.keys.with_fingerprint(fingerprint) {
+            return Some(key);
+        }
+        if !host.config.placement.forward_host_keys {
+            return None;
+        }
+        Some(Arc::new(Key::from(guest?.clone())))
+    }
+}
+
+impl RunApi for ForwardedApi {
+    fn accept(&self, lookup: &RunLookup) -> Option<StreamHandler> {
+        self.app.0.host.runs.summary(lookup.run).ok()?;
+        self.admit(&lookup.client(), false)
+    }
+
+    fn accept_start(&self, client: &ForwardedClient) -> Option<StreamHandler> {
+        self.admit(client, true)
+    }
+}
+
+/// Describes `caller` to another member.
+pub(crate) fn client_of(host: &Host, caller: &Caller) -> ForwardedClient {
+    let mut client = ForwardedClient { key: None, guest: None, address: caller.connection.address() };
+    if let Some(key) = caller.key.as_deref() {
+        client.key = Some(key.fingerprint());
+        if host.config.placement.forward_host_keys && !key.is_of_cluster() {
+            client.guest = Some(key.into());
+        }
+    }
+    client
 }
 
 /// Returns the run of a request if only another member can have it.
@@ -66,8 +106,7 @@ pub(crate) async fn open(
     caller: &Caller,
     run: RunId,
 ) -> Result<Option<Box<dyn LinkTransport>>, Problem> {
-    let key = caller.key.as_deref().map(Key::fingerprint);
-    match host.placement.open_run_api(RunLookup { run, key, address: caller.connection.address() }).await {
+    match host.placement.open_run_api(RunLookup::new(run, client_of(host, caller))).await {
         Ok(stream) => Ok(Some(stream)),
         Err(silent) if silent.is_empty() => Ok(None),
         Err(_) => {

@@ -151,7 +151,8 @@ impl Host {
         let usage = RunUsageRecorder::new(monitoring.clone(), warming);
         let observers =
             RunObservers { metrics: RunMetrics::new(&metrics), spans, usage, audit: audit.clone() };
-        let hosts = data_links.clone().map(|links| RunHosts::new(&profile, config.runs.runtime, links));
+        let hosts =
+            data_links.clone().map(|links| RunHosts::new(&profile, config.runs.runtime, &runtime, links));
         let runs =
             Runs::new(runtime, storage, workflows.clone(), observers, &config.runs, clock.clone(), hosts);
         launcher.fill(runs.downgrade());

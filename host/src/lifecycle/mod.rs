@@ -8,6 +8,7 @@ mod start;
 mod tests;
 mod turns;
 
+use kailash_core::{Error, ErrorKind, Result, Retry, RunId, Workflow, exec::Priority, workflow::Params};
 use kailash_edge::{data::DataService, lifecycle::Signal, monitor::Monitoring};
 use kailash_host_base::{
     artifacts::Artifacts,
@@ -27,9 +28,10 @@ use kailash_host_fleet::{
 use kailash_host_runs::{
     cluster::{Cluster, ClusterKeys},
     flows::Flows,
-    runs::Runs,
+    runs::{Request, Runs},
     workflows::Workflows,
 };
+use kailash_runtime::Results;
 
 /// A running host.
 pub struct Host {
@@ -104,6 +106,36 @@ impl Host {
             data = %self.config.host.data.display(),
             "the host is up"
         );
+    }
+
+    /// Runs `workflow` on this host, like `execute_async` of a runtime. Its edge nodes use the host's cluster, monitor and
+    /// warming. [`Runs::execute`] also takes a priority and an idempotency key, and returns a run that is suspended.
+    ///
+    /// # Errors
+    /// Those of [`Runs::execute`], and the error of a run that does not complete.
+    pub async fn execute_async(&self, workflow: &Workflow, params: Params) -> Result<(Results, RunId)> {
+        let request = Request {
+            workflow: workflow.clone(),
+            version: 0,
+            params,
+            priority: Priority::default(),
+            key: None,
+            listened: false,
+            parent: None,
+        };
+        let outcome = self.runs.execute(request).await?.ended;
+
+        match (&outcome.error, &outcome.results) {
+            (Some(error), _) => Err(error.clone()),
+            (None, Some(results)) => Ok((results.clone(), outcome.run)),
+            (None, None) => {
+                let message = format!(
+                    "the run {} waits for a time or a signal, and continues on the host",
+                    outcome.run
+                );
+                Err(Error::new(ErrorKind::Unavailable, "run.suspended", message).with_retry(Retry::Never))
+            }
+        }
     }
 
     /// Returns the service of type `S`, if this host has one.

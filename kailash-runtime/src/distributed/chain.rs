@@ -98,6 +98,8 @@ impl NodeChains {
         }
         // In a document of the SDK a run parameter can replace the value of a connection.
         let replaceable = workflow.document().is_translated();
+        // The next node may need another worker.
+        let has_place = workflow.document().place.is_some();
         let can_chain = |index: usize| {
             let node = &nodes[index];
             let config = &node.config;
@@ -108,6 +110,7 @@ impl NodeChains {
                 && !host_local
                 && !unchainable[index]
                 && !replaceable
+                && !has_place
         };
         let successor = |index: usize| {
             let node = next[index].filter(|next| !unchainable[index] && can_chain(*next))?;

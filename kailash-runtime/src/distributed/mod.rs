@@ -30,4 +30,4 @@ pub use fleet::{DeadLetter, Fleet, PriorityState, QueueState, RateLimit, WorkerI
 #[cfg(feature = "testing")]
 pub use format::override_format;
 pub use runtime::{DistributedRuntime, Route};
-pub use worker::{Queue, QueueWork, Worker, WorkerSettings, WorkerStats};
+pub use worker::{Queue, QueueWork, Worker, WorkerProfile, WorkerSettings, WorkerStats};

@@ -1,6 +1,9 @@
 //! The local proxy for a node body that runs on a worker.
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{
+    Arc, Mutex, OnceLock,
+    atomic::{AtomicUsize, Ordering},
+};
 
 use bytes::Bytes;
 use kailash_core::{
@@ -61,6 +64,21 @@ impl RemoteExecutor {
         }
     }
 
+    fn route(&self, node: &RemoteNode) -> TaskRoute {
+        if !node.place.is_empty() {
+            return TaskRoute::Placed {
+                registry: self.registry.clone(),
+                queue: node.queue.clone().unwrap_or_else(|| self.default_queue_name.clone()),
+                node: Box::new(node.clone()),
+                turn: AtomicUsize::new(0),
+            };
+        }
+        match &node.queue {
+            Some(name) => TaskRoute::Fixed(streams(&self.dispatcher, name)),
+            None => TaskRoute::Fixed(Arc::clone(&self.queue)),
+        }
+    }
+
     /// Returns the node chains of a workflow, which are computed on first use.
     fn chains(&self, workflow: &Workflow) -> Arc<OnceLock<NodeChains>> {
         let mut last = self.chains.locked();
@@ -76,16 +94,15 @@ impl RemoteExecution for RemoteExecutor {
         &self,
         workflow: &Workflow,
         node: usize,
+        requirements: &RemoteNode,
         folder: Option<&DocumentFolder>,
     ) -> Arc<dyn RunAsync> {
         let planned = &workflow.nodes()[node];
         let config = &planned.config;
-        let queue_name = planned.options.requested_queue();
-        let queue = queue_name.map(|name| streams(&self.dispatcher, &name));
         Arc::new(RemoteBody(Arc::new(Inner {
             dispatcher: self.dispatcher.clone(),
             tracer: self.tracer.clone(),
-            queue: queue.unwrap_or_else(|| Arc::clone(&self.queue)),
+            route: self.route(requirements),
             workflow: workflow.clone(),
             node,
             folder: folder.cloned(),
@@ -100,12 +117,20 @@ impl RemoteExecution for RemoteExecutor {
     }
 }
 
+/// Where the tasks of a node go.
+enum TaskRoute {
+    /// To any worker of one queue.
+    Fixed(QueueStreams),
+    /// To the workers of `queue` that satisfy the node's `place` when the task is sent.
+    Placed { registry: WorkerRegistry, queue: String, node: Box<RemoteNode>, turn: AtomicUsize },
+}
+
 struct RemoteBody(Arc<Inner>);
 
 struct Inner {
     dispatcher: TaskDispatcher,
     tracer: Option<Arc<dyn Tracer>>,
-    queue: QueueStreams,
+    route: TaskRoute,
     workflow: Workflow,
     node: usize,
     folder: Option<DocumentFolder>,
@@ -123,6 +148,16 @@ struct TaskTemplate {
 }
 
 impl Inner {
+    async fn queue(&self) -> QueueStreams {
+        match &self.route {
+            TaskRoute::Fixed(streams) => Arc::clone(streams),
+            TaskRoute::Placed { registry, queue, node, turn } => {
+                let name = registry.placed_queue(node, queue, turn.fetch_add(1, Ordering::Relaxed)).await;
+                streams(&self.dispatcher, &name)
+            }
+        }
+    }
+
     /// Returns the part that all tasks of this node share. No nodes are chained to a node with side effects.
     fn template(&self) -> Result<TaskTemplate> {
         let build = || {
@@ -147,6 +182,7 @@ impl RunAsync for RemoteBody {
         let this = Arc::clone(&self.0);
         Box::pin(async move {
             let TaskTemplate { definition, chain } = this.template()?;
+            let streams = this.queue().await;
             let options = &this.workflow.nodes()[this.node].options;
             let span = this.tracer.as_ref().and_then(|tracer| tracer.span_of(&cx));
             let millis = |left: std::time::Duration| u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
@@ -169,7 +205,7 @@ impl RunAsync for RemoteBody {
             };
             let priority = options.priority.unwrap_or_else(|| cx.priority());
             let workflow = this.workflow.clone();
-            let queue = Arc::clone(&this.queue[priority as usize]);
+            let queue = Arc::clone(&streams[priority as usize]);
             this.dispatcher.call(CallRequest { queue, task, chain, workflow, cx }).await
         })
     }

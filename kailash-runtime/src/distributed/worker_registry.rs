@@ -1,6 +1,9 @@
 //! The list of live workers, which lets a driver reject a run that no worker can execute.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use kailash_core::{
     Error, ErrorKind, Retry,
@@ -13,13 +16,14 @@ use super::{
     broker::{Broker, streams},
     fleet::{CHANGES, WorkerInfo, list_workers},
     format::current_format,
+    worker::WorkerProfile,
 };
 use crate::{plan::RemoteNode, task};
 
 /// The time between refreshes when no change is announced, in ms. Must be less than the response timeout.
 const REFRESH_INTERVAL_MS: u64 = 5000;
 /// The delay before retrying an unreachable broker.
-const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The maximum number of workers that an error message lists.
 const MAX_LISTED_WORKERS: usize = 5;
 
@@ -77,6 +81,23 @@ impl WorkerRegistry {
         }
     }
 
+    /// Returns the queue of some workers that satisfy the `place` of `node`, and waits while there is none. Successive
+    /// values of `turn` spread the tasks over the workers.
+    pub(super) async fn placed_queue(&self, node: &RemoteNode, queue: &str, turn: usize) -> String {
+        loop {
+            let mut queues = Vec::new();
+            for worker in
+                self.0.locked().iter().filter(|worker| incompatibility(worker, node, queue).is_none())
+            {
+                queues.extend(profile_queue(worker, queue).map(|(name, _)| name.to_owned()));
+            }
+            if !queues.is_empty() {
+                return queues.swap_remove(turn % queues.len());
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
     /// Checks that every node has a worker that can run it. If there is no worker at all, the check passes and the
     /// nodes wait.
     ///
@@ -101,7 +122,7 @@ impl WorkerRegistry {
                 let error =
                     Error::new(ErrorKind::Unavailable, "worker.none_knows", message).with_retry(Retry::Never);
                 let error = error.with_hint(
-                    "start a worker that supports the node type, or use another queue; `kailash workers` lists the workers",
+                    "start a worker that supports the node type and satisfies its `place`, or use another queue; `kailash workers` lists the workers",
                 );
                 issues.push(Issue { node: Some(node.node.clone()), ..Issue::from_error(&error) });
             }
@@ -121,6 +142,12 @@ fn incompatibility(worker: &WorkerInfo, node: &RemoteNode, queue: &str) -> Optio
         let ours = current_format();
         return Some(format!("{name} runs another release: it reads tasks of format {theirs}, not {ours}"));
     }
+    if !node.place.is_empty() {
+        let (_, profile) = profile_queue(worker, queue).unwrap_or_default();
+        if let Some(broken) = node.place.iter().find_map(|rules| profile.broken_rule(rules)) {
+            return Some(format!("{name} {broken}"));
+        }
+    }
     match worker.types.get(node.type_name) {
         None => Some(format!("{name} does not support the type")),
         Some(version) if *version != node.version => {
@@ -128,4 +155,16 @@ fn incompatibility(worker: &WorkerInfo, node: &RemoteNode, queue: &str) -> Optio
         }
         Some(_) => None,
     }
+}
+
+/// Returns the name of the queue on which `worker` takes the placed tasks of `queue`, with the profile that it names.
+fn profile_queue<'w>(worker: &'w WorkerInfo, queue: &str) -> Option<(&'w str, WorkerProfile)> {
+    for served in &worker.queues {
+        if let Some((plain, profile)) = WorkerProfile::of_queue(&served.name)
+            && plain == queue
+        {
+            return Some((&served.name, profile));
+        }
+    }
+    None
 }

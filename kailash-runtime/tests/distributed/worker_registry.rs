@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use kailash_core::{ErrorKind, Registry, workflow::Params};
+use kailash_core::{ErrorKind, Registry, Services, WorkflowBuilder, from_value, value, workflow::Params};
 use kailash_runtime::{
-    DistributedRuntime, Fleet, RunError, Worker, WorkerSettings,
+    DistributedRuntime, Fleet, RunError, Worker, WorkerProfile, WorkerSettings,
     testing::{TestNode, TestWorkflow, one, registry},
 };
 use kailash_test_support::redis::RedisServer;
@@ -55,4 +55,49 @@ async fn run_is_rejected_until_a_suitable_worker_joins() {
     }
     wait_for_workers(0).await;
     assert_eq!(fleet.workers().await.expect("workers"), []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_run_only_on_workers_that_satisfy_their_place() {
+    let server = RedisServer::start();
+    let stop = CancellationToken::new();
+    let mut workers = JoinSet::new();
+    // The node type `Site` tells which worker has run it.
+    let registry_of = |site: &'static str| {
+        let mut registry = Registry::new();
+        registry.function("Site", move |_: Option<String>| site).expect("a new type").pure();
+        registry
+    };
+    for site in ["berlin", "paris"] {
+        let mut profile = WorkerProfile::default();
+        profile.labels.insert("site".to_owned(), site.to_owned());
+        let settings = WorkerSettings::default().with_profile(&profile).expect("a valid label");
+        let worker =
+            Worker::connect(&server.url(), settings, Arc::new(registry_of(site)), Services::default()).await;
+        workers.spawn(worker.expect("a worker").run(stop.clone()));
+    }
+    let runtime = DistributedRuntime::connect(&server.url(), Services::default()).await.expect("a driver");
+    while runtime.workers().len() != 2 {
+        tokio::task::yield_now().await;
+    }
+    // Without `place`, these two pure nodes would travel to one worker as a chain.
+    let run = async |second_site: &str| {
+        let at = |site: &str| from_value(&value!({"labels": {"site": site}})).expect("rules");
+        let mut builder = WorkflowBuilder::new("sites");
+        builder.add_node("Site", "first", ()).place("first", at("berlin"));
+        builder.add_node("Site", "second", ()).place("second", at(second_site)).connect("first", "second");
+        runtime
+            .execute_async(&builder.build(&registry_of("driver")).expect("a workflow"), Params::new())
+            .await
+    };
+
+    for _ in 0..10 {
+        let (results, _) = run("paris").await.expect("the run completes");
+        assert_eq!(results.get("first", "result"), Some(&value!("berlin")));
+        assert_eq!(results.get("second", "result"), Some(&value!("paris")));
+    }
+
+    let refusal = run("rome").await.expect_err("no worker is in Rome").to_string();
+    assert!(refusal.contains("lacks the label `site` = `rome`"), "{refusal}");
+    stop.cancel();
 }

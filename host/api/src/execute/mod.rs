@@ -1,6 +1,7 @@
 //! Handlers that execute a workflow: synchronously, in the background, or with an event stream.
 
 mod description;
+mod elsewhere;
 
 use axum::{
     extract::State,
@@ -14,8 +15,9 @@ use kailash_host_base::{
 };
 use kailash_host_runs::runs::{ExecutedRun, Request};
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
+use self::elsewhere::{RejectedRun, with_local_version};
 use crate::{
     access::Visibility::ByWorkflow,
     audit::{Audit, RunStarted},
@@ -54,7 +56,7 @@ fn routes() -> Vec<Route> {
 }
 
 /// When and how the host responds to an execute request.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(extend("default" = "sync"))]
 enum ExecuteMode {
@@ -125,6 +127,10 @@ async fn execute_any(
             caller.require_workflow(name)?;
             find_workflow(&app, name, body.version)?
         }
+        Some(document @ Value::Map(_)) if caller.is_forwarded_start => {
+            let workflow = app.0.host.workflows.build(document_of(document)?)?;
+            with_local_version(&app, workflow)
+        }
         Some(document @ Value::Map(_)) => {
             caller.require(Scope::Manage)?;
             if body.version.is_some() {
@@ -161,11 +167,28 @@ async fn execute(
     headers: ExecuteHeaders,
 ) -> Result<Response, Problem> {
     let inputs = body.inputs.unwrap_or_default();
-    let ExecuteHeaders { key, parent } = headers;
-    let key = key.map(|key| submit_key(caller, &workflow, version, &inputs, &key)).transpose()?;
+    let key =
+        headers.key.as_ref().map(|key| submit_key(caller, &workflow, version, &inputs, key)).transpose()?;
+    let rights = caller.input_rights(&app.0.config);
+    if let Err(rejection) = app.0.host.runs.check_place(&workflow) {
+        caller_params::params(&workflow, inputs.clone(), rights)?;
+        let run = RejectedRun {
+            workflow,
+            inputs,
+            mode: body.mode,
+            priority: body.priority,
+            headers,
+            key,
+            rejection,
+        };
+        // Boxed, so that the future of a request that stays here does not grow.
+        return run.forward(app, caller).boxed().await;
+    }
+
     // Check the inputs before the idempotency key is looked up: a caller must not get the result of a run that it may
     // not start.
-    let params = caller_params::params(&workflow, inputs, caller.input_rights(&app.0.config))?;
+    let params = caller_params::params(&workflow, inputs, rights)?;
+    let parent = headers.parent;
     let with_events = body.mode == ExecuteMode::Stream;
     let priority = body.priority;
     let request = Request { workflow, version, params, priority, key, listened: with_events, parent };

@@ -23,6 +23,9 @@ pub struct PlacementSection {
     pub cooldown_s: u64,
     /// Whether this host reports its CPU usage to placement and rollouts. Turn it off if all hosts share one machine.
     pub report_cpu: bool,
+    /// Whether a run that an API key of one host starts is forwarded to a member that satisfies its `place`. That member
+    /// then honours the key for runs, so it needs the setting too. Keys of the cluster need no setting.
+    pub forward_host_keys: bool,
 }
 
 impl Default for PlacementSection {
@@ -34,6 +37,7 @@ impl Default for PlacementSection {
             hold_s: hold.as_secs(),
             cooldown_s: cooldown.as_secs(),
             report_cpu: true,
+            forward_host_keys: false,
         }
     }
 }

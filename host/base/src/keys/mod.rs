@@ -57,6 +57,31 @@ pub struct Key {
     hash: String,
 }
 
+/// The rights of a key that only one member of a cluster has, as that member describes them to another.
+#[doc(hidden)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GuestKey {
+    id: String,
+    name: String,
+    scopes: Scopes,
+    created: Timestamp,
+    restrictions: Restrictions,
+}
+
+impl From<&Key> for GuestKey {
+    fn from(key: &Key) -> Self {
+        let Key { id, name, scopes, created, restrictions, hash: _ } = key.clone();
+        Self { id, name, scopes, created, restrictions }
+    }
+}
+
+/// The key has no secret, so no token matches it.
+impl From<GuestKey> for Key {
+    fn from(GuestKey { id, name, scopes, created, restrictions }: GuestKey) -> Self {
+        Self { id, name, scopes, created, restrictions, hash: String::new() }
+    }
+}
+
 impl Key {
     /// Returns a key without scopes or a secret, which counts runs against the limits of the key `id`.
     #[doc(hidden)]

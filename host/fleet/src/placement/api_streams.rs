@@ -1,4 +1,4 @@
-//! Opens and accepts the streams on which a member passes a request about a run to the member that has it.
+//! Opens and accepts the streams on which a member passes a request about a run to another member.
 
 use std::{
     net::IpAddr,
@@ -8,6 +8,7 @@ use std::{
 
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use kailash_core::{Result, RunId, Text, locks::MutexExt};
+use kailash_host_base::keys::GuestKey;
 use kailash_runtime::LinkTransport;
 use serde::{Deserialize, Serialize};
 
@@ -18,15 +19,39 @@ use super::{
 };
 
 /// How long a member may take to say whether it has the run.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The run that a client asks for, and who that client is.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RunLookup {
     /// The run.
     pub run: RunId,
+    /// The fields of a [`ForwardedClient`]. They are not nested, because earlier releases read them here.
+    key: Option<String>,
+    address: IpAddr,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    guest: Option<GuestKey>,
+}
+
+impl RunLookup {
+    /// Creates the question of `client` for `run`.
+    pub fn new(run: RunId, ForwardedClient { key, guest, address }: ForwardedClient) -> Self {
+        Self { run, key, address, guest }
+    }
+
+    /// Returns who asks.
+    pub fn client(&self) -> ForwardedClient {
+        ForwardedClient { key: self.key.clone(), guest: self.guest.clone(), address: self.address }
+    }
+}
+
+/// A client that another member has authenticated.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ForwardedClient {
     /// The fingerprint of the client's API key.
     pub key: Option<String>,
+    /// The rights of that key, if it is one of that member alone, which forwards such keys.
+    pub guest: Option<GuestKey>,
     /// The address of the client.
     pub address: IpAddr,
 }
@@ -38,6 +63,9 @@ pub type StreamHandler = Box<dyn FnOnce(Box<dyn LinkTransport>) -> BoxFuture<'st
 pub trait RunApi: Send + Sync {
     /// Returns `None` unless this host has the run, and would admit the client.
     fn accept(&self, lookup: &RunLookup) -> Option<StreamHandler>;
+
+    /// Returns the handler for a request that starts a run. Returns `None` unless this host would admit the client.
+    fn accept_start(&self, client: &ForwardedClient) -> Option<StreamHandler>;
 }
 
 impl Placement {
@@ -75,8 +103,13 @@ impl Placement {
 pub(super) struct RunApiEndpoint(Mutex<Option<Weak<dyn RunApi>>>);
 
 impl RunApiEndpoint {
-    pub(super) async fn serve(&self, lookup: &RunLookup, mut stream: PeerStream) -> Result<()> {
-        let handler = self.0.locked().as_ref().and_then(Weak::upgrade).and_then(|api| api.accept(lookup));
+    /// Serves HTTP on `stream` if `accept` returns a handler.
+    pub(super) async fn serve(
+        &self,
+        mut stream: PeerStream,
+        accept: impl FnOnce(&dyn RunApi) -> Option<StreamHandler>,
+    ) -> Result<()> {
+        let handler = self.0.locked().as_ref().and_then(Weak::upgrade).and_then(|api| accept(&*api));
         send_reply(&mut stream, &Ok(handler.is_some())).await?;
         if let Some(handler) = handler {
             handler(stream).await;

@@ -6,7 +6,11 @@ use kailash_core::{Map, Text};
 use kailash_edge::orchestration::{Failure, PartId, Workload};
 use serde::{Deserialize, Serialize};
 
-use super::{api_streams::RunLookup, files::FilesRequest, runs::RunMoveRequest};
+use super::{
+    api_streams::{ForwardedClient, RunLookup},
+    files::FilesRequest,
+    runs::RunMoveRequest,
+};
 use crate::rollout_reports::ReportRequest;
 
 /// The first message on a stream. The reply is a `Result<T, Failure>`, after which some streams stay open.
@@ -44,6 +48,8 @@ pub(super) enum StreamRequest {
     HasFlow(Text),
     /// Returns whether the host has a run, and if so continues with HTTP.
     RunApi(RunLookup),
+    /// Returns whether the host admits a client that wants to start a run, and if so continues with HTTP.
+    StartApi(ForwardedClient),
 }
 
 /// What the owner of a part reports about it.

@@ -131,7 +131,10 @@ impl StreamServer {
             StreamRequest::Files(request) => self.workloads.files.serve(request, stream).await,
             StreamRequest::Run(request) => self.workloads.runs.serve(request, stream).await,
             StreamRequest::Functions => self.functions.serve(stream).await,
-            StreamRequest::RunApi(lookup) => self.run_api.serve(&lookup, stream).await,
+            StreamRequest::RunApi(lookup) => self.run_api.serve(stream, |api| api.accept(&lookup)).await,
+            StreamRequest::StartApi(client) => {
+                self.run_api.serve(stream, |api| api.accept_start(&client)).await
+            }
             StreamRequest::Data => serve_data(&self.data, peer, stream).await,
             StreamRequest::Rollouts(request) => self.rollouts.serve(request, stream).await,
         }

@@ -118,7 +118,7 @@ pub use self::{
     metrics::RunMetrics,
     origin::{RunOccasion, RunOrigin, Submitter},
     outcome::RunOutcome,
-    place::RunHosts,
+    place::{RunHosts, satisfies_place},
     result_store::ResultStore,
     resume::flatten_error,
     retry::RetryRequest,

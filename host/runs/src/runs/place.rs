@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use kailash_core::{Error, ErrorKind, Result, Retry, Workflow, workflow::PlaceRules};
+use kailash_core::{Error, ErrorKind, Result, Retry, Text, Workflow, workflow::PlaceRules};
 use kailash_edge::{
     coordination::Coordinator,
     data::DataPeers,
@@ -11,24 +11,72 @@ use kailash_edge::{
     placement::{Candidate, PlacementRequest, explain},
 };
 use kailash_host_base::config::RuntimeName;
+use kailash_runtime::Runtime;
 
 /// What a member of a cluster checks the rules under `place` against.
 pub struct RunHosts {
-    executor: HostProfile,
+    profile: HostProfile,
+    /// The runtime, if it sends nodes to workers.
+    driver: Option<Arc<dyn Runtime>>,
     members: Arc<dyn DataPeers>,
 }
 
 impl RunHosts {
     /// Describes where the runs of a host with `profile` and `runtime` execute.
-    pub fn new(profile: &HostProfile, runtime: RuntimeName, members: Arc<dyn DataPeers>) -> Self {
-        let mut executor = HostProfile::default();
-        match runtime {
-            // Workers publish no profile, so they satisfy no hard rule.
-            RuntimeName::Distributed => executor.id = format!("{} (workers)", profile.id).into(),
-            _ => executor = profile.clone(),
+    pub fn new(
+        profile: &HostProfile,
+        name: RuntimeName,
+        runtime: &Arc<dyn Runtime>,
+        members: Arc<dyn DataPeers>,
+    ) -> Self {
+        let mut driver = None;
+        if name == RuntimeName::Distributed {
+            driver = Some(Arc::clone(runtime));
         }
-        Self { executor, members }
+        Self { profile: profile.clone(), driver, members }
     }
+
+    /// Checks the part of each node's rules that falls to this host, if workers run the nodes in `remote`.
+    fn check_driver(&self, workflow: &Workflow, remote: &[(u64, Text)]) -> Result<()> {
+        for node in workflow.nodes() {
+            if let Some(section) = &workflow.document().place {
+                let rules = PlaceRules::of_node(section, &node.id);
+                let is_remote = remote.contains(&(workflow.number(), node.id.clone()));
+                let checked = if is_remote {
+                    self.check_remote_node(workflow, &rules)
+                } else {
+                    check_host(&self.profile, workflow, rules)
+                };
+                checked.map_err(|error| error.at(format!("place.{}", node.id)))?;
+            }
+            if let Some(scope) = node.config.scope() {
+                self.check_driver(&scope.workflow, remote)
+                    .map_err(|error| error.at(format!("nodes.{}", node.id)))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The runtime chooses the worker. But all data of the node passes through this host, so it must be in the zones.
+    fn check_remote_node(&self, workflow: &Workflow, rules: &PlaceRules) -> Result<()> {
+        let mut zones = PlaceRules::default();
+        zones.zones.clone_from(&rules.zones);
+        check_host(&self.profile, workflow, zones)?;
+
+        // Workers announce no id and no resources, so none of them satisfies such a rule.
+        let mut workers = HostProfile::default();
+        workers.id = format!("{} (workers)", self.profile.id).into();
+        let mut unannounced = PlaceRules::default();
+        unannounced.hosts.clone_from(&rules.hosts);
+        unannounced.resources.clone_from(&rules.resources);
+        unannounced.gpu_types.clone_from(&rules.gpu_types);
+        check_host(&workers, workflow, unannounced)
+    }
+}
+
+/// Returns whether a host with `profile` satisfies the hard rules of all nodes of `workflow`, nested ones too.
+pub fn satisfies_place(profile: &HostProfile, workflow: &Workflow) -> bool {
+    check_rules(workflow, &mut |rules| check_host(profile, workflow, rules.clone())).is_ok()
 }
 
 /// Checks the rules under `place` before a run starts or resumes.
@@ -47,9 +95,12 @@ impl PlaceCheck {
     pub(super) fn check_executor(&self, workflow: &Workflow) -> Result<()> {
         let Some(hosts) = &self.hosts else { return Ok(()) };
         let hint = "send the request to a host that satisfies the rules of all nodes; `kailash place hosts` lists the hosts";
-        check_rules(workflow, &mut |rules| {
-            check_host(&hosts.executor, workflow, rules.clone()).map_err(|error| error.with_hint(hint))
-        })
+        let checked = match &hosts.driver {
+            // A workflow that cannot be planned is refused later, with all of its issues.
+            Some(driver) => hosts.check_driver(workflow, &driver.remote_nodes(workflow).unwrap_or_default()),
+            None => check_rules(workflow, &mut |rules| check_host(&hosts.profile, workflow, rules.clone())),
+        };
+        checked.map_err(|error| error.with_hint(hint))
     }
 
     /// Checks that the journal of a new run of `workflow` reaches no member outside its zones.

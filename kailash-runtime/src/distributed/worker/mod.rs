@@ -14,6 +14,7 @@ mod fetch;
 mod heartbeat;
 mod lease_renewal;
 mod priority_picker;
+mod profile;
 mod queue;
 mod reclaim;
 mod reply_sender;
@@ -34,6 +35,7 @@ use self::{
     stats::QueueCounters,
 };
 pub use self::{
+    profile::WorkerProfile,
     settings::{Queue, WorkerSettings},
     stats::{QueueWork, WorkerStats},
 };

@@ -10,7 +10,7 @@ use kailash_core::{exec::Priority, locks::MutexExt};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::Queue;
+use super::{Queue, profile::without_profile};
 use crate::distributed::{broker::Broker, wire::TaskMessage};
 
 /// The amount of work to prefetch, estimated from the duration of recent tasks.
@@ -85,7 +85,7 @@ impl WorkerQueue {
     pub(super) fn new(broker: &Broker, queue: &Queue) -> Self {
         Self {
             streams: broker.streams(&queue.name),
-            limit_key: broker.limit_key(&queue.name),
+            limit_key: broker.limit_key(without_profile(&queue.name)),
             concurrency: queue.concurrency,
             state: Mutex::new(State {
                 waiting: VecDeque::new(),

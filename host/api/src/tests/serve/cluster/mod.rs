@@ -1,6 +1,7 @@
 //! Tests of a cluster of hosts on loopback.
 
 mod api;
+mod forwarding;
 mod lifecycle;
 mod nodes;
 mod one_address;

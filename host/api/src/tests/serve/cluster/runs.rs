@@ -293,8 +293,8 @@ async fn run_starts_and_resumes_only_on_a_host_that_satisfies_its_rules() {
     let run = hosts[0].start_stored_run(&workflow).await;
     for workflow in [&workflow, &single_node("Workflow", &json!({"workflow": workflow}))] {
         let body = json!({"workflow": workflow, "mode": "async"});
-        let (_, refusal) = hosts[1].call(Method::POST, "/execute", body).await;
-        assert_eq!(refusal["code"], "place.rejected", "{refusal}");
+        let (status, forwarded) = hosts[1].call(Method::POST, "/execute", body).await;
+        assert_eq!(status, StatusCode::ACCEPTED, "{forwarded}");
     }
 
     let path = format!("/runs/{run}/signal");
