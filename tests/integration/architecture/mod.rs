@@ -22,6 +22,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("base2histogram", &[]),
     ("first-run", &["kailash"]),
     ("kailash-benches", &["kailash", "kailash-core", "kailash-functions", "kailash-sync"]),
+    ("guide-blocks", &["kailash"]),
     ("released-api", &["kailash"]),
     ("kailash-core", &[]),
     ("kailash-derive", &[]),

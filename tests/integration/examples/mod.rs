@@ -144,6 +144,18 @@ fn rust_examples_run() {
 }
 
 #[test]
+fn edge_cluster_tells_its_story() {
+    let output = Command::new(program("edge_cluster")).output().expect("it starts");
+
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(text.lines().count(), 7, "{text}");
+    assert!(text.contains("raises an alert: "), "{text}");
+    assert!(text.contains(r#"warms the workflows ["report"]"#), "{text}");
+    assert!(text.ends_with("no count is lost or repeated\n"), "{text}");
+}
+
+#[test]
 fn peak_service_answers_requests_and_has_at_most_45_lines() {
     assert!(repository::read("examples/peak_service.rs").lines().count() <= 45);
     let address = reserve_address();

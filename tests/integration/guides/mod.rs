@@ -4,12 +4,13 @@
 //! folder; with `exit=N` it must exit with that code. A following ```` ```text ```` block is its expected output, in
 //! which a line `...` matches any lines. With `varies`, ids, times and other words with digits are not compared.
 //! Exported variables `KAILASH_*` and background processes last until the end of the page.
-//! Rust blocks are doc tests of the library.
+//! Rust blocks are doc tests of the crate in `tests/checks/guide_blocks`.
 
 #![expect(clippy::expect_used, clippy::print_stdout, reason = "a test panics if its setup fails")]
 
 mod formats;
 mod links;
+mod rust_blocks;
 
 use std::{
     os::unix::process::CommandExt,
@@ -179,6 +180,11 @@ guides! {
         cli_works_as_written: "cli.md";
         cluster_guarantees_works_as_written: "cluster-guarantees.md";
         cluster_state_works_as_written: "cluster-state.md";
+        coming_from_codomyrmex_works_as_written: "coming-from-codomyrmex.md";
+        coming_from_edgeflow_works_as_written: "coming-from-edgeflow.md";
+        coming_from_flowmason_works_as_written: "coming-from-flowmason.md";
+        coming_from_kailash_sdk_works_as_written: "coming-from-kailash-sdk.md";
+        coming_from_reflow_works_as_written: "coming-from-reflow.md";
         configuration_works_as_written: "configuration.md";
         confinement_works_as_written: "confinement.md";
         containers_works_as_written: "containers.md";
@@ -191,6 +197,7 @@ guides! {
         durability_works_as_written: "durability.md";
         edge_data_works_as_written: "edge-data.md";
         edge_models_works_as_written: "edge-models.md";
+        edge_nodes_works_as_written: "edge-nodes.md";
         error_codes_works_as_written: "error-codes.md";
         expression_reference_works_as_written: "expression-reference.md";
         expressions_works_as_written: "expressions.md";

@@ -63,7 +63,7 @@ with subprocess.Popen([program, "flow", "run", "flow.yaml"], cwd=folder) as flow
 (folder / "times.csv").touch()
 expected = {
     "kind": "series",
-    "formats": {"series-state": "1.0", "monitor-detectors": "1.0"},
+    "formats": {"series-state": "1.1", "monitor-detectors": "1.1"},
     # Too few for a new detector or a new forecast. The dismissed alarm excuses the first unusual value.
     "appended": {"ovens.jsonl": readings(*range(300, 360)), "meter.jsonl": readings(1440)},
     "written": {"alarms.csv": "celsius\n120\n400\n", "times.csv": "time\n2026-03-02T04:59:00Z\n"},

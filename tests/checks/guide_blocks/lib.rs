@@ -1,0 +1,51 @@
+//! The Rust blocks of the manual, as doc tests. They run in this folder, which has the files that they read.
+
+#![cfg(doctest)]
+
+#[cfg(feature = "edge")]
+#[doc = include_str!("../../../README.md")]
+mod readme {}
+
+#[cfg(feature = "edge")]
+#[doc = include_str!("../../../guides/coming-from-codomyrmex.md")]
+mod coming_from_codomyrmex {}
+
+#[cfg(feature = "edge")]
+#[doc = include_str!("../../../guides/coming-from-kailash-sdk.md")]
+mod coming_from_kailash_sdk {}
+
+#[doc = include_str!("../../../guides/confinement.md")]
+mod confinement {}
+
+#[cfg(feature = "cli")]
+#[doc = include_str!("../../../guides/custom-tool.md")]
+mod custom_tool {}
+
+#[cfg(all(feature = "edge", feature = "sql"))]
+#[doc = include_str!("../../../guides/edge-models.md")]
+mod edge_models {}
+
+#[cfg(feature = "serve")]
+#[doc = include_str!("../../../guides/edge-nodes.md")]
+mod edge_nodes {}
+
+#[cfg(feature = "edge")]
+#[doc = include_str!("../../../guides/functions-library.md")]
+mod functions_library {}
+
+#[doc = include_str!("../../../guides/getting-started.md")]
+mod getting_started {}
+
+#[cfg(feature = "http")]
+#[doc = include_str!("../../../guides/language-models.md")]
+mod language_models {}
+
+#[doc = include_str!("../../../guides/library.md")]
+mod library {}
+
+#[cfg(feature = "testing")]
+#[doc = include_str!("../../../guides/testing.md")]
+mod testing {}
+
+#[doc = include_str!("../../../guides/writing-a-node.md")]
+mod writing_a_node {}
