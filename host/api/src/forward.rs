@@ -3,7 +3,7 @@
 //! The token stays here. That member admits the client only if it has the same key, or if both members have
 //! `placement.forward_host_keys`, and applies its own checks.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     Extension, Router,
@@ -110,7 +110,8 @@ pub(crate) async fn open(
         Ok(stream) => Ok(Some(stream)),
         Err(silent) if silent.is_empty() => Ok(None),
         Err(_) => {
-            let error = Error::missing("run.unknown", format!("there is no run {run}"));
+            let error = Error::missing("run.unknown", format!("no member that answers has the run {run}"))
+                .with_retry(Retry::After(Duration::from_secs(1)));
             Err(error.with_hint("a member of the cluster does not answer, and may have it").into())
         }
     }
@@ -121,17 +122,16 @@ pub(crate) async fn send(
     stream: Box<dyn LinkTransport>,
     caller: &Caller,
     mut request: Request,
-) -> Result<Response, Problem> {
+) -> Result<Response, hyper::Error> {
     let headers = request.headers_mut();
     for name in ["authorization", "x-api-key", "origin"] {
         headers.remove(name);
     }
     headers.insert(header::HOST, HeaderValue::from_static("localhost"));
-    let (mut sender, connection) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(|error| broken(&error))?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // The task ends with the response, which reports its errors.
     task::spawn(connection.map(drop));
-    let response = sender.send_request(request).await.map_err(|error| broken(&error))?;
+    let response = sender.send_request(request).await?;
     let in_use = caller.connection.hold();
     Ok(response.map(|body| {
         Body::new(body.map_frame(move |frame| {
@@ -142,7 +142,8 @@ pub(crate) async fn send(
     }))
 }
 
-fn broken(cause: &hyper::Error) -> Problem {
+/// Returns the problem of a request about a run whose stream has failed.
+pub(crate) fn broken(cause: &hyper::Error) -> Problem {
     let message = format!("the member that has the run does not answer: {cause}");
     Error::new(ErrorKind::Unavailable, "place.unreachable", message).with_retry(Retry::Now).into()
 }

@@ -92,7 +92,10 @@ async fn admit(
         if let Some(run) = forward::foreign_run(host, &caller, &request)
             && let Some(stream) = forward::open(host, &caller, run).boxed().await?
         {
-            return forward::send(stream, &caller, request).boxed().await;
+            return forward::send(stream, &caller, request)
+                .boxed()
+                .await
+                .map_err(|cause| forward::broken(&cause));
         }
         audited = route.and_then(|route| AuditedRequest::start(&host.audit, &caller, route.audit, &request));
         sees_all_names = !caller.has_workflow_list();

@@ -140,6 +140,29 @@ async fn every_member_copies_the_code_of_a_placed_python_node() {
 }
 
 #[tokio::test]
+async fn forwarded_run_is_awaited_and_its_loss_invites_no_repetition() {
+    let mut cluster = ThreeHosts::start().await;
+    let on_third = |name: &str, node: Value| json!({"format": "2.0", "name": name, "place": {"*": {"hosts": "edge-3"}}, "nodes": {"only": node}});
+    let pause = json!({"type": "SignalWait", "config": {"signal_name": "go"}});
+    let waiting = cluster.api.post("/execute", json!({"workflow": on_third("pause", pause)})).await;
+    let run = waiting["run_id"].as_str().unwrap();
+    cluster.succeed(&format!("runs signal {run} go"));
+    cluster.succeed(&format!("runs wait {run}"));
+
+    // The member dies while its run waits for this server.
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let call = json!({"workflow": on_third("call", json!({"type": "HTTPRequest", "config": {"url": url}}))});
+    let kill = async {
+        let _connection = silent.accept().await.unwrap();
+        cluster.processes[2].kill().await;
+    };
+    let ((_, problem), ()) = tokio::join!(cluster.api.send(Method::POST, "/execute", Some(call)), kill);
+    assert_eq!(problem["code"], "place.interrupted", "{problem}");
+    assert_eq!(problem["retry"], "never");
+}
+
+#[tokio::test]
 async fn placement_is_explained_before_and_after_a_deployment() {
     let cluster = ThreeHosts::start().await;
     let hosts = cluster.succeed("place hosts").out;

@@ -275,9 +275,9 @@ fn struct_is_refused_where_a_field_is_set_too() {
 #[test]
 fn lists_of_other_items_are_reported_when_the_workflow_is_built() -> Result<()> {
     let numbers = Graph::new("lists").function("Numbers", || vec![1.5]);
-    let issues = numbers.then_fn("Join", |words: Vec<String>| words.concat()).build().unwrap_err();
+    let issues = numbers.then_fn("Glue", |words: Vec<String>| words.concat()).build().unwrap_err();
     assert!(
-        issues.to_string().contains("returns a list of number, but `Join` takes a list of text"),
+        issues.to_string().contains("returns a list of number, but `Glue` takes a list of text"),
         "{issues}"
     );
 

@@ -19,6 +19,7 @@ struct ProblemDetails {
     code: String,
     detail: String,
     hint: Option<String>,
+    retry: Option<String>,
     #[serde(default)]
     issues: Vec<ProblemIssue>,
 }
@@ -81,6 +82,8 @@ impl ClientError {
         let Ok(problem) = serde_json::from_slice::<ProblemDetails>(body) else {
             return Self { transient, ..Self::not_a_host(url, &format!("it responded with {status}")) };
         };
+        // The run may be on a member of the cluster that is restarting.
+        let is_out_of_reach = problem.code == "run.unknown" && problem.retry.as_deref() == Some("after");
         let message = problem.message();
         let hint = match status {
             StatusCode::UNAUTHORIZED => Some(
@@ -91,7 +94,7 @@ impl ClientError {
             _ => problem.hint,
         };
         let issue = Issue::error(&problem.code, message);
-        Self::new(hint.into_iter().fold(issue, Issue::hint), transient)
+        Self::new(hint.into_iter().fold(issue, Issue::hint), transient || is_out_of_reach)
     }
 
     /// Converts the error to an issue, whose kind is `Unavailable` if the error is transient.

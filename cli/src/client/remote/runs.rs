@@ -28,17 +28,22 @@ impl HostClient {
         Ok(self.get_json::<RunPage<RunOverview>>("runs", &query).await?.runs)
     }
 
-    /// Fetches one run. Uses the list route, because the route of a single run also returns all its outputs.
+    /// Fetches one run. Tries the list route first, because the route of a single run also returns all its outputs.
     pub(crate) async fn run_entry(&self, run: RunId) -> Result<RunOverview, ClientError> {
         let next_id = RunId::from_u128(u128::from_be_bytes(*run.as_bytes()).saturating_add(1));
         let query = [("before", next_id.to_string()), ("limit", "1".to_owned())];
-        let found = self
-            .get_json::<RunPage<RunOverview>>("runs", &query)
-            .await?
-            .runs
-            .pop()
-            .filter(|entry| entry.run_id == run);
-        found.ok_or_else(|| unknown_run(&run.to_string()))
+        let mut page: RunPage<RunOverview> = self.get_json("runs", &query).await?;
+        if let Some(entry) = page.runs.pop_if(|entry| entry.run_id == run) {
+            return Ok(entry);
+        }
+
+        // The list has only the runs of this host. It passes a request about one run to the member that has it.
+        match self.get_json(&format!("runs/{run}"), &[]).await {
+            Err(error) if error.issue.code == "run.unknown" && !error.transient => {
+                Err(unknown_run(&run.to_string()))
+            }
+            answer => answer,
+        }
     }
 
     /// Looks up a run by its id, a prefix or suffix of the id, or `last`.

@@ -4,7 +4,9 @@
 //! registered it.
 
 use axum::{body::Body, extract::Request, http::header::CONTENT_TYPE, response::Response};
-use kailash_core::{Error, Map, Workflow, exec::Priority, format, to_value, value, workflow::Dialect};
+use kailash_core::{
+    Error, ErrorKind, Map, Retry, Workflow, exec::Priority, format, to_value, value, workflow::Dialect,
+};
 use kailash_host_base::config::JournalStorage;
 use kailash_host_runs::runs::SubmitKey;
 
@@ -14,6 +16,8 @@ use crate::{caller::Caller, forward, problem::Problem, state::App, submit::Execu
 /// A request that has passed the checks of its caller, and that this host may not execute.
 pub(super) struct RejectedRun {
     pub(super) workflow: Workflow,
+    /// The version that this host has registered; 0 for an inline document.
+    pub(super) version: u32,
     pub(super) inputs: Map,
     pub(super) mode: ExecuteMode,
     pub(super) priority: Priority,
@@ -41,17 +45,21 @@ impl RejectedRun {
         // With the journals in the cluster, every member knows every idempotency key.
         let key = self.key.filter(|_| host.config.journal.place != JournalStorage::Cluster);
         let client = forward::client_of(host, caller);
-        let Some(stream) = host.placement.open_start_api(&self.workflow, client, key).await? else {
+        let Some((member, stream)) = host.placement.open_start_api(&self.workflow, client, key).await? else {
             let hint = "no other member both satisfies the rules of all nodes and admits this caller; \
                         `kailash place hosts` lists the hosts";
             return Err(self.rejection.with_hint(hint).into());
         };
-        forward::send(stream, caller, self.into_request()?).await
+
+        let has_key = self.key.is_some();
+        let response = forward::send(stream, caller, self.into_request()?).await;
+        response.map_err(|cause| interrupted(&member, &cause, has_key).into())
     }
 
     fn into_request(self) -> Result<Request, Error> {
         let body = value!({
             "workflow": format::write(self.workflow.document(), Dialect::Own)?,
+            "version": self.version,
             "inputs": self.inputs,
             "mode": to_value(&self.mode)?,
             "priority": self.priority.as_str(),
@@ -66,6 +74,21 @@ impl RejectedRun {
         }
         request.body(Body::from(body.to_json()?)).map_err(|error| Error::internal(error.to_string()))
     }
+}
+
+/// Returns the error for a request that `member` may have received, but has not answered.
+fn interrupted(member: &str, cause: &hyper::Error, has_key: bool) -> Error {
+    let message = format!("`{member}` may have started the run, but has not answered: {cause}");
+    let error = Error::new(ErrorKind::Unavailable, "place.interrupted", message);
+    if has_key {
+        return error.with_retry(Retry::Now).with_hint("repeat the request with the same idempotency key");
+    }
+
+    let hint = format!(
+        "a run that has started continues when `{member}` is back, so look at its runs before you repeat the \
+         request; with an `Idempotency-Key`, a repetition is always safe"
+    );
+    error.with_retry(Retry::Never).with_hint(hint)
 }
 
 /// Returns `workflow` with the number of its version here, or with 0 if it is not the newest registered one.

@@ -167,13 +167,19 @@ async fn execute(
     headers: ExecuteHeaders,
 ) -> Result<Response, Problem> {
     let inputs = body.inputs.unwrap_or_default();
-    let key =
-        headers.key.as_ref().map(|key| submit_key(caller, &workflow, version, &inputs, key)).transpose()?;
+    // A key outlasts new versions of a registered workflow, also if only the member that forwards has registered it.
+    let asked_version = if caller.is_forwarded_start { body.version.unwrap_or(0) } else { version };
+    let key = match &headers.key {
+        Some(key) => Some(submit_key(caller, &workflow, asked_version, &inputs, key)?),
+        None => None,
+    };
+
     let rights = caller.input_rights(&app.0.config);
     if let Err(rejection) = app.0.host.runs.check_place(&workflow) {
         caller_params::params(&workflow, inputs.clone(), rights)?;
         let run = RejectedRun {
             workflow,
+            version,
             inputs,
             mode: body.mode,
             priority: body.priority,

@@ -118,7 +118,7 @@ impl FunctionBody for PythonFunction {
     }
 }
 
-/// Loads the module in a new worker while the timeout of the call stands still.
+/// Loads the module in a new worker while the timeout of the call is paused.
 struct ModuleLoad<'a> {
     function: &'a PythonFunction,
     call: &'a CallContext<'a>,

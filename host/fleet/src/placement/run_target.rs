@@ -18,7 +18,7 @@ use super::{
 
 impl Placement {
     /// Opens a stream to the API of the best member that satisfies the `place` of `workflow` and admits `client`.
-    /// Returns `None` if there is no such member.
+    /// Returns its id with the stream, or `None` if there is no such member.
     ///
     /// Pass `key` if only the member that has started a run knows its idempotency key. Each request with that key then
     /// goes to the same member, or fails.
@@ -31,7 +31,7 @@ impl Placement {
         workflow: &Workflow,
         client: ForwardedClient,
         key: Option<SubmitKey>,
-    ) -> Result<Option<Box<dyn LinkTransport>>> {
+    ) -> Result<Option<(Text, Box<dyn LinkTransport>)>> {
         let cluster = self.0.cluster()?;
         let mut eligible = candidates(&cluster.view());
         eligible.retain(|host| host.profile.id != cluster.host && satisfies_place(&host.profile, workflow));
@@ -54,7 +54,7 @@ impl Placement {
         let request = StreamRequest::StartApi(client);
         for member in members {
             match cluster.peers.open::<bool>(&member, &request, OPEN_TIMEOUT).await {
-                Ok((true, stream)) => return Ok(Some(stream)),
+                Ok((true, stream)) => return Ok(Some((member, stream))),
                 Ok((false, _)) => {}
                 // That member may have started the run already, so no other may start it.
                 Err(error) if key.is_some() => return Err(error),

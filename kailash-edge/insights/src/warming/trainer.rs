@@ -73,6 +73,7 @@ impl ModelTrainer {
     }
 
     /// Starts the models again from `prior`. The observed idle times stay.
+    #[cfg(feature = "learn-prior")]
     pub(super) fn replace_prior(&mut self, prior: &Prior, tuning: &Tuning) {
         let pool = IdleTimePool::resume(self.pool.levels.clone(), tuning, prior);
         let fresh = Self::resume(self.since, pool, prior.weights, &prior.precision, tuning);

@@ -31,7 +31,7 @@ class ProvidedModules:
     def find_spec(self, name: str, _path: Any = None, _target: Any = None) -> importlib.machinery.ModuleSpec | None:
         # A package of the user with the same name must not get submodules from here.
         parent = sys.modules.get(name.rpartition(".")[0])
-        if name not in self.modules or (parent is not None and parent.__loader__ is not self):
+        if name not in self.modules or (parent is not None and cast(Any, parent.__loader__) is not self):
             return None
         return importlib.machinery.ModuleSpec(name, cast(Any, self), is_package=True)
 

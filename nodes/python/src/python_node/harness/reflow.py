@@ -1,6 +1,6 @@
 """The names that files written for REFlow import, so that their functions load without that package.
 
-The document does the wiring. The stages here accept REFlow's calls, because many files make them when they are imported.
+The document does the wiring. The stages here accept REFlow's calls, because many files make them on import.
 """
 
 from __future__ import annotations

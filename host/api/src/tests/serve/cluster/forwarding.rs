@@ -81,6 +81,10 @@ async fn run_goes_to_a_member_that_satisfies_its_rules() {
     entry.post("/workflows", doubling("either", &json!({"hosts": ["edge-2", "edge-3"]}))).await;
     let first = execute_once(&members[0], "order-7").await;
     assert_eq!(execute_once(&members[0], "order-7").await["run_id"], first["run_id"]);
+    let mut changed = doubling("either", &json!({"hosts": ["edge-2", "edge-3"]}));
+    changed["nodes"]["double"]["config"]["expression"] = "x + x".into();
+    entry.post("/workflows", changed).await;
+    assert_eq!(execute_once(&members[0], "order-7").await["run_id"], first["run_id"], "after a new version");
     let owner = owners(&members, &first)[0];
     let mut members = members;
     members.remove(owner).stop_host().await;
@@ -99,7 +103,7 @@ async fn key_of_the_cluster_is_forwarded_with_its_limits_and_that_of_a_host_is_n
         entry.post("/workflows", doubling(name, &json!({"hosts": "edge-2"}))).await;
     }
     let restrictions = json!({"workflows": ["shop"], "hide_outputs": true});
-    let key = json!({"name": "shop", "scopes": "execute", "restrictions": restrictions});
+    let key = json!({"name": "shop", "scopes": "read,execute", "restrictions": restrictions});
     let token = entry.post("/cluster/keys", key).await["token"].take();
     let shop = entry.with_key(token.as_str().unwrap());
     let request = || Some(json!({"inputs": {"x": 21}}));
@@ -108,7 +112,9 @@ async fn key_of_the_cluster_is_forwarded_with_its_limits_and_that_of_a_host_is_n
     let (_, response) =
         Wait::new("the other member has the key").value(execute, |(status, _)| *status == 200).await;
     assert_eq!(owners(&members, &response), [1]);
-    assert_eq!(response["outputs"], Json::Null, "{response}");
+    let (status, run) = shop.get(&format!("/runs/{}", response["run_id"].as_str().unwrap())).await;
+    assert_eq!(status, 200, "{run}");
+    assert!(!run.to_string().contains("doubled"), "{run}");
     assert_eq!(shop.send(Method::POST, "/workflows/other/execute", request()).await.0, 403);
     assert_eq!(shop.send(Method::POST, "/execute", Some(waiting_on("edge-2"))).await.0, 403);
 

@@ -160,6 +160,7 @@ async fn any_member_answers_for_a_run_if_its_host_has_the_same_key() {
     first.stop_host().await;
     let (status, problem) = other.get(&run).await;
     assert!(status == 404 && problem["hint"].as_str().unwrap().contains("does not answer"), "{problem}");
+    assert_eq!(problem["retry"], "after");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -293,7 +293,10 @@ async fn run_starts_and_resumes_only_on_a_host_that_satisfies_its_rules() {
     let run = hosts[0].start_stored_run(&workflow).await;
     for workflow in [&workflow, &single_node("Workflow", &json!({"workflow": workflow}))] {
         let body = json!({"workflow": workflow, "mode": "async"});
-        let (status, forwarded) = hosts[1].call(Method::POST, "/execute", body).await;
+        let execute = async || hosts[1].call(Method::POST, "/execute", body.clone()).await;
+        let is_decided = |(status, _): &(StatusCode, _)| *status != StatusCode::SERVICE_UNAVAILABLE;
+        let (status, forwarded) =
+            Wait::new("the members know each other's zones").value(execute, is_decided).await;
         assert_eq!(status, StatusCode::ACCEPTED, "{forwarded}");
     }
 
