@@ -158,6 +158,8 @@ async fn unreadable_row_hides_no_other_and_devices_keep_their_version(backend: B
     hub.sql("UPDATE hub_devices SET labels = '{' WHERE name = 'north'").await;
     hub.sql("UPDATE hub_pipelines SET target = '{' WHERE name = 'bad-target'").await;
     hub.sql("UPDATE hub_versions SET content = SUBSTR(content, 1, 9) WHERE pipeline = 'bad-content'").await;
+    // A background task may have cached the catalog while it was still intact.
+    hub.sql("UPDATE hub_state SET catalog_token = 1").await;
 
     south.set("state/door", value!("open")).await;
     south.sync(&hub).await.unwrap();
