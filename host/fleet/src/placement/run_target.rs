@@ -24,7 +24,8 @@ impl Placement {
     /// goes to the same member, or fails.
     ///
     /// # Errors
-    /// Kind `Unavailable`, code `place.unreachable`, if the members that could take the run do not answer.
+    /// Kind `Unavailable`, code `place.unreachable`, if the members that could take the run do not answer, or
+    /// have not described themselves.
     #[doc(hidden)]
     pub async fn open_start_api(
         &self,
@@ -33,9 +34,19 @@ impl Placement {
         key: Option<SubmitKey>,
     ) -> Result<Option<(Text, Box<dyn LinkTransport>)>> {
         let cluster = self.0.cluster()?;
-        let mut eligible = candidates(&cluster.view());
+        let view = cluster.view();
+        let mut eligible = candidates(&view);
         eligible.retain(|host| host.profile.id != cluster.host && satisfies_place(&host.profile, workflow));
         if eligible.is_empty() {
+            // Shortly after a start, the member that satisfies the rules may not have described itself yet.
+            let members = cluster.coordinator.status().members;
+            let is_described = |id: &Text| {
+                *id == cluster.host || view.hosts.get(id).is_some_and(|host| host.profile.is_some())
+            };
+            if members.is_empty() || !members.iter().all(|member| is_described(&member.host)) {
+                let message = "a member that could take the run has not published its labels and zones";
+                return Err(Error::new(ErrorKind::Unavailable, "place.unreachable", message));
+            }
             return Ok(None);
         }
 

@@ -294,10 +294,7 @@ async fn run_starts_and_resumes_only_on_a_host_that_satisfies_its_rules() {
     for workflow in [&workflow, &single_node("Workflow", &json!({"workflow": workflow}))] {
         let body = json!({"workflow": workflow, "mode": "async"});
         let execute = async || hosts[1].call(Method::POST, "/execute", body.clone()).await;
-        let is_decided = |(status, _): &(StatusCode, _)| *status != StatusCode::SERVICE_UNAVAILABLE;
-        let (status, forwarded) =
-            Wait::new("the members know each other's zones").value(execute, is_decided).await;
-        assert_eq!(status, StatusCode::ACCEPTED, "{forwarded}");
+        Wait::new("a forwarded run").value(execute, |(status, _)| *status == StatusCode::ACCEPTED).await;
     }
 
     let path = format!("/runs/{run}/signal");
