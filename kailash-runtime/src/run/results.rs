@@ -36,7 +36,7 @@ pub enum NodeStatus {
 /// assert_eq!(results.read::<Vec<f64>>("sensor.result")?, [20.5, 21.0]);
 /// assert_eq!(results.read::<f64>("sensor.result.1")?, 21.0);
 /// assert_eq!(results.read::<f64>("sensor.reslt").unwrap_err().code(), "result.unknown");
-/// assert_eq!(serde_json::to_string(&results).unwrap(), r#"{"sensor":{"result":[20.5,21.0]}}"#);
+/// assert_eq!(kailash_core::to_value(&results)?.to_json()?, r#"{"sensor":{"result":[20.5,21.0]}}"#);
 /// # Ok::<(), kailash_core::Error>(())
 /// ```
 #[derive(Clone)]
