@@ -58,7 +58,7 @@ libraries_of() { { ldd "$@" 2> /dev/null || true; } | grep -oP '(?<=\s)/\S+' | s
 
 # Makes the image `$name-base`, which stands in for Debian, and a stripped program in `context`.
 make_base_image() {
-  local tools=(/bin/{sh,bash} /usr/bin/{cp,grep,ldd,mkdir,rm}) libraries
+  local tools=(/bin/{sh,bash} /usr/bin/{cp,grep,ldd,ln,mkdir,rm}) libraries
   mapfile -t libraries < <(libraries_of "$program" "${tools[@]}")
   tar -chP --hard-dereference "${tools[@]}" "${libraries[@]}" /etc/ssl/certs/ca-certificates.crt --exclude localtime /usr/share/zoneinfo |
     docker import - "$name-base" > /dev/null
