@@ -4,7 +4,7 @@ import sys
 
 # The least GPU allocation in percent, at 130 % demand with seed 42. Both are above what FGD reaches.
 MIN_ALLOCATION = {"gpuspec25": 95.8, "multigpu40": 97.0}
-MAX_WASTE = {"trace_a.csv": 80, "trace_b.csv": 86}
+MAX_WASTE = {"trace_a.csv": 80, "trace_b.csv": 85}
 
 rows = [json.loads(line) for line in sys.stdin if line.strip()]
 worse = []

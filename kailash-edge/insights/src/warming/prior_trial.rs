@@ -16,6 +16,8 @@ use super::{Config, Policy, Prior, RefitComparison, UsageTrace, Use, refit::mean
 const MAX_KEYS: usize = 512;
 /// The share by which the log loss must fall. A smaller gain is within what chance gives.
 const MIN_GAIN: f64 = 0.01;
+/// The standard deviations by which the number of cold starts must fall. That of a count is its square root.
+const MIN_SAVING: f64 = 0.5;
 
 /// The work of one fit. It holds a copy of the history, so the policy stays usable meanwhile.
 #[derive(Debug)]
@@ -69,10 +71,13 @@ impl PriorTrial {
 
         policy.trainer.as_mut()?.replace_prior(&prior, &self.config.tuning);
         let fitted = score(policy, newest)?;
-        // A lower loss alone has often meant more cold starts later.
         let predicts_better = fitted.log_loss < before.log_loss * (1.0 - MIN_GAIN);
+
+        // A lower loss alone can mean more cold starts later, and a saving of very few may only cost idle time.
+        let saved = before.cold_starts as f64 - fitted.cold_starts as f64;
+        let saves_enough = saved > MIN_SAVING * (before.cold_starts as f64).sqrt();
         let comparison = RefitComparison {
-            accepted: predicts_better && fitted.cold_starts < before.cold_starts,
+            accepted: predicts_better && saves_enough,
             fitted_uses: older.len() as u64,
             held_out_uses: newest.len() as u64,
             log_loss_before: before.log_loss,

@@ -2,6 +2,7 @@
 """Makes the data set of a fitted warming prior and of a function with an entry.
 
 Usage: learned.py PROGRAM REPLAY_WARMING FOLDER, where REPLAY_WARMING is the built example `replay-warming`.
+Build both at the commit that added the data set: only a build that accepts a fit to trace B stores a fitted prior.
 """
 
 import json
