@@ -1,8 +1,10 @@
 //! The registry of node types. Every type is registered explicitly.
 
 mod config_issue;
+mod config_schema;
 mod function;
 mod guard;
+mod node_config;
 mod registered;
 mod suggest;
 
@@ -10,8 +12,9 @@ use std::{collections::HashMap, sync::Arc};
 
 pub use function::{AsItem, FunctionOptions, FunctionOutput, NodeFunction, NodeResult};
 pub use guard::NodeGuard;
+pub use node_config::NodeConfig;
 pub(crate) use registered::AS_ITEM;
-pub use registered::{NodeConfig, RegisteredType};
+pub use registered::RegisteredType;
 pub use suggest::nearest;
 
 use crate::{

@@ -1,52 +1,25 @@
-//! A registered node type: its spec, its JSON Schema and the parsing of its config.
+//! A registered node type: its spec, and the parsing of its config.
 
 use std::sync::{Arc, OnceLock};
 
-use schemars::{JsonSchema, SchemaGenerator, generate::SchemaSettings};
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 
 use super::{
-    Registry,
+    NodeConfig, Registry,
     config_issue::{config_issue, unknown_parameter},
+    config_schema::{struct_schema, with_inputs},
     function::{FunctionTypes, Signature},
     suggest::misspelling_of,
 };
 use crate::{
     Error, Kind, Map, Value,
-    computed::ComputedInputs,
     import::SdkNode,
-    node::{
-        Body, BuildContext, Configured, Effect, Input, NodeType, Ports, Scope, Setup, SharedNode, Spec,
-        TextSyntax,
-    },
+    node::{Body, BuildContext, Configured, Input, NodeType, Ports, Setup, SharedNode, Spec, TextSyntax},
     validate::{Issue, Nesting},
     value::{Mismatch, from_fields},
 };
-
-/// A node's type together with its parsed and validated config.
-#[derive(Clone)]
-pub struct NodeConfig {
-    pub(crate) node: SharedNode,
-    /// The ports of the node.
-    pub ports: Ports,
-    /// The side effects of the node.
-    pub effect: Effect,
-    /// Whether the service that the node calls deduplicates by idempotency key. If so, an execution that is in doubt
-    /// after a crash is repeated.
-    pub honours_key: bool,
-    /// The value that the config sets for each input of `ports`.
-    pub inputs: Vec<Option<Value>>,
-    /// Warnings about the config.
-    pub warnings: Vec<Issue>,
-    /// The config that the type has parsed, if the document is in the short form.
-    pub(crate) constants: Option<Arc<Map>>,
-    pub(crate) computed: Option<Arc<ComputedInputs>>,
-    /// Whether `node` holds a body that computes its inputs already.
-    pub(crate) is_built: bool,
-    /// Whether the node is a function whose config has [`AS_ITEM`].
-    pub(crate) takes_struct_whole: bool,
-}
 
 /// Parses the static parameters of a node. This and [`ParsedNode`] are all the code that exists once for each type.
 type ParseFn = fn(&[(&str, &Value)]) -> Result<Box<dyn ParsedNode>, Mismatch>;
@@ -225,7 +198,7 @@ impl RegisteredType {
     /// Returns the JSON Schema (draft 2020-12) of the type's config: static parameters and inputs.
     #[must_use]
     pub fn schema(&self) -> &Json {
-        self.schema.get_or_init(|| schema(&self.spec, (self.struct_schema)()))
+        self.schema.get_or_init(|| with_inputs(&self.spec, (self.struct_schema)()))
     }
 
     /// Returns how the Kailash SDK for Python configures the type, which it calls `type_name`.
@@ -303,14 +276,6 @@ impl RegisteredType {
             NodeSource::Shared(node) => configure_shared(self, node, config),
         }
     }
-}
-
-fn struct_schema<T: JsonSchema>() -> Json {
-    schema_generator().into_root_schema_for::<T>().to_value()
-}
-
-fn schema_generator() -> SchemaGenerator {
-    SchemaGenerator::new(SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true))
 }
 
 /// Returns the entries of `config` that are static parameters. Null counts as absent.
@@ -441,69 +406,4 @@ fn input_value(input: &Input, config: &Map, issues: &mut Vec<Issue>) -> Option<V
         issues.push(Issue::error("config.kind", message).at(format!("config.{}", input.name)));
     }
     Some(value.clone())
-}
-
-fn schema(spec: &Spec, mut schema: Json) -> Json {
-    if !schema["properties"].is_object() {
-        schema["properties"] = json!({});
-    }
-    let mut required: Vec<Json> = schema["required"].as_array().cloned().unwrap_or_default();
-    for input in spec.ports.inputs.iter() {
-        let mut property = input.kind.schema();
-        property["description"] = json!(input.doc);
-        property["x-input"] = json!(if input.required { "required" } else { "optional" });
-        if let Some(default) = &input.default {
-            property["default"] = serde_json::to_value(default).unwrap_or(Json::Null);
-        }
-        schema["properties"][input.name.as_str()] = property;
-    }
-    required.sort_by_key(|name| name.as_str().map(str::to_owned));
-    if !required.is_empty() {
-        schema["required"] = Json::Array(required);
-    }
-    schema["title"] = json!(spec.name);
-    schema["description"] = json!(spec.summary);
-    schema["type"] = json!("object");
-    schema["additionalProperties"] = json!(spec.config_ports);
-    schema
-}
-
-impl std::fmt::Debug for NodeConfig {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("NodeConfig")
-            .field("ports", &self.ports)
-            .field("inputs", &self.inputs)
-            .finish_non_exhaustive()
-    }
-}
-
-impl NodeConfig {
-    pub(crate) fn new(node: SharedNode, ports: Ports, spec: &Spec, inputs: Vec<Option<Value>>) -> Self {
-        Self {
-            node,
-            ports,
-            effect: spec.effect,
-            honours_key: spec.honours_key,
-            inputs,
-            warnings: Vec::new(),
-            constants: None,
-            computed: None,
-            is_built: false,
-            takes_struct_whole: false,
-        }
-    }
-
-    /// Builds the body of the node's type. [`Node::build`](crate::workflow::Node::build) adds the computed inputs.
-    ///
-    /// # Errors
-    /// The errors of [`NodeType::build`].
-    pub fn build(&self, cx: &BuildContext<'_>) -> Result<Body, Error> {
-        self.node.build(cx)
-    }
-
-    /// Returns the nested workflow, if the node contains one.
-    #[must_use]
-    pub fn scope(&self) -> Option<&Scope> {
-        self.node.scope()
-    }
 }

@@ -1,0 +1,74 @@
+//! What a node type makes of the config of one node.
+
+use std::sync::Arc;
+
+use crate::{
+    Error, Map, Value,
+    computed::ComputedInputs,
+    node::{Body, BuildContext, Effect, Ports, Scope, SharedNode, Spec},
+    validate::Issue,
+};
+
+/// A node's type together with its parsed and validated config.
+#[derive(Clone)]
+pub struct NodeConfig {
+    pub(crate) node: SharedNode,
+    /// The ports of the node.
+    pub ports: Ports,
+    /// The side effects of the node.
+    pub effect: Effect,
+    /// Whether the service that the node calls deduplicates by idempotency key. If so, an execution that is in doubt
+    /// after a crash is repeated.
+    pub honours_key: bool,
+    /// The value that the config sets for each input of `ports`.
+    pub inputs: Vec<Option<Value>>,
+    /// Warnings about the config.
+    pub warnings: Vec<Issue>,
+    /// The config that the type has parsed, if the document is in the short form.
+    pub(crate) constants: Option<Arc<Map>>,
+    pub(crate) computed: Option<Arc<ComputedInputs>>,
+    /// Whether `node` holds a body that computes its inputs already.
+    pub(crate) is_built: bool,
+    /// Whether the node is a function whose config has `as_item`.
+    pub(crate) takes_struct_whole: bool,
+}
+
+impl std::fmt::Debug for NodeConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NodeConfig")
+            .field("ports", &self.ports)
+            .field("inputs", &self.inputs)
+            .finish_non_exhaustive()
+    }
+}
+
+impl NodeConfig {
+    pub(crate) fn new(node: SharedNode, ports: Ports, spec: &Spec, inputs: Vec<Option<Value>>) -> Self {
+        Self {
+            node,
+            ports,
+            effect: spec.effect,
+            honours_key: spec.honours_key,
+            inputs,
+            warnings: Vec::new(),
+            constants: None,
+            computed: None,
+            is_built: false,
+            takes_struct_whole: false,
+        }
+    }
+
+    /// Builds the body of the node's type. [`Node::build`](crate::workflow::Node::build) adds the computed inputs.
+    ///
+    /// # Errors
+    /// The errors of [`NodeType::build`].
+    pub fn build(&self, cx: &BuildContext<'_>) -> Result<Body, Error> {
+        self.node.build(cx)
+    }
+
+    /// Returns the nested workflow, if the node contains one.
+    #[must_use]
+    pub fn scope(&self) -> Option<&Scope> {
+        self.node.scope()
+    }
+}
