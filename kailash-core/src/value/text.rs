@@ -40,19 +40,26 @@ impl AsRef<str> for Text {
 impl From<&str> for Text {
     #[inline]
     fn from(text: &str) -> Self {
-        Self(text.into())
+        if text.len() <= EcoString::INLINE_LIMIT {
+            return Self(text.into());
+        }
+
+        // `EcoString::from` would push the bytes one by one, which is very slow in an unoptimised build.
+        let mut shared = EcoString::with_capacity(text.len());
+        shared.push_str(text);
+        Self(shared)
     }
 }
 
 impl From<String> for Text {
     fn from(text: String) -> Self {
-        Self(text.into())
+        Self::from(text.as_str())
     }
 }
 
 impl From<&String> for Text {
     fn from(text: &String) -> Self {
-        Self(text.into())
+        Self::from(text.as_str())
     }
 }
 
