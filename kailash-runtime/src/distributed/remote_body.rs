@@ -1,9 +1,6 @@
 //! The local proxy for a node body that runs on a worker.
 
-use std::sync::{
-    Arc, Mutex, OnceLock,
-    atomic::{AtomicUsize, Ordering},
-};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use kailash_core::{
@@ -19,7 +16,7 @@ use super::{
     chain::{ChainedNode, NodeChains},
     format::current_format,
     wire::{NodeDefinition, TaskMessage},
-    worker_registry::WorkerRegistry,
+    worker_registry::{PlacedRoute, WorkerRegistry},
 };
 use crate::{
     journal::Payload,
@@ -66,12 +63,8 @@ impl RemoteExecutor {
 
     fn route(&self, node: &RemoteNode) -> TaskRoute {
         if !node.place.is_empty() {
-            return TaskRoute::Placed {
-                registry: self.registry.clone(),
-                queue: node.queue.clone().unwrap_or_else(|| self.default_queue_name.clone()),
-                node: Box::new(node.clone()),
-                turn: AtomicUsize::new(0),
-            };
+            let route = Arc::new(PlacedRoute::new(node, &self.default_queue_name));
+            return TaskRoute::Placed { registry: self.registry.clone(), route };
         }
         match &node.queue {
             Some(name) => TaskRoute::Fixed(streams(&self.dispatcher, name)),
@@ -121,8 +114,8 @@ impl RemoteExecution for RemoteExecutor {
 enum TaskRoute {
     /// To any worker of one queue.
     Fixed(QueueStreams),
-    /// To the workers of `queue` that satisfy the node's `place` when the task is sent.
-    Placed { registry: WorkerRegistry, queue: String, node: Box<RemoteNode>, turn: AtomicUsize },
+    /// To workers that satisfy the node's `place` when the task is sent.
+    Placed { registry: WorkerRegistry, route: Arc<PlacedRoute> },
 }
 
 struct RemoteBody(Arc<Inner>);
@@ -148,12 +141,13 @@ struct TaskTemplate {
 }
 
 impl Inner {
-    async fn queue(&self) -> QueueStreams {
+    /// Returns the streams for the next task, and the route of a placed node.
+    async fn queue(&self) -> (QueueStreams, Option<Arc<PlacedRoute>>) {
         match &self.route {
-            TaskRoute::Fixed(streams) => Arc::clone(streams),
-            TaskRoute::Placed { registry, queue, node, turn } => {
-                let name = registry.placed_queue(node, queue, turn.fetch_add(1, Ordering::Relaxed)).await;
-                streams(&self.dispatcher, &name)
+            TaskRoute::Fixed(streams) => (Arc::clone(streams), None),
+            TaskRoute::Placed { registry, route } => {
+                let name = registry.placed_queue(route).await;
+                (streams(&self.dispatcher, &name), Some(Arc::clone(route)))
             }
         }
     }
@@ -182,7 +176,7 @@ impl RunAsync for RemoteBody {
         let this = Arc::clone(&self.0);
         Box::pin(async move {
             let TaskTemplate { definition, chain } = this.template()?;
-            let streams = this.queue().await;
+            let (streams, route) = this.queue().await;
             let options = &this.workflow.nodes()[this.node].options;
             let span = this.tracer.as_ref().and_then(|tracer| tracer.span_of(&cx));
             let millis = |left: std::time::Duration| u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
@@ -206,7 +200,7 @@ impl RunAsync for RemoteBody {
             let priority = options.priority.unwrap_or_else(|| cx.priority());
             let workflow = this.workflow.clone();
             let queue = Arc::clone(&streams[priority as usize]);
-            this.dispatcher.call(CallRequest { queue, task, chain, workflow, cx }).await
+            this.dispatcher.call(CallRequest { queue, route, task, chain, workflow, cx }).await
         })
     }
 }

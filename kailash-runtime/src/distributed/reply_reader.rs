@@ -52,10 +52,17 @@ impl ReplyReader {
         let mut lost = false;
         let mut last_check = Instant::now();
         loop {
-            let result = match lost || last_check.elapsed() > RECHECK_INTERVAL {
-                true => self.detect_lost_tasks().await.map(|()| (lost, last_check) = (false, Instant::now())),
-                false => self.read(Some(READ_LIMITS.0)).await.map(drop),
+            let is_check_due = lost || last_check.elapsed() > RECHECK_INTERVAL;
+            let result = if is_check_due {
+                self.check_tasks().await
+            } else {
+                self.read(Some(READ_LIMITS.0)).await.map(drop)
             };
+            if is_check_due && result.is_ok() {
+                lost = false;
+                last_check = Instant::now();
+            }
+
             if let Err(error) = result {
                 tracing::debug!(%error, "cannot read replies");
                 if self.connection.is_lost() {
@@ -127,6 +134,12 @@ impl ReplyReader {
             }
             Err(error) => tracing::warn!(%error, "cannot decode a reply"),
         }
+    }
+
+    /// Looks after the tasks that no worker would ever answer.
+    async fn check_tasks(&mut self) -> Result<()> {
+        self.detect_lost_tasks().await?;
+        self.calls.move_stranded_tasks().await
     }
 
     /// Finds the tasks that the broker no longer has. A completed task is not among them, because its reply is added

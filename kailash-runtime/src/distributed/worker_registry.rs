@@ -1,7 +1,10 @@
 //! The list of live workers, which lets a driver reject a run that no worker can execute.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
@@ -81,18 +84,11 @@ impl WorkerRegistry {
         }
     }
 
-    /// Returns the queue of some workers that satisfy the `place` of `node`, and waits while there is none. Successive
-    /// values of `turn` spread the tasks over the workers.
-    pub(super) async fn placed_queue(&self, node: &RemoteNode, queue: &str, turn: usize) -> String {
+    /// Returns the queue for the next task of `route`, and waits while no worker satisfies its node.
+    pub(super) async fn placed_queue(&self, route: &PlacedRoute) -> String {
         loop {
-            let mut queues = Vec::new();
-            for worker in
-                self.0.locked().iter().filter(|worker| incompatibility(worker, node, queue).is_none())
-            {
-                queues.extend(profile_queue(worker, queue).map(|(name, _)| name.to_owned()));
-            }
-            if !queues.is_empty() {
-                return queues.swap_remove(turn % queues.len());
+            if let Some(queue) = route.next_queue(&self.0.locked()) {
+                return queue;
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -128,6 +124,39 @@ impl WorkerRegistry {
             }
         }
         if issues.is_empty() { Ok(()) } else { Err(Issues(issues)) }
+    }
+}
+
+/// Spreads the tasks of a node over the workers that satisfy its `place`.
+pub(super) struct PlacedRoute {
+    node: RemoteNode,
+    /// The queue that the node names, or the default one.
+    queue: String,
+    turn: AtomicUsize,
+}
+
+impl PlacedRoute {
+    pub(super) fn new(node: &RemoteNode, default_queue: &str) -> Self {
+        let queue = node.queue.as_deref().unwrap_or(default_queue).to_owned();
+        Self { node: node.clone(), queue, turn: AtomicUsize::new(0) }
+    }
+
+    /// Returns the queue of the suitable one of `workers` whose turn it is.
+    pub(super) fn next_queue(&self, workers: &[WorkerInfo]) -> Option<String> {
+        let mut queues = Vec::new();
+        for worker in workers {
+            if incompatibility(worker, &self.node, &self.queue).is_none()
+                && let Some((name, _)) = profile_queue(worker, &self.queue)
+            {
+                queues.push(name);
+            }
+        }
+        if queues.is_empty() {
+            return None;
+        }
+
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        Some(queues[turn % queues.len()].to_owned())
     }
 }
 

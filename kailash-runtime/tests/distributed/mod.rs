@@ -12,5 +12,6 @@ mod faults;
 mod fleet;
 mod priorities;
 mod server_settings;
+mod stranded_tasks;
 mod worker_registry;
 mod worker_shutdown;

@@ -24,7 +24,7 @@ pub(super) use self::{
     info::is_replica,
     scripts::{
         ADD_ONCE, COMPLETE_TASKS, FETCH_TASKS, RECLAIM_TASKS, RELEASE_TASKS, REMOVE_CONSUMERS, RENEW_LEASES,
-        START_ONCE,
+        START_ONCE, WITHDRAW_TASK,
     },
 };
 pub(crate) use self::{

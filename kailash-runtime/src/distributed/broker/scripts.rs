@@ -160,6 +160,22 @@ redis.call('XDEL', KEYS[1], ARGV[3])
 return 0
 ";
 
+/// Takes a task out of its queue. A worker that holds it can then neither start nor complete it.
+///
+/// Returns nil if the queue does not have the task. Otherwise returns two values: 1 if it is an at-most-once task that
+/// has started, and the number of workers that have held it.
+///
+/// KEYS: queue, markers. ARGV: group, id, call.
+pub(in super::super) const WITHDRAW_TASK: &str = r"
+local held = redis.pcall('XPENDING', KEYS[1], ARGV[1], ARGV[2], ARGV[2], 1)
+if redis.call('XDEL', KEYS[1], ARGV[2]) == 0 then return false end
+redis.pcall('XACK', KEYS[1], ARGV[1], ARGV[2])
+local mark = redis.call('HGET', KEYS[2], ARGV[3])
+redis.call('HDEL', KEYS[2], ARGV[3])
+local has_started = mark and string.find(mark, ' ')
+return { has_started and 1 or 0, #held == 1 and held[1][4] or 0 }
+";
+
 /// Renews the leases on the tasks of one queue that this worker still holds. Returns for each task whether the worker
 /// holds it.
 ///

@@ -7,6 +7,7 @@
 //! ```
 
 mod send;
+mod stranded;
 
 use std::{
     collections::HashMap,
@@ -28,6 +29,7 @@ use super::{
     chain::{ChainedNode, PrecomputedOutcomes},
     reply_reader,
     wire::{ReplyBody, TaskMessage, call_name},
+    worker_registry::PlacedRoute,
 };
 use crate::task;
 
@@ -74,6 +76,8 @@ type TaskLocation = (Arc<str>, String);
 /// A request to run a task on a worker.
 pub(super) struct CallRequest {
     pub(super) queue: Arc<str>,
+    /// How to find another queue, if the node has rules under `place`.
+    pub(super) route: Option<Arc<PlacedRoute>>,
     pub(super) task: TaskMessage,
     /// The chained nodes, and the workflow that they belong to.
     pub(super) chain: Arc<[ChainedNode]>,
@@ -84,6 +88,9 @@ pub(super) struct CallRequest {
 /// A call that has no outcome yet.
 struct OpenCall {
     queue: Arc<str>,
+    route: Option<Arc<PlacedRoute>>,
+    /// The number of workers that were lost with the task in the queues from which it has been moved.
+    lost_workers: u32,
     task: Bytes,
     at_most_once: bool,
     /// Whether the inputs are stored in blobs.
@@ -143,7 +150,7 @@ impl TaskDispatcher {
 
     /// Runs a task on a worker and waits for its outcome. Dropping the future cancels the task.
     pub(super) async fn call(&self, request: CallRequest) -> Result<Outcome> {
-        let CallRequest { queue, mut task, chain, workflow, cx } = request;
+        let CallRequest { queue, route, mut task, chain, workflow, cx } = request;
         let table = &self.table;
         task.reply_to = table.replies.as_str().into();
         let at_most_once = task.at_most_once;
@@ -160,24 +167,19 @@ impl TaskDispatcher {
                 task.inputs.clear();
             }
             let (result_tx, result_rx) = oneshot::channel();
-            let queue = Arc::clone(&queue);
-            let chain = Arc::clone(&chain);
-            let workflow = workflow.clone();
-            let cx = cx.clone();
-            let task = encoded.into();
-            let entry = None;
-            let first_send_epoch = None;
             let call = OpenCall {
-                queue,
-                task,
+                queue: Arc::clone(&queue),
+                route: route.clone(),
+                lost_workers: 0,
+                task: encoded.into(),
                 at_most_once,
                 has_blobs,
-                entry,
-                first_send_epoch,
+                entry: None,
+                first_send_epoch: None,
                 result_tx,
-                chain,
-                workflow,
-                cx,
+                chain: Arc::clone(&chain),
+                workflow: workflow.clone(),
+                cx: cx.clone(),
             };
             {
                 let mut state = table.state.locked();

@@ -281,7 +281,7 @@ impl RunningTask {
     }
 }
 
-fn in_doubt() -> Error {
+pub(in crate::distributed) fn in_doubt() -> Error {
     let message = "the worker that started the task was lost, so the task may or may not have completed";
     Error::new(ErrorKind::Unavailable, "task.in_doubt", message).with_retry(Retry::Never)
 }

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::trace::Tracer;
 
+/// The default of [`WorkerSettings::attempts`].
+pub(in crate::distributed) const DEFAULT_ATTEMPTS: u32 = 3;
+
 /// A queue that a worker serves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Queue {
@@ -46,7 +49,7 @@ impl Default for WorkerSettings {
             prefix: "kailash".into(),
             queues: vec![Queue { name: "default".into(), concurrency }],
             lease: Duration::from_secs(10),
-            attempts: 3,
+            attempts: DEFAULT_ATTEMPTS,
             max_stuck: 8,
             patience: Duration::from_secs(30),
             tracer: None,
