@@ -22,9 +22,9 @@ use kailash_host_base::{
     config::JournalStorage,
     keys::{GuestKey, Key},
 };
-use kailash_host_fleet::placement::{ForwardedClient, RunApi, RunLookup, StreamHandler};
+use kailash_host_fleet::placement::{ForwardedClient, MemberStream, RunApi, RunLookup, StreamHandler};
 use kailash_nodes_kit::server::HttpServer;
-use kailash_runtime::{LinkTransport, task};
+use kailash_runtime::task;
 
 use crate::{
     caller::{Caller, Forwarded},
@@ -101,11 +101,7 @@ pub(crate) fn foreign_run(host: &Host, caller: &Caller, request: &Request) -> Op
 }
 
 /// Opens a stream to the member that has `run`. Returns `None` if all members have answered that they lack it.
-pub(crate) async fn open(
-    host: &Host,
-    caller: &Caller,
-    run: RunId,
-) -> Result<Option<Box<dyn LinkTransport>>, Problem> {
+pub(crate) async fn open(host: &Host, caller: &Caller, run: RunId) -> Result<Option<MemberStream>, Problem> {
     match host.placement.open_run_api(RunLookup::new(run, client_of(host, caller))).await {
         Ok(stream) => Ok(Some(stream)),
         Err(silent) if silent.is_empty() => Ok(None),
@@ -117,9 +113,10 @@ pub(crate) async fn open(
     }
 }
 
-/// Sends `request` over `stream`, and returns the response as it arrives.
+/// Sends `request` over `stream`, and returns the response as it arrives. Both end if the member stops answering.
 pub(crate) async fn send(
-    stream: Box<dyn LinkTransport>,
+    host: &Host,
+    stream: MemberStream,
     caller: &Caller,
     mut request: Request,
 ) -> Result<Response, hyper::Error> {
@@ -128,9 +125,17 @@ pub(crate) async fn send(
         headers.remove(name);
     }
     headers.insert(header::HOST, HeaderValue::from_static("localhost"));
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream.transport)).await?;
+    let placement = host.placement.clone();
     // The task ends with the response, which reports its errors.
-    task::spawn(connection.map(drop));
+    task::spawn(async move {
+        tokio::select! {
+            _ = connection => {}
+            () = placement.wait_for_silence(&stream.member).boxed() => {}
+        }
+    });
+
     let response = sender.send_request(request).await?;
     let in_use = caller.connection.hold();
     Ok(response.map(|body| {

@@ -92,7 +92,7 @@ async fn admit(
         if let Some(run) = forward::foreign_run(host, &caller, &request)
             && let Some(stream) = forward::open(host, &caller, run).boxed().await?
         {
-            return forward::send(stream, &caller, request)
+            return forward::send(host, stream, &caller, request)
                 .boxed()
                 .await
                 .map_err(|cause| forward::broken(&cause));

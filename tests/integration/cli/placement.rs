@@ -7,7 +7,7 @@ use kailash_test_support::{
     host::{HostProcess, SERVE},
     http_client::ApiClient,
     process::ChildProcess,
-    wait::eventually,
+    wait::{Wait, eventually},
 };
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -149,10 +149,24 @@ async fn forwarded_run_is_awaited_and_its_loss_invites_no_repetition() {
     cluster.succeed(&format!("runs signal {run} go"));
     cluster.succeed(&format!("runs wait {run}"));
 
-    // The member dies while its run waits for this server.
+    // The member freezes, and later dies, while its run waits for this server.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
     let call = json!({"workflow": on_third("call", json!({"type": "HTTPRequest", "config": {"url": url}}))});
+    let freeze = async {
+        let connection = silent.accept().await.unwrap();
+        cluster.processes[2].pause();
+        connection
+    };
+    let ((_, problem), _connection) =
+        tokio::join!(cluster.api.send(Method::POST, "/execute", Some(call.clone())), freeze);
+    assert_eq!(problem["code"], "place.interrupted", "{problem}");
+    cluster.processes[2].resume();
+    let probe =
+        json!({"workflow": on_third("probe", json!({"type": "Expression", "config": {"expression": "1"}}))});
+    let is_served = async || cluster.api.send(Method::POST, "/execute", Some(probe.clone())).await.0 == 200;
+    Wait::new("the member takes runs again").until(is_served).await;
+
     let kill = async {
         let _connection = silent.accept().await.unwrap();
         cluster.processes[2].kill().await;

@@ -45,14 +45,15 @@ impl RejectedRun {
         // With the journals in the cluster, every member knows every idempotency key.
         let key = self.key.filter(|_| host.config.journal.place != JournalStorage::Cluster);
         let client = forward::client_of(host, caller);
-        let Some((member, stream)) = host.placement.open_start_api(&self.workflow, client, key).await? else {
+        let Some(stream) = host.placement.open_start_api(&self.workflow, client, key).await? else {
             let hint = "no other member both satisfies the rules of all nodes and admits this caller; \
                         `kailash place hosts` lists the hosts";
             return Err(self.rejection.with_hint(hint).into());
         };
 
         let has_key = self.key.is_some();
-        let response = forward::send(stream, caller, self.into_request()?).await;
+        let member = stream.member.clone();
+        let response = forward::send(host, stream, caller, self.into_request()?).await;
         response.map_err(|cause| interrupted(&member, &cause, has_key).into())
     }
 

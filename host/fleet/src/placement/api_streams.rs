@@ -11,6 +11,7 @@ use kailash_core::{Result, RunId, Text, locks::MutexExt};
 use kailash_host_base::keys::GuestKey;
 use kailash_runtime::LinkTransport;
 use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
 
 use super::{
     Placement,
@@ -20,6 +21,17 @@ use super::{
 
 /// How long a member may take to say whether it has the run.
 pub(super) const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause between two checks that a member still answers, and how long it may fail them.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const MAX_SILENCE: Duration = Duration::from_secs(10);
+
+/// An open stream to the API of another member.
+pub struct MemberStream {
+    /// The id of that member.
+    pub member: Text,
+    /// The stream, which continues with HTTP.
+    pub transport: Box<dyn LinkTransport>,
+}
 
 /// The run that a client asks for, and who that client is.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -79,7 +91,7 @@ impl Placement {
 
     /// Opens a stream to the API of the member that has the run. If none has, returns those that could not be asked.
     #[doc(hidden)]
-    pub async fn open_run_api(&self, lookup: RunLookup) -> Result<Box<dyn LinkTransport>, Vec<Text>> {
+    pub async fn open_run_api(&self, lookup: RunLookup) -> Result<MemberStream, Vec<Text>> {
         let Ok(cluster) = self.0.cluster() else { return Err(Vec::new()) };
         let request = StreamRequest::RunApi(lookup);
         let members = cluster.coordinator.status().members;
@@ -89,12 +101,32 @@ impl Placement {
         let mut silent = Vec::new();
         while let Some((answer, host)) = answers.next().await {
             match answer {
-                Ok((true, stream)) => return Ok(stream),
+                Ok((true, transport)) => return Ok(MemberStream { member: host, transport }),
                 Ok((false, _)) => {}
                 Err(_) => silent.push(host),
             }
         }
         Err(silent)
+    }
+
+    /// Returns once `member` has not answered for ten seconds.
+    ///
+    /// The stream of a request cannot tell that: it is as quiet during a long run as when the member is frozen or cut off.
+    #[doc(hidden)]
+    pub async fn wait_for_silence(&self, member: &str) {
+        let Ok(cluster) = self.0.cluster() else { return };
+        // Every release answers this question at once.
+        let question = StreamRequest::HasFlow(Text::default());
+        let mut first_failure = None;
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            let asked = Instant::now();
+            if cluster.peers.call::<bool>(member, &question, OPEN_TIMEOUT).await.is_ok() {
+                first_failure = None;
+            } else if first_failure.get_or_insert(asked).elapsed() >= MAX_SILENCE {
+                return;
+            }
+        }
     }
 }
 

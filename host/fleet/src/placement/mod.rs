@@ -55,7 +55,7 @@ pub(crate) use self::function_streams::FunctionServer;
 pub(crate) use self::rollout_links::{RolloutLinks, RolloutReporter};
 use self::{agent::Agent, client::ClusterClient};
 pub use self::{
-    api_streams::{ForwardedClient, RunApi, RunLookup, StreamHandler},
+    api_streams::{ForwardedClient, MemberStream, RunApi, RunLookup, StreamHandler},
     data_links::DataLinks,
     state::{PartState, PartStatus, PlacedFlow},
 };

@@ -8,17 +8,16 @@ use kailash_edge::{
     placement::{Candidate, PlacementRequest, explain},
 };
 use kailash_host_runs::runs::{SubmitKey, satisfies_place};
-use kailash_runtime::LinkTransport;
 
 use super::{
     Placement,
-    api_streams::{ForwardedClient, OPEN_TIMEOUT},
+    api_streams::{ForwardedClient, MemberStream, OPEN_TIMEOUT},
     protocol::StreamRequest,
 };
 
 impl Placement {
     /// Opens a stream to the API of the best member that satisfies the `place` of `workflow` and admits `client`.
-    /// Returns its id with the stream, or `None` if there is no such member.
+    /// Returns `None` if there is no such member.
     ///
     /// Pass `key` if only the member that has started a run knows its idempotency key. Each request with that key then
     /// goes to the same member, or fails.
@@ -32,7 +31,7 @@ impl Placement {
         workflow: &Workflow,
         client: ForwardedClient,
         key: Option<SubmitKey>,
-    ) -> Result<Option<(Text, Box<dyn LinkTransport>)>> {
+    ) -> Result<Option<MemberStream>> {
         let cluster = self.0.cluster()?;
         let view = cluster.view();
         let mut eligible = candidates(&view);
@@ -65,7 +64,7 @@ impl Placement {
         let request = StreamRequest::StartApi(client);
         for member in members {
             match cluster.peers.open::<bool>(&member, &request, OPEN_TIMEOUT).await {
-                Ok((true, stream)) => return Ok(Some((member, stream))),
+                Ok((true, transport)) => return Ok(Some(MemberStream { member, transport })),
                 Ok((false, _)) => {}
                 // That member may have started the run already, so no other may start it.
                 Err(error) if key.is_some() => return Err(error),
