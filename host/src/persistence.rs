@@ -63,6 +63,8 @@ impl Persist for Warming {
                 accepted = comparison.accepted,
                 log_loss_before = comparison.log_loss_before,
                 log_loss_fitted = comparison.log_loss_fitted,
+                cold_starts_before = comparison.cold_starts_before,
+                cold_starts_fitted = comparison.cold_starts_fitted,
                 "fitted the warming model to the history of this host"
             );
         }

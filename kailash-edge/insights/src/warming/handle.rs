@@ -270,7 +270,12 @@ impl Warming {
     pub fn refit(&self, time_limit: std::time::Duration) -> Option<super::RefitComparison> {
         let trial = self.0.state.locked().policy.begin_refit()?;
         let deadline = self.0.clock.monotonic().after(time_limit);
-        let outcome = trial.run(|| self.0.clock.monotonic() >= deadline)?;
+        let is_late = || self.0.clock.monotonic() >= deadline;
+        let outcome = trial.run(is_late);
+        if outcome.is_none() && is_late() {
+            tracing::warn!(target: "kailash_edge::warm::refit", ?time_limit, "gave up a fit of the warming model");
+        }
+        let outcome = outcome?;
 
         let comparison = outcome.comparison;
         self.0.state.locked().policy.finish_refit(outcome);
