@@ -245,6 +245,12 @@ impl<'a> RunResponse<'a> {
         self
     }
 
+    /// Adds the reason why a suspended run cannot resume.
+    pub(crate) fn with_resume_error(mut self, error: Option<&Error>) -> Self {
+        self.errors.extend(run_failures(&[], error));
+        self
+    }
+
     pub(crate) fn quarantined(self, quarantined: bool) -> Self {
         Self { quarantined, ..self }
     }
@@ -355,9 +361,10 @@ pub(crate) async fn with_status<T>(
         status if status.is_end() => respond(RunResponse::from_outcome(&*runs.load_outcome(run).await?)),
         RunStatus::Suspended => {
             let wait = runs.waits_for(run).await?;
-            respond(
-                RunResponse::suspended(run, &summary, wait.as_ref()).quarantined(runs.is_quarantined(run)),
-            )
+            let response = RunResponse::suspended(run, &summary, wait.as_ref())
+                .quarantined(runs.is_quarantined(run))
+                .with_resume_error(runs.resume_error(run).as_ref());
+            respond(response)
         }
         _ => respond(RunResponse::from_summary(run, &summary)),
     }

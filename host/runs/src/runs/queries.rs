@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kailash_core::{Result, RunId, RunStatus, Workflow, locks::MutexExt, node::BoxFuture};
+use kailash_core::{Error, Result, RunId, RunStatus, Workflow, locks::MutexExt, node::BoxFuture};
 use kailash_runtime::{HistoryEntry, ResumeCondition, TimedHistoryEntry, TimelineEntry};
 
 use super::{Filter, RunOrigin, RunOutcome, RunSummary, Runs, completion::wait_for_outcome};
@@ -176,6 +176,21 @@ impl Runs {
         runs.retain(|run| self.is_quarantined(*run));
         runs.sort_unstable();
         runs
+    }
+
+    /// Returns why this host cannot resume a suspended run that was due, such as a rule under `place` that it breaks.
+    #[must_use]
+    pub fn resume_error(&self, run: RunId) -> Option<Error> {
+        self.0.store.state.locked().table.blocked().get(&run).cloned()
+    }
+
+    /// Returns the number of runs with a [`Self::resume_error`], and the oldest of them with its error.
+    #[must_use]
+    pub fn unresumable(&self) -> Option<(usize, RunId, Error)> {
+        let state = self.0.store.state.locked();
+        let blocked = state.table.blocked();
+        let (run, error) = blocked.first_key_value()?;
+        Some((blocked.len(), *run, error.clone()))
     }
 
     /// Returns whether runs are blocked because the journal accepts no writes, usually because its disk is full.

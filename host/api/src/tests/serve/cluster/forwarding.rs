@@ -2,12 +2,12 @@
 
 use kailash_core::RunId;
 use kailash_host_base::keys::Scopes;
-use kailash_test_support::{http_client::ApiClient, wait::Wait};
+use kailash_test_support::{free_address, http_client::ApiClient, wait::Wait};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::testing::{TestServer, start_three_with};
+use crate::testing::{TestServer, listen, start_three_with, wait_until};
 
 fn api(member: &TestServer) -> ApiClient {
     ApiClient::at(member.url(""))
@@ -141,4 +141,37 @@ async fn key_of_a_host_is_forwarded_with_the_setting() {
         401,
         "the token works only at its own host"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_that_its_host_may_no_longer_resume_says_why() {
+    let listen = listen(&free_address());
+    let in_zones = |zones| [listen.as_str(), "cluster.bootstrap_wait_ms=0", "journal.place=host", zones];
+    let member = TestServer::with(&in_zones("identity.zones=['eu']")).await;
+    let pause = json!({"type": "Delay", "after": "hold", "config": {"seconds": 1}});
+    let nodes = json!({"hold": {"type": "Hold"}, "pause": pause});
+    let workflow = json!({"format": "2.0", "name": "held", "place": {"*": {"zones": "eu"}}, "nodes": nodes});
+    let started = api(&member).post("/execute", json!({"workflow": workflow, "mode": "async"})).await;
+    let run = started["run_id"].as_str().unwrap();
+    member.probe.wait_for_held(1).await;
+    // The pause begins while the host stops, so that only the next host can end it.
+    let release = async {
+        wait_until(|| member.host.runs.is_draining()).await;
+        member.probe.release(1);
+    };
+    tokio::join!(member.host.shutdown(), release);
+
+    let member = member.restarted(&in_zones("identity.zones=['us']")).await;
+
+    let get_status = async || member.get(&format!("/status/{run}")).await.1;
+    let status = Wait::new("the reason").value(get_status, |status| status["errors"].is_array()).await;
+    assert_eq!(status["status"], "suspended");
+    assert_eq!(status["errors"][0]["code"], "place.rejected");
+    let is_reported =
+        || member.host.findings().unwrap().iter().any(|finding| finding.code == "run.unresumable");
+    assert!(is_reported());
+
+    let cancelled = api(&member).post(&format!("/runs/{run}/cancel"), json!({})).await;
+    assert_eq!(cancelled["status"], "cancelled", "{cancelled}");
+    assert!(!is_reported());
 }
