@@ -61,7 +61,7 @@ impl NodeConfig {
     /// Builds the body of the node's type. [`Node::build`](crate::workflow::Node::build) adds the computed inputs.
     ///
     /// # Errors
-    /// The errors of [`NodeType::build`].
+    /// The errors of [`NodeType::build`](crate::node::NodeType::build).
     pub fn build(&self, cx: &BuildContext<'_>) -> Result<Body, Error> {
         self.node.build(cx)
     }
