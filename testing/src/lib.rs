@@ -16,6 +16,7 @@ mod fake_body;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod flow_test;
+#[cfg(feature = "cli")]
 mod item_budget;
 mod node_index;
 mod probe;
