@@ -68,15 +68,17 @@ mod needs_redis {
         let redis = RedisServer::on_tcp("");
         for command in [
             "XADD camera 1-1 v trimmed",
-            "XADD camera * v {bad",
-            "XADD camera * v 2",
+            "XADD camera 2-1 v {bad",
+            "XADD camera 3-1 v 2",
             "XGROUP CREATE camera kailash 0",
             "XREADGROUP GROUP kailash dead STREAMS camera >",
+            // The dead member has held them for ten minutes, however quickly this test runs.
+            "XCLAIM camera kailash dead 0 1-1 2-1 3-1 IDLE 600000",
             "XDEL camera 1-1",
         ] {
             redis.query::<redis::Value>(command);
         }
-        let reader = node("RedisReader", &redis, &value!({"format": "json", "claim_after": 0.01}));
+        let reader = node("RedisReader", &redis, &value!({"format": "json", "claim_after": "9m"}));
         let out = pull(&mut *open(&reader, &StageState::default()), 3).await;
         assert_eq!((payloads(&out), out.failed.len()), (value!([{"v": 2}]), 2));
     }
