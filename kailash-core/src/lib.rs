@@ -12,6 +12,8 @@ pub mod artifact;
 pub mod columns;
 mod computed;
 mod deprecated;
+#[doc(hidden)]
+pub mod duration;
 pub mod error;
 pub mod event;
 pub mod exec;

@@ -38,6 +38,13 @@ pub struct FlowOptions {
     /// The limit of the node's dead letters: items of durable links on which it has failed.
     #[serde(skip_serializing_if = "is_default")]
     pub dead_letters: DeadLetterLimit,
+    /// The id that the node had in an earlier version of the flow. The node continues with the state, the waiting
+    /// items and the dead letters of that one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_id: Option<String>,
+    /// A number to raise when the node should start without its saved state.
+    #[serde(skip_serializing_if = "is_default")]
+    pub state_version: u32,
 }
 
 /// How many dead letters a node of a flow may have, and what happens then.

@@ -87,7 +87,7 @@ fn hint(kind: CallKind, name: &str) -> String {
             "name the zone, as in `x|astimezone('Europe/Berlin')`".to_owned()
         }
         (_, Some(similar)) => format!("did you mean `{similar}`?"),
-        (_, None) => "guides/expression-reference.md lists all names".to_owned(),
+        (_, None) => "the expression reference of the manual lists all names".to_owned(),
     }
 }
 

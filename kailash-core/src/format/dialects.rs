@@ -78,6 +78,7 @@ static NATIVE: DialectSpec = DialectSpec {
     document_fields: &[
         "format",
         "name",
+        "former_name",
         "description",
         "version",
         "author",

@@ -16,8 +16,8 @@ use crate::{
     workflow::{ConnectionDraft, Dialect, Document},
 };
 
-/// The descriptive fields of the native dialect, which do not affect the workflow.
-const DESCRIPTIVE_FIELDS: [&str; 3] = ["description", "version", "author"];
+/// The text fields of the native dialect that do not affect what the workflow computes.
+const DESCRIPTIVE_FIELDS: [&str; 4] = ["former_name", "description", "version", "author"];
 /// The field that provides the name of an export without `name`.
 const WORKFLOW_ID: &str = "workflow_id";
 

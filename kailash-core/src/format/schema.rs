@@ -35,6 +35,8 @@ struct WorkflowForm {
     format: String,
     /// The workflow's name.
     name: Option<String>,
+    /// The name that the flow had in an earlier version. It continues with the state and the items of that one.
+    former_name: Option<String>,
     /// A description of the workflow.
     description: Option<String>,
     /// The author's version of the workflow.

@@ -11,7 +11,7 @@
 
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
-use super::{Context, Inputs, Outcome, Scope, SourceFactory, Stage, StageFactory, Warmup};
+use super::{Context, Inputs, Outcome, PeerCheck, Scope, SourceFactory, Stage, StageFactory, Warmup};
 use crate::{Result, Text, Value, columns::Columns, exec::Timestamp};
 
 /// A boxed future that is `Send`.
@@ -173,11 +173,13 @@ pub struct Body {
     pub blocks: bool,
     /// The warmup that prepares resources before the first input.
     pub ready: Option<Arc<Warmup>>,
+    /// The check by which a flow watches the peer of the node.
+    pub peer_check: Option<Arc<PeerCheck>>,
 }
 
 impl Body {
     fn new(whole: Option<Whole>, streaming: Option<Streaming>) -> Self {
-        Self { whole, streaming, lift: None, suspends: false, blocks: false, ready: None }
+        Self { whole, streaming, lift: None, suspends: false, blocks: false, ready: None, peer_check: None }
     }
 
     fn from_whole(whole: Whole) -> Self {
@@ -303,6 +305,18 @@ impl Body {
         Fut: Future<Output = Result<()>> + Send + 'static,
     {
         self.ready = Some(Arc::new(Warmup::new(description.into(), true, warm_up)));
+        self
+    }
+
+    /// Adds a check that a flow runs every few seconds, so that it notices a lost peer while no item passes. Runs never
+    /// call it. The check must be cheap for the peer and have no effect there.
+    #[must_use]
+    pub fn with_peer_check<F, Fut>(mut self, check: F) -> Self
+    where
+        F: Fn(Context) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<()>> + Send + 'static,
+    {
+        self.peer_check = Some(Arc::new(PeerCheck::new(check)));
         self
     }
 }

@@ -67,6 +67,8 @@ pub trait RunScope: Send + Sync {
     fn emit(&self, unit: UnitKey, attempt: u32, kind: EventKind);
     /// See [`Context::warn`].
     fn warn(&self, _unit: UnitKey, _code: &str, _count: u64, _example: Box<dyn FnOnce() -> Error + '_>) {}
+    /// See [`Context::report_connection`].
+    fn report_connection(&self, _unit: UnitKey, _state: Result<(), &Error>) {}
     /// See [`Context::print`].
     fn print(&self, _unit: UnitKey, _text: &str) {}
     /// Runs a job on a thread that may block.
@@ -282,6 +284,12 @@ impl Context {
         if count > 0 {
             self.run.warn(self.unit, code, count, Box::new(example));
         }
+    }
+
+    /// Reports that the node is connected to its peer, or why it is not. A node that reconnects by itself calls this
+    /// at each change, because the flow sees no failure. Runs ignore it.
+    pub fn report_connection(&self, state: Result<(), &Error>) {
+        self.run.report_connection(self.unit, state);
     }
 
     /// Adds `text` to what the node has printed. A journal keeps the end of that, with secrets masked.

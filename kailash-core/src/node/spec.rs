@@ -5,6 +5,7 @@ use std::{any::TypeId, sync::Arc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::StateSpec;
 use crate::{Error, Kind, Result, Text, Value};
 
 /// The side effects of a node. They determine whether it may run again after a crash.
@@ -186,6 +187,12 @@ pub struct Spec {
     /// The version of the type. Increment it when the meaning of a config or an input changes. A run that started with
     /// another version cannot resume.
     pub version: u32,
+    /// The state that the node builds from its items in a flow, if any.
+    pub state: Option<StateSpec>,
+    /// Whether the node depends on a server or a machine, so that a flow reports its connection.
+    pub has_peer: bool,
+    /// The numeric parameters that are seconds, although their names do not end with a unit such as `_s`.
+    pub seconds: &'static [&'static str],
 }
 
 impl Spec {
@@ -204,6 +211,9 @@ impl Spec {
             config_ports: false,
             aliases: &[],
             version: 1,
+            state: None,
+            has_peer: false,
+            seconds: &[],
         }
     }
 
@@ -267,6 +277,30 @@ impl Spec {
     #[must_use]
     pub fn version(mut self, version: u32) -> Self {
         self.version = version;
+        self
+    }
+
+    /// Declares the state that the node builds from its items in a flow.
+    #[must_use]
+    pub fn state(mut self, state: StateSpec) -> Self {
+        self.state = Some(state);
+        self
+    }
+
+    /// Declares that the node depends on a server or a machine. A source then counts as connected while its pulls
+    /// succeed, unless it [reports otherwise](super::Context::report_connection). Any other node needs a
+    /// [check](super::Body::with_peer_check).
+    #[must_use]
+    pub fn with_peer(mut self) -> Self {
+        self.has_peer = true;
+        self
+    }
+
+    /// Declares numeric parameters that are seconds. A config may then give them as text, such as `90s`. Those whose
+    /// names end with `_ms`, `_s`, `_seconds`, `_minutes`, `_hours` or `_days` need no declaration.
+    #[must_use]
+    pub fn seconds(mut self, parameters: &'static [&'static str]) -> Self {
+        self.seconds = parameters;
         self
     }
 }

@@ -65,6 +65,12 @@ impl StageState {
         self.changed.clear();
     }
 
+    /// Counts every entry as changed, for a flow that starts to save them.
+    #[doc(hidden)]
+    pub fn mark_all_changed(&mut self) {
+        self.changed.extend(self.entries.keys().cloned());
+    }
+
     /// Returns the entries that changed since the last call. Removed entries have the value `None`.
     pub fn take_changes(&mut self) -> Vec<(Text, Option<Value>)> {
         let entries = &self.entries;

@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 
-use super::{BoxFuture, Context, Inputs, Item, Outputs, StageState};
+use super::{BoxFuture, Context, Inputs, Item, KeyedState, Outputs, StageState};
 use crate::{Error, Result, columns::Columns};
 
 /// The sink to which a source or a stage emits its items.
@@ -175,6 +175,11 @@ pub trait Stage: Send {
     /// Returns the store that holds all of the stage's state. A flow with durable links checkpoints its changes after
     /// each batch and restores it before the first batch.
     fn state(&mut self) -> Option<&mut StageState> {
+        None
+    }
+
+    /// Returns the stage's keys, if it has a state for each.
+    fn keys(&mut self) -> Option<&mut dyn KeyedState> {
         None
     }
 

@@ -60,6 +60,11 @@ pub trait NodeType: DeserializeOwned + JsonSchema + Send + Sync + 'static {
         false
     }
 
+    /// Returns whether the config makes the node a source without a limit, which only a flow can keep running.
+    fn is_endless(&self) -> bool {
+        false
+    }
+
     /// Returns the inputs that override other inputs, each with the inputs that it overrides. For example, a caller of
     /// a host who may not set `topic` must not set it through `messages` either.
     fn overrides() -> &'static [(&'static str, &'static [&'static str])] {
@@ -145,6 +150,11 @@ pub trait Configured: Send + Sync {
         &[]
     }
 
+    /// See [`NodeType::is_endless`].
+    fn is_endless(&self) -> bool {
+        false
+    }
+
     /// See [`NodeType::always_emits`].
     fn always_emits(&self, _output: &str) -> bool {
         false
@@ -166,6 +176,10 @@ impl<T: NodeType> Configured for T {
 
     fn always_emits(&self, output: &str) -> bool {
         NodeType::always_emits(self, output)
+    }
+
+    fn is_endless(&self) -> bool {
+        NodeType::is_endless(self)
     }
 }
 

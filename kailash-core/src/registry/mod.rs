@@ -1,7 +1,9 @@
 //! The registry of node types. Every type is registered explicitly.
 
 mod config_issue;
+mod config_parsing;
 mod config_schema;
+mod durations;
 mod function;
 mod guard;
 mod node_config;

@@ -210,6 +210,10 @@ impl<'d> Validator<'d> {
         if let Err(error) = draft.options.validate() {
             self.issues.push(Issue::from_error(&error).in_node(&draft.id, &location()));
         }
+        if let Some(former) = draft.options.flow.as_ref().and_then(|flow| flow.former_id.as_deref()) {
+            let issue = former_id_issue(self.document, index, former);
+            self.issues.extend(issue.map(|issue| issue.at("flow.former_id").in_node(&draft.id, &location())));
+        }
         let configured = match self.document.short_form {
             true => configure_short(
                 draft,
@@ -287,4 +291,25 @@ impl<'d> Validator<'d> {
             }
         }
     }
+}
+
+/// Refuses a former id that another node has or claims, because both would continue with one state.
+fn former_id_issue(document: &Document, index: usize, former: &str) -> Option<Issue> {
+    for (position, node) in document.nodes.iter().enumerate() {
+        if node.id == former {
+            let issue = Issue::error("node.former_id", format!("the node `{former}` still exists"));
+            return Some(
+                issue.hint("rename a node in one version, and use its former id again in a later one"),
+            );
+        }
+
+        let claim = node.options.flow.as_ref().and_then(|flow| flow.former_id.as_deref());
+        if position < index && claim == Some(former) {
+            let message = format!("the node `{}` has the same former id, `{former}`", node.id);
+            return Some(
+                Issue::error("node.former_id", message).hint("only one node can continue with its state"),
+            );
+        }
+    }
+    None
 }

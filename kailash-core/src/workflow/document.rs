@@ -250,4 +250,10 @@ impl Document {
     pub fn note(&self, field: &str) -> Option<&str> {
         self.extra.get(field).and_then(Value::as_str)
     }
+
+    /// Returns the name that the flow had in an earlier version, if the document states one.
+    #[must_use]
+    pub fn former_name(&self) -> Option<&str> {
+        self.note("former_name").filter(|former| **former != *self.name)
+    }
 }

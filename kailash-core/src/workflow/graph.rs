@@ -176,6 +176,12 @@ impl Workflow {
         document
     }
 
+    /// Returns the first source that has no limit, such as a subscription or a reader that follows its file.
+    #[must_use]
+    pub fn endless_source(&self) -> Option<&Text> {
+        self.nodes().iter().find(|node| node.config.node.is_endless()).map(|node| &node.id)
+    }
+
     /// Returns the nodes, in document order.
     #[must_use]
     pub fn nodes(&self) -> &[Node] {
