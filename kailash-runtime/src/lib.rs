@@ -101,8 +101,9 @@ pub use distributed::{
 #[doc(hidden)]
 pub use flow::recording;
 pub use flow::{
-    DeadLetters, FailedItem, Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, ItemAges, ItemHold,
-    LinkTransport, NodeHealth, NodeStats, PeerConnector, Tap, TapFeed, TapMode, TappedItem, standby,
+    DeadLetters, FailedItem, Flow, FlowChange, FlowCompletion, FlowControl, FlowFolder, FlowRuntime,
+    HealthLog, ItemAges, ItemHold, KeyPage, KeyQuery, LinkTransport, NodeChange, NodeFate, NodeHealth,
+    NodeStats, PeerConnection, PeerConnector, Stall, Tap, TapFeed, TapMode, TappedItem, standby,
 };
 #[cfg(feature = "isolated")]
 pub use flow::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime, SocketFolder};

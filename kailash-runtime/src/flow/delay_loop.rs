@@ -36,6 +36,8 @@ impl NodeTask {
         let mut joiner = self.open_joiner()?;
         let is_durable = self.checkpoints.is_some();
         self.inbox.reload.set_allowed(is_durable && joiner.is_none());
+        self.mark_started();
+
         // Replicas preserve the order only if each finishes an item before it receives the next one.
         let is_serial = plan.flow.in_order && plan.replicas > 1;
         let mut sizer = if plan.has_effects || is_serial { BatchSizer::SINGLE } else { BatchSizer::ADAPTIVE };

@@ -28,13 +28,17 @@ pub(super) struct ErrorHandler {
 
 impl ErrorHandler {
     /// Creates the handler for `node`. The node's `on_error` decides; `Continue` defers to the workflow's `policy`.
-    pub(super) fn new(node: &FlowMember, policy: Option<FailurePolicy>) -> Self {
+    pub(super) fn new(
+        node: &FlowMember,
+        policy: Option<FailurePolicy>,
+        counters: &Arc<NodeCounters>,
+    ) -> Self {
         let fail_fast = match node.flow.on_error {
             OnError::Continue => policy == Some(FailurePolicy::FailFast),
             OnError::Output => false,
             OnError::Stop => true,
         };
-        Self { node: node.id.clone(), counters: Arc::default(), fail_fast }
+        Self { node: node.id.clone(), counters: Arc::clone(counters), fail_fast }
     }
 
     /// Counts `items` as failed, and logs the error at exponentially growing intervals.
@@ -51,7 +55,7 @@ impl ErrorHandler {
 
     /// Records that `attempt` of an item has failed with `error`, and that it is retried.
     pub(super) fn record_retry(&self, attempt: u32, error: &Error) {
-        self.counters.record_failed(0, error);
+        self.counters.record_retry(error);
         if attempt.is_power_of_two() {
             tracing::warn!(node = %self.node, attempt, %error, "flow node retries an item");
         }

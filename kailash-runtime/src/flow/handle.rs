@@ -13,14 +13,15 @@ use kailash_core::{
 use tokio::task::JoinSet;
 
 use super::{
+    change::FlowChange,
     durable::LedgerStore,
+    link_gauge::LinkGauge,
     node_task::cancelled,
     reload::NodeReloader,
     remote::{LinkServer, LinkTransport, serve, when_woken},
     scope::{FlowPhase, FlowScope},
-    stats::{ItemAges, NodeCounters, NodeHealth, NodeStats},
+    stats::{ItemAges, NodeCounters, NodeStats},
     tap::{Tap, TapFeed, TapMode},
-    wiring::LinkGauge,
 };
 
 /// A running flow. Dropping it cancels the flow.
@@ -30,20 +31,29 @@ pub struct Flow {
     /// The ledgers, and whether they stay on disk after the flow has ended.
     pub(super) store: Option<LedgerStore>,
     pub(super) retains_ledgers: bool,
-    /// The tasks that receive items from remote nodes.
+    /// The tasks that receive items from remote nodes, and those that watch the peers of nodes.
     pub(super) link_clients: JoinSet<Result<()>>,
 }
 
 /// The ledger folder of a flow that runs in several processes. It stays locked while this value exists.
-pub struct FlowFolder(pub(super) Option<LedgerStore>);
+pub struct FlowFolder {
+    pub(super) store: Option<LedgerStore>,
+    pub(super) change: FlowChange,
+}
 
 impl FlowFolder {
+    /// Returns what opening the folder has changed in the flow that it held.
+    #[must_use]
+    pub fn change(&self) -> &FlowChange {
+        &self.change
+    }
+
     /// Removes the ledgers. Call it after all nodes have ended; the next start runs the flow from the beginning.
     ///
     /// # Errors
     /// Storage errors.
     pub fn remove(self) -> Result<()> {
-        self.0.map_or(Ok(()), |store| store.remove())
+        self.store.map_or(Ok(()), |store| store.remove())
     }
 }
 
@@ -134,7 +144,7 @@ impl Drop for Flow {
 #[derive(Clone)]
 pub struct FlowControl {
     pub(super) scope: Arc<FlowScope>,
-    pub(super) gauges: Arc<[(usize, LinkGauge)]>,
+    pub(super) gauges: Arc<[LinkGauge]>,
     pub(super) counters: Arc<[(usize, Arc<NodeCounters>)]>,
     /// The servers of the links to remote nodes, by link number.
     pub(super) servers: Arc<BTreeMap<u32, LinkServer>>,
@@ -146,6 +156,16 @@ impl FlowControl {
     /// Stops the sources. The flow ends after the items in flight have arrived.
     pub fn stop(&self) {
         self.scope.advance_to(FlowPhase::Stopping);
+        if self.scope.drain.is_some() {
+            self.scope.is_drain_over.store(true, Relaxed);
+            self.reloaders.iter().for_each(NodeReloader::wake);
+        }
+    }
+
+    /// Returns what this start has changed in the flow that its folder held.
+    #[must_use]
+    pub fn change(&self) -> &FlowChange {
+        &self.scope.change
     }
 
     /// Abandons all work in progress. A node that computes continues until it calls
@@ -185,9 +205,9 @@ impl FlowControl {
     #[must_use]
     pub fn stats(&self) -> Vec<NodeStats> {
         let stats_of = |(index, counters): &(usize, Arc<NodeCounters>)| {
-            let incoming = self.gauges.iter().filter(|(to, _)| to == index);
-            let waiting = incoming.map(|(_, gauge)| gauge.backlog()).sum();
-            counters.snapshot(&self.scope.plan.members[*index].id, waiting)
+            let mut stats = counters.snapshot(&self.scope.plan.members[*index].id, self.waiting_for(*index));
+            stats.error = self.silent_fault(*index, counters).or(stats.error);
+            stats
         };
         self.counters.iter().map(stats_of).collect()
     }
@@ -198,10 +218,9 @@ impl FlowControl {
         self.counters.iter().map(|(_, counters)| counters.ages()).collect()
     }
 
-    /// Returns the health of each local node, in workflow order.
-    #[must_use]
-    pub fn health(&self) -> Vec<NodeHealth> {
-        self.counters.iter().map(|(_, counters)| counters.health()).collect()
+    /// Returns the number of items in the links to the node at `index`.
+    pub(super) fn waiting_for(&self, index: usize) -> usize {
+        self.gauges.iter().filter(|gauge| gauge.to == index).map(LinkGauge::waiting).sum()
     }
 
     /// Opens a tap on a [sample](TapMode::Sample) of the items that the local node `node` emits by `output`, or by
@@ -211,6 +230,25 @@ impl FlowControl {
     /// Code `flow.tap` if no such node runs here, or if it has no such output.
     pub fn tap(&self, node: &str, output: Option<&str>) -> Result<Tap> {
         let (tap, feed) = Tap::with_feed(TapMode::Sample);
+        self.feed_tap(feed, node, output)?;
+        Ok(tap)
+    }
+
+    /// Like [`FlowControl::tap`], but starts with the last five items that the node has emitted. Of a node that emits
+    /// more than ten a second, these are a sample.
+    ///
+    /// # Errors
+    /// As [`FlowControl::tap`].
+    pub fn tap_with_recent(&self, node: &str, output: Option<&str>) -> Result<Tap> {
+        let (tap, feed) = Tap::with_feed(TapMode::Sample);
+        for (member, counters) in self.scope.plan.members.iter().zip(&self.scope.counters) {
+            for item in counters.recent_items.list().into_iter().filter(|_| member.id == node) {
+                let name = &member.outputs[item.port];
+                if output.is_none_or(|output| name == output) {
+                    feed.push_recent(&member.id, name, item);
+                }
+            }
+        }
         self.feed_tap(feed, node, output)?;
         Ok(tap)
     }

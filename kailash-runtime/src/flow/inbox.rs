@@ -1,6 +1,9 @@
 //! The inbox of a node, which receives items from all its incoming links.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use kailash_core::{Result, RunId, node::Item};
 use tokio::sync::Notify;
@@ -8,11 +11,13 @@ use tokio::sync::Notify;
 use super::{
     cycle_termination::CycleMember,
     durable::{LedgerPoll, LedgerSubscription},
+    inspection::Mailbox,
     memory_link::LinkConsumer,
     partitioning::Partitioner,
     reload::NodeReload,
     remote::RemoteLinkBuffer,
     replica_order::OrderTicket,
+    stats::NodeCounters,
 };
 
 /// The receiving end of an in-memory link whose producer is in this process or in another.
@@ -105,6 +110,13 @@ pub(super) struct Inbox {
     pub(super) ticket: Option<Arc<OrderTicket>>,
     /// The node's pending reload, if any.
     pub(super) reload: Arc<NodeReload>,
+    pub(super) mailbox: Arc<Mailbox>,
+    /// The counters that learn when the node waits for items.
+    pub(super) counters: Option<Arc<NodeCounters>>,
+    /// Whether the drain of the flow has been given up.
+    pub(super) is_drain_over: Arc<AtomicBool>,
+    /// Whether a backlog may still have items.
+    has_backlogs: bool,
 }
 
 impl Inbox {
@@ -112,6 +124,9 @@ impl Inbox {
     pub(super) fn new(links: Vec<(usize, InputLink)>, wakeup: &Arc<Notify>) -> Self {
         let wakeup = Arc::clone(wakeup);
         let reload = Arc::default();
+        let is_backlog =
+            |link: &InputLink| matches!(link, InputLink::Durable(link) if link.backlog_rank.is_some());
+        let has_backlogs = links.iter().any(|(_, link)| is_backlog(link));
         Self {
             links,
             wakeup,
@@ -121,6 +136,10 @@ impl Inbox {
             holds_items: false,
             ticket: None,
             reload,
+            mailbox: Arc::default(),
+            counters: None,
+            is_drain_over: Arc::default(),
+            has_backlogs,
         }
     }
 
@@ -147,7 +166,7 @@ impl Inbox {
         self.cycle.is_some()
     }
 
-    /// Stops reading durable links. Their items stay in the ledgers.
+    /// Stops reading durable links, except those that are drained. Their items stay in the ledgers.
     pub(super) fn pause(&mut self) {
         self.paused = true;
     }
@@ -155,6 +174,28 @@ impl Inbox {
     /// Whether the inbox reads its active links to their end, even when the flow stops.
     pub(super) fn drains_on_stop(&self) -> bool {
         self.paused || !self.has_durable_links()
+    }
+
+    /// Whether `link` is left alone, because the inbox is paused.
+    fn is_paused(&self, link: &LedgerSubscription) -> bool {
+        self.paused && (!link.is_drained || self.is_drain_over.load(Relaxed))
+    }
+
+    /// Whether the link at `index` must wait for an older backlog of its input, so that the items stay in order.
+    fn is_behind_backlog(&self, index: usize) -> bool {
+        let (input, link) = &self.links[index];
+        let own_rank = match link {
+            InputLink::Durable(link) => link.backlog_rank.unwrap_or(u32::MAX),
+            InputLink::Memory(_) | InputLink::Partition(..) => u32::MAX,
+        };
+        self.links.iter().any(|(other_input, other)| match other {
+            InputLink::Durable(other) if other_input == input => {
+                other.backlog_rank.is_some_and(|rank| rank < own_rank)
+                    && !other.has_ended()
+                    && !self.is_paused(other)
+            }
+            _ => false,
+        })
     }
 
     /// Receives up to `max` items from one link, polling the links round-robin. Returns `None` when all links have
@@ -173,11 +214,24 @@ impl Inbox {
                 return Ok(None);
             }
             let is_congested = self.cycle.as_ref().is_some_and(CycleMember::mark_active);
+            if let Some((input, item)) =
+                take_in_order(self.ticket.as_deref(), || self.mailbox.take_injected())
+            {
+                return Ok(Some(ReceivedBatch { input, items: vec![item], dropped: 0, origin: None }));
+            }
+
             let mut ended = 0;
             let mut open = 0;
             for _ in 0..self.links.len() {
                 let index = self.next_link;
                 self.next_link = (index + 1) % self.links.len();
+                if self.has_backlogs && self.is_behind_backlog(index) {
+                    open += 1;
+                    continue;
+                }
+
+                let is_paused =
+                    matches!(&self.links[index].1, InputLink::Durable(link) if self.is_paused(link));
                 let (input, link) = &mut self.links[index];
                 let input = *input;
                 let in_memory =
@@ -198,7 +252,7 @@ impl Inbox {
                         None if partitioner.has_ended(*replica) => ended += 1,
                         None => open += usize::from(!partitioner.is_on_cycle()),
                     },
-                    InputLink::Durable(_) if self.paused => ended += 1,
+                    InputLink::Durable(_) if is_paused => ended += 1,
                     InputLink::Durable(link) => {
                         let mut polled = link.poll(max);
                         while matches!(polled, LedgerPoll::NeedsLoad) {
@@ -227,6 +281,8 @@ impl Inbox {
             {
                 return Ok(None);
             }
+
+            let _idle = self.counters.as_ref().map(|counters| counters.activity.mark_idle());
             wakeup.await;
         }
     }

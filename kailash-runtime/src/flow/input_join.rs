@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, Value,
+    Error, ErrorKind, Result, Retry, Text, Value,
     exec::Join,
     node::{Item, StageState},
     workflow::Qos,
@@ -172,6 +172,39 @@ impl NodeTask {
         let joiner = joiner.filter(|joiner| joiner.join == Join::Origin && !self.is_pausing());
         self.errors.counters.record_dropped(joiner.map_or(0, |joiner| joiner.pending.len() as u64));
     }
+}
+
+/// Gives the values of the incomplete joins in `state` the index that their input has now, and drops those of inputs
+/// that have lost their link.
+///
+/// # Errors
+/// A corrupt entry.
+pub(super) fn renumber_inputs(
+    state: &mut HashMap<Text, Value>,
+    before: &[(usize, Text)],
+    after: &[(usize, Text)],
+) -> Result<()> {
+    if after.len() < 2 {
+        state.retain(|name, _| before.len() < 2 || !name.starts_with(STATE_KEY_PREFIX));
+        return Ok(());
+    }
+
+    let renumbered = |(port, value): (usize, Value)| {
+        let (_, name) = before.iter().find(|(index, _)| *index == port)?;
+        let (index, _) = after.iter().find(|(_, other)| other == name)?;
+        Some((*index, value))
+    };
+    for (_, entry) in state.iter_mut().filter(|(name, _)| name.starts_with(STATE_KEY_PREFIX)) {
+        let Some(bytes) = entry.as_bytes() else { continue };
+        let (origin, values): PendingJoin = codec::decode(&mut &bytes[..])?;
+        let mut values: JoinedValues = values.into_iter().filter_map(renumbered).collect();
+        values.sort_by_key(|(port, _)| *port);
+
+        let mut bytes = Vec::new();
+        codec::encode(&mut bytes, &(origin, values))?;
+        *entry = Value::bytes(bytes);
+    }
+    Ok(())
 }
 
 /// Estimates the size of a value in bytes, including the data of images and arrays.

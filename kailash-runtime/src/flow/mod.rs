@@ -7,12 +7,15 @@
 //!                             └────[ balanced ]──> gateway
 //! ```
 //! [`FlowRuntime::start`] plans the workflow once (`plan/flow`), connects the nodes (`wiring.rs`) and spawns
-//! [`NodeTask::run`](node_task::NodeTask::run) for each node. `durable/` persists links, `remote/` carries links
-//! between processes, `standby/` copies ledgers to other hosts, and `isolated/` runs each node in its own process.
+//! [`NodeTask::run`](node_task::NodeTask::run) for each node. `durable/` persists links, `change/` brings them to a
+//! new version, `remote/` carries links between processes, `standby/` copies ledgers to other hosts, and `isolated/`
+//! runs each node in its own process.
 
 mod adapted_body;
+mod advice;
 mod batch_sizer;
 mod call_guard;
+mod change;
 mod codec;
 mod completion;
 mod cycle_termination;
@@ -22,16 +25,21 @@ mod delay_loop;
 mod durable;
 mod error_handling;
 mod handle;
+mod health;
+mod health_log;
 mod held_items;
 mod inbox;
 mod input_join;
+mod inspection;
 #[cfg(feature = "isolated")]
 mod isolated;
 mod item_hold;
+mod link_gauge;
 mod memory_link;
 mod node_task;
 mod outbox;
 mod partitioning;
+mod recent_items;
 #[doc(hidden)]
 pub mod recording;
 mod reload;
@@ -49,9 +57,13 @@ mod video;
 mod warmup;
 mod wiring;
 
+pub use change::{FlowChange, NodeChange, NodeFate};
 pub use completion::FlowCompletion;
 pub use dead_letters::{DeadLetters, FailedItem};
 pub use handle::{Flow, FlowControl, FlowFolder};
+pub use health::{NodeHealth, PeerConnection, Stall};
+pub use health_log::HealthLog;
+pub use inspection::{KeyPage, KeyQuery};
 #[cfg(feature = "isolated")]
 pub use isolated::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime};
 pub use item_hold::ItemHold;
@@ -61,5 +73,5 @@ pub use remote::{LinkTransport, PeerConnector};
 #[cfg(feature = "redis")]
 pub use remote::{RedisListener, RedisSockets};
 pub use runtime::FlowRuntime;
-pub use stats::{ItemAges, NodeHealth, NodeStats};
+pub use stats::{ItemAges, NodeStats};
 pub use tap::{Tap, TapFeed, TapMode, TappedItem};

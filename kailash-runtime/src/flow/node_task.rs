@@ -19,14 +19,15 @@ use std::{
 use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result,
-    node::{Context, Emit, Item, Outputs, Streaming, UnitKey},
+    node::{Context, Emit, Item, Outputs, Streaming, UnitKey, is_runtime_entry},
 };
 use tokio::task::coop::consume_budget;
 
 use super::{
     adapted_body::AdaptedBody,
     batch_sizer::MAX_BATCH_ITEMS,
-    dead_letters::{DeadLetterWriter, is_dead_letter_key},
+    change::{ParkedBody, ParkedNode},
+    dead_letters::DeadLetterWriter,
     dedup::Deduplicator,
     durable::CheckpointWriter,
     error_handling::{ErrorHandler, reopen_delay},
@@ -55,6 +56,8 @@ pub(super) struct NodeTask {
     pub(super) node_index: usize,
     /// The node's plan, which a reload replaces.
     pub(super) plan: Arc<FlowMember>,
+    /// The index of this replica among those of its node.
+    pub(super) replica: usize,
     /// The index of this replica among all replicas of all nodes.
     pub(super) slot: usize,
     pub(super) cx: Context,
@@ -69,6 +72,10 @@ pub(super) struct NodeTask {
     pub(super) checkpoints: Option<CheckpointWriter>,
     /// Drops duplicate items. Replicas share it.
     pub(super) dedup: Option<Arc<Deduplicator>>,
+    /// What the previous version of the flow has left until the node opens, and what this one leaves after it has stopped.
+    pub(super) parked: Option<ParkedBody>,
+    /// Whether the replica counts among those that are starting.
+    pub(super) is_starting: bool,
 }
 
 impl NodeTask {
@@ -90,9 +97,37 @@ impl NodeTask {
         for link in self.inbox.durable_links() {
             link.close().await;
         }
+        if let Some(checkpoints) = self.checkpoints.as_ref().filter(|_| flow.drain.is_some()) {
+            checkpoints.ledger().index().close();
+        }
+        // A node that has failed stays starting, so that its flow never looks ready before it reports that failure.
+        if result.is_ok() {
+            self.mark_started();
+            self.park().await;
+        }
+
         flow.free_later(self.checkpoints.as_mut().map(CheckpointWriter::take_state));
         self.errors.counters.replica_ended();
         result
+    }
+
+    /// Leaves what the node has in memory to the next version of the flow.
+    async fn park(&mut self) {
+        let Some(body) = self.parked.take() else { return };
+        if self.flush().await.is_err() {
+            return;
+        }
+
+        let ledger = self.flow.layout.nodes[self.node_index].ledgers.get(self.replica).cloned();
+        let checkpoint = ledger.zip(self.checkpoints.take().map(CheckpointWriter::into_checkpoint));
+        self.flow.handover.park(self.replica, ParkedNode { plan: Arc::clone(&self.plan), body, checkpoint });
+    }
+
+    /// Records that the replica is ready for items, or that its first attempt to become so has failed.
+    pub(super) fn mark_started(&mut self) {
+        if std::mem::take(&mut self.is_starting) {
+            self.errors.counters.activity.starting.fetch_sub(1, Relaxed);
+        }
     }
 
     /// Runs the node, unless it had finished before this process started.
@@ -100,18 +135,32 @@ impl NodeTask {
         if self.flow.has_ended {
             return Ok(Outputs::default());
         }
+        let drain = self.flow.drain.clone();
+        if drain.as_ref().is_some_and(|drain| !drain.runs(&self.plan.id)) {
+            self.flow.is_resumable.store(true, Relaxed);
+            return Ok(Outputs::default());
+        }
+
         if let Some(outputs) =
             self.checkpoints.as_mut().map(CheckpointWriter::take_final_outputs).transpose()?.flatten()
         {
             // Nothing may be written after the final checkpoint.
             self.dedup = None;
+            self.mark_started();
             // Keep draining the inputs, because their producers also feed other nodes.
             self.inbox.pause();
-            while self.recv(MAX_BATCH_ITEMS).await?.is_some() {}
+            while drain.is_none()
+                && !self.plan.ports.is_empty()
+                && self.recv(MAX_BATCH_ITEMS).await?.is_some()
+            {}
             return Ok(outputs);
         }
+
+        // The setup steps of a version have run before its drain.
         let step = self.plan.setup_step;
-        self.flow.wait_for_setup(step).await;
+        if drain.is_none() {
+            self.flow.wait_for_setup(step).await;
+        }
         let exit = self.run_with_reloads().await;
         if exit.is_ok() && step.is_some() {
             self.flow.finished_setup_steps.send_modify(|count| *count += 1);
@@ -153,6 +202,7 @@ impl NodeTask {
     /// Runs the loop for the node's kind of body, and restarts it with the new plan after each reload.
     async fn run_with_reloads(&mut self) -> Result<NodeExit> {
         loop {
+            self.settle_shape()?;
             let plan = &*Arc::clone(&self.plan);
             let exit = match &plan.form {
                 None => return Err(Error::internal("the node runs in another process")),
@@ -170,6 +220,15 @@ impl NodeTask {
                     }
                 }
             }?;
+            if !self.inbox.reload.is_pending() {
+                return Ok(exit);
+            }
+
+            // The reload is acknowledged before the node has restored its state, which may still fail.
+            self.parked = None;
+            if !std::mem::replace(&mut self.is_starting, true) {
+                self.errors.counters.activity.starting.fetch_add(1, Relaxed);
+            }
             let Some(plan) = self.inbox.reload.take() else { return Ok(exit) };
             if let Some(checkpoints) = self.checkpoints.as_mut().filter(|_| plan.ports.is_empty()) {
                 checkpoints.set_inputs(&plan.inputs_debug());
@@ -257,11 +316,17 @@ impl NodeTask {
         let Some(checkpoints) = &self.checkpoints else { return Ok(()) };
         match checkpoints.wait_for_capacity().now_or_never() {
             Some(result) => result,
-            None => tokio::select! {
-                result = checkpoints.wait_for_capacity() => result,
-                // Consumers free no more capacity, and few items are still to come.
-                () = self.flow.wait_for_phase(FlowPhase::Stopping) => checkpoints.flush().await,
-            },
+            None => {
+                let lacks_room = &self.errors.counters.activity.lacks_room;
+                lacks_room.store(checkpoints.ledger().index().has_full_link(), Relaxed);
+                let result = tokio::select! {
+                    result = checkpoints.wait_for_capacity() => result,
+                    // Consumers free no more capacity, and few items are still to come.
+                    () = self.flow.wait_for_phase(FlowPhase::Stopping) => checkpoints.flush().await,
+                };
+                lacks_room.store(false, Relaxed);
+                result
+            }
         }
     }
 
@@ -289,13 +354,18 @@ impl NodeTask {
         )
     }
 
-    /// The state of a source or of a sink is only a position, unless the sink joins several inputs.
+    /// Unless its type declares more, the state of a source, or of a sink with one input, is only a position.
     fn report_held_state(&self) {
         let Some(checkpoints) = &self.checkpoints else { return };
         let inputs = self.plan.ports.len();
         let passes_items_on = || (0..self.plan.outputs.len()).any(|port| self.outbox.is_linked(port));
-        let holds_state = (inputs > 1 || inputs == 1 && passes_items_on())
-            && checkpoints.keys().any(|key| !is_dead_letter_key(key));
+        let holds_state = match &self.plan.state {
+            Some(state) => checkpoints.keys().any(|key| state.has_entry(key)),
+            None if inputs > 1 || inputs == 1 && passes_items_on() => {
+                checkpoints.keys().any(|key| !is_runtime_entry(key))
+            }
+            None => false,
+        };
         // One replica cannot speak for the others.
         if holds_state || self.plan.replicas == 1 {
             self.errors.counters.holds_state.store(holds_state, Relaxed);
@@ -322,13 +392,17 @@ impl NodeTask {
     /// `error`, if reopening would not help or the first failure must fail the flow.
     pub(super) async fn wait_to_reopen(&mut self, error: Error, attempt: u32) -> Result<()> {
         self.errors.record_failure(0, &error)?;
+        let delay = reopen_delay(&error, attempt, self.jitter(attempt));
+        if delay.is_some() {
+            self.mark_started();
+        }
+
         self.outbox.send_error(Item::default(), &error).await?;
         if self.plan.ports.is_empty() {
             // Commit the error item now, not after the recovery. A source has no half-processed input.
             self.commit(None)?;
         }
-        let delay = reopen_delay(&error, attempt, self.jitter(attempt)).ok_or(error)?;
-        self.wait_to_retry(delay).await
+        self.wait_to_retry(delay.ok_or(error)?).await
     }
 
     /// Waits for `delay` before a retry.

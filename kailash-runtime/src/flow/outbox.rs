@@ -182,6 +182,7 @@ impl Outbox {
         }
         self.assign_origins(&mut items);
         self.errors.counters.first_items.record(port, &items);
+        self.errors.counters.recent_items.record(port, &items, &*self.clock);
         self.errors.counters.taps.offer(port, &items, || self.clock.now());
         if self.durable.get(port) == Some(&true) {
             self.uncommitted.extend(items.iter().map(|item| (port, item.clone())));

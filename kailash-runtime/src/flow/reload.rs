@@ -23,6 +23,7 @@ use tokio::{
     time::timeout,
 };
 
+use super::inspection::Mailbox;
 use crate::plan::FlowMember;
 
 /// The pending reload of one replica, which takes effect before its next batch.
@@ -67,7 +68,7 @@ impl NodeReload {
     }
 }
 
-/// Reloads all replicas of a node.
+/// Reaches all replicas of a node, to reload or to inspect them.
 pub(super) struct NodeReloader {
     /// The index of the node in the plan.
     pub(super) node_index: usize,
@@ -76,6 +77,7 @@ pub(super) struct NodeReloader {
     /// Wakes the replicas.
     wakeup: Arc<Notify>,
     replicas: Vec<Arc<NodeReload>>,
+    pub(super) mailboxes: Vec<Arc<Mailbox>>,
 }
 
 impl NodeReloader {
@@ -84,8 +86,14 @@ impl NodeReloader {
         plan: &Arc<FlowMember>,
         wakeup: Arc<Notify>,
         replicas: Vec<Arc<NodeReload>>,
+        mailboxes: Vec<Arc<Mailbox>>,
     ) -> Self {
-        Self { node_index, plan: Mutex::new(Arc::clone(plan)), wakeup, replicas }
+        Self { node_index, plan: Mutex::new(Arc::clone(plan)), wakeup, replicas, mailboxes }
+    }
+
+    /// Lets the replicas that wait for items look again.
+    pub(super) fn wake(&self) {
+        self.wakeup.notify_waiters();
     }
 
     pub(super) fn plan(&self) -> MutexGuard<'_, Arc<FlowMember>> {
@@ -111,7 +119,7 @@ impl NodeReloader {
         let (ack, mut acks) = unbounded_channel();
         self.replicas.iter().for_each(|replica| replica.set(plan, &ack));
         drop(ack);
-        self.wakeup.notify_waiters();
+        self.wake();
         let all_acked = async {
             for _ in &self.replicas {
                 if acks.recv().await.is_none() {

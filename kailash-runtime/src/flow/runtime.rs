@@ -20,20 +20,24 @@ use tokio::{
 };
 
 use super::{
+    change::{DrainPlan, FlowChange, FlowLayout, Handover},
     dead_letters::DeadLetters,
-    durable::{CheckpointStore, LedgerStore},
+    durable::{CheckpointStore, LedgerStore, LinkSignature},
     handle::{Flow, FlowControl, FlowFolder},
+    health::watch_peer,
     item_hold::ItemHold,
     outbox::ItemObserver,
     recording::{LinkGate, ReplayWiring},
     remote::PeerConnector,
     scope::{FlowPhase, FlowScope},
+    stats::NodeCounters,
     thread_placement::{run_bounded, spawn_on_thread},
     wiring::{self, FlowWiring},
 };
 use crate::{
     plan::{BodyInterceptor, FlowEnvironment, FlowPlan, colocation_groups},
     run::WarningLog,
+    task,
 };
 
 /// How long a node may take to finish its current batch for a reload.
@@ -71,6 +75,10 @@ pub struct FlowRuntime {
     test_hooks: Option<(Arc<BodyInterceptor>, Arc<ItemObserver>)>,
     replay: Option<Arc<ReplayWiring>>,
     before_start: Option<Arc<StartHook>>,
+    /// What the version of the flow that this runtime succeeds has left in memory.
+    predecessor: Option<Arc<Handover>>,
+    /// Set if the flow starts only to drain some of its links.
+    drain: Option<Arc<DrainPlan>>,
 }
 
 type StartHook = dyn Fn(&FlowControl) -> Result<()> + Send + Sync;
@@ -103,6 +111,11 @@ pub(super) struct Launch {
     pub(super) fingerprint: Text,
     pub(super) durable_id: Option<RunId>,
     pub(super) is_movable: bool,
+    pub(super) layout: FlowLayout,
+    /// The folder in which the layout is stored.
+    pub(super) ledger_folder: Option<PathBuf>,
+    /// What this start has changed in the stored flow.
+    pub(super) change: FlowChange,
 }
 
 impl FlowRuntime {
@@ -120,6 +133,8 @@ impl FlowRuntime {
             test_hooks: None,
             replay: None,
             before_start: None,
+            predecessor: None,
+            drain: None,
         }
     }
 
@@ -166,11 +181,22 @@ impl FlowRuntime {
         self
     }
 
-    /// Stores the durable links of one workflow in `folder`. A flow that is restarted there resumes where it stopped.
+    /// Stores the durable links of one workflow in `folder`. A flow that is restarted there resumes where it stopped,
+    /// also as a [new version](Self::plan_change).
     /// After the flow has ended, only a lock file and its [dead letters](DeadLetters) remain.
     #[must_use]
     pub fn in_folder(mut self, folder: impl Into<PathBuf>) -> Self {
         self.folder = Some(folder.into());
+        self
+    }
+
+    /// Lets the next start take over what `flow` has in memory when it [stops for a change](FlowControl::stop_for).
+    /// Call it after [`in_folder`](Self::in_folder), with the folder of that flow.
+    #[must_use]
+    pub fn succeeding(mut self, flow: &FlowControl) -> Self {
+        // The timers of those nodes count from the start of this clock.
+        self.clock = Arc::clone(&flow.scope.clock);
+        self.predecessor = Some(Arc::clone(&flow.scope.handover));
         self
     }
 
@@ -226,7 +252,8 @@ impl FlowRuntime {
     /// As [`FlowRuntime::start`].
     pub fn open(&self, workflow: &Workflow, params: &Params) -> Result<FlowFolder, Issues> {
         let plan = self.plan(workflow, params)?;
-        Ok(FlowFolder(self.open_store(&plan)?))
+        let (store, launch) = self.open_store(&plan, workflow, params)?;
+        Ok(FlowFolder { store, change: launch.change })
     }
 
     /// Checks whether this runtime can start `workflow`.
@@ -269,26 +296,41 @@ impl FlowRuntime {
         if !flow.reloaders.iter().all(|node| node.can_reload(&plan.members[node.node_index])) {
             return Ok(false);
         }
+        let Some(mut layout) = Self::layout_after_reload(&flow.scope.handover.layout(), &plan) else {
+            return Ok(false);
+        };
+
         let reloads =
             flow.reloaders.iter().map(|node| node.reload(&plan.members[node.node_index], RELOAD_TIMEOUT));
-        Ok(join_all(reloads).await.into_iter().all(|is_reloaded| is_reloaded))
+        if join_all(reloads).await.contains(&false) {
+            return Ok(false);
+        }
+
+        layout.set_version(workflow, params);
+        flow.scope.handover.set_layout(layout.clone());
+        if let Some(folder) = flow.scope.ledger_folder.clone()
+            && let Err(error) = task::blocking(move || layout.write(&folder)).await
+        {
+            // The next start finds the same change again, and the nodes have already made it.
+            tracing::warn!(%error, "cannot store the layout of the flow");
+        }
+        Ok(true)
     }
 
     /// Starts `workflow` on the current tokio executor. Each node runs as a task, or on a dedicated thread if it
-    /// computes. The call blocks while it reads the ledgers.
+    /// computes. The call blocks while it reads the ledgers. If the folder holds another version of the flow, it first
+    /// makes the [change](Self::plan_change) to this one.
     ///
     /// # Errors
     /// Every missing service and invalid parameter; a node that cannot run in a flow; code `flow.folder` for durable
-    /// links without [a folder](Self::in_folder); `log.locked` while another process uses the folder; storage errors.
+    /// links without [a folder](Self::in_folder); `flow.state` if the saved state of a node does not fit its
+    /// new settings; `log.locked` while another process uses the folder; storage errors.
     ///
     /// # Panics
     /// Outside of a tokio executor.
     pub fn start(&self, workflow: &Workflow, params: &Params) -> Result<Flow, Issues> {
         let plan = self.plan(workflow, params)?;
-        let store = self.open_store(&plan)?;
-        let fingerprint = format!("{:032x}", workflow.fingerprint()).into();
-        let launch =
-            Launch { fingerprint, durable_id: store.as_ref().map(LedgerStore::id), is_movable: false };
+        let (store, launch) = self.open_store(&plan, workflow, params)?;
         let mut flow = self.launch(plan, launch, store.as_ref().map(|store| store as _))?;
         flow.store = store;
         Ok(flow)
@@ -298,19 +340,31 @@ impl FlowRuntime {
     pub(super) fn launch(
         &self,
         plan: FlowPlan,
-        Launch { fingerprint, durable_id, is_movable }: Launch,
+        Launch { fingerprint, durable_id, is_movable, layout, ledger_folder, change }: Launch,
         store: Option<&dyn CheckpointStore>,
     ) -> Result<Flow, Issues> {
         let clock = Arc::clone(&self.clock);
+        let layout = Arc::new(layout);
+        // A drain stands between two versions, so it leaves its nodes to the same successor as the flow before it.
+        let handover = match (&self.predecessor, &self.drain) {
+            (Some(predecessor), Some(_)) => Arc::clone(predecessor),
+            _ => Arc::new(Handover::new(Arc::clone(&layout))),
+        };
+        let phase = if self.drain.is_some() { FlowPhase::Stopping } else { FlowPhase::Running };
+        let counters = plan.members.iter().map(|member| Arc::new(NodeCounters::new(&clock, member.has_peer)));
         let scope = Arc::new(FlowScope {
             id: RunId::generate(),
             durable_id,
             is_movable,
             hold: self.folder.as_deref().map(ItemHold::in_folder),
-            dead_letters: self
-                .dead_letters
-                .clone()
-                .or_else(|| self.folder.as_deref().map(DeadLetters::in_folder)),
+            dead_letters: self.dead_letters(),
+            counters: counters.collect(),
+            layout,
+            ledger_folder,
+            change,
+            handover,
+            drain: self.drain.clone(),
+            is_drain_over: Arc::default(),
             observer: self.test_hooks.as_ref().map(|(_, observer)| Arc::clone(observer)),
             replay: self.replay.clone(),
             finished_setup_steps: watch::Sender::new(0),
@@ -327,17 +381,20 @@ impl FlowRuntime {
                 .iter()
                 .map(|member| member.setup_step.is_some() || self.is_local(&member.id))
                 .collect(),
-            is_standalone: self.part.as_ref().is_some_and(|part| part.is_standalone),
+            is_standalone: self.is_standalone(),
             plan,
             clock,
-            phase: watch::Sender::new(FlowPhase::Running),
+            phase: watch::Sender::new(phase),
             is_resumable: AtomicBool::new(false),
             resent_until: i64::MIN.into(),
             warnings: WarningLog::eager(),
             tokio: Handle::current(),
         });
         let members = &scope.plan.members;
-        let wiring = FlowWiring::new(&scope, store)?;
+        let wiring = FlowWiring::new(&scope, store, self.predecessor())?;
+        if let Some(predecessor) = self.predecessor().filter(|_| self.drain.is_none()) {
+            predecessor.clear();
+        }
         let FlowWiring { nodes, gauges, servers, clients, reloaders, .. } = wiring;
         let mut counters: Vec<_> =
             nodes.iter().map(|node| (node.node_index, Arc::clone(&node.errors.counters))).collect();
@@ -359,6 +416,11 @@ impl FlowRuntime {
         for task in nodes {
             let index = task.node_index;
             let name = scope.names[task.slot].clone();
+            if let Some(check) =
+                members[index].peer_check.clone().filter(|_| task.replica == 0 && self.runs_live())
+            {
+                links.spawn(watch_peer(Arc::clone(&scope), index, check, task.cx.clone()));
+            }
             if let Some(cost) = task.cost.clone() {
                 tasks.spawn(async move { (index, name.clone(), run_bounded(name, task, cost).await) });
             } else if members[index].has_thread && self.test_hooks.is_none() {
@@ -374,7 +436,6 @@ impl FlowRuntime {
 
 impl FlowRuntime {
     /// Returns the folder of the ledgers.
-    #[cfg(feature = "isolated")]
     pub(super) fn folder(&self) -> Option<&Path> {
         self.folder.as_deref()
     }
@@ -383,6 +444,39 @@ impl FlowRuntime {
     #[cfg(feature = "isolated")]
     pub(super) fn retains_ledgers(&self) -> bool {
         self.retains_ledgers
+    }
+
+    pub(super) fn dead_letters(&self) -> Option<DeadLetters> {
+        self.dead_letters.clone().or_else(|| self.folder.as_deref().map(DeadLetters::in_folder))
+    }
+
+    pub(super) fn predecessor(&self) -> Option<&Handover> {
+        self.predecessor.as_deref()
+    }
+
+    pub(super) fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    /// Lets the flow start only for `drain`.
+    pub(super) fn draining(mut self, drain: DrainPlan) -> Self {
+        self.drain = Some(Arc::new(drain));
+        self.before_start = None;
+        self.retain_ledgers()
+    }
+
+    #[cfg(feature = "isolated")]
+    pub(super) fn drain_plan(&self) -> Option<&DrainPlan> {
+        self.drain.as_deref()
+    }
+
+    pub(super) fn is_standalone(&self) -> bool {
+        self.part.as_ref().is_some_and(|part| part.is_standalone)
+    }
+
+    /// Whether the nodes do their real work, unlike those of a test, of a drain or of a flow that has ended.
+    fn runs_live(&self) -> bool {
+        self.test_hooks.is_none() && self.drain.is_none() && !self.has_ended
     }
 
     pub(super) fn environment(&self) -> FlowEnvironment<'_> {
@@ -397,34 +491,80 @@ impl FlowRuntime {
         self.part.as_ref().is_none_or(|part| part.nodes.contains(node))
     }
 
-    fn plan(&self, workflow: &Workflow, params: &Params) -> Result<FlowPlan, Issues> {
+    pub(super) fn plan(&self, workflow: &Workflow, params: &Params) -> Result<FlowPlan, Issues> {
         FlowPlan::new(workflow, self.environment(), params, |node| self.is_local(node))
+    }
+
+    /// Plans only the nodes and links of `workflow`, as those of a flow that has a folder.
+    pub(super) fn plan_without_bodies(
+        &self,
+        workflow: &Workflow,
+        params: &Params,
+    ) -> Result<FlowPlan, Issues> {
+        FlowPlan::new(workflow, FlowEnvironment { has_storage: true, ..self.environment() }, params, |_| {
+            false
+        })
     }
 
     /// Describes the durable links and, for a standalone part, its nodes, because the folder holds only their ledgers.
     /// The text is hashed into a folder name and must not change.
-    fn link_signature(&self, plan: &FlowPlan) -> String {
+    fn link_signature(&self, plan: &FlowPlan) -> LinkSignature {
         let part = self.part.iter().filter(|part| part.is_standalone).flat_map(|part| part.nodes.iter());
         let local_nodes: String = part.map(|node| format!("{node:?} here\n")).collect();
-        wiring::link_signature(plan) + &local_nodes
+        LinkSignature { text: wiring::link_signature(plan) + &local_nodes, is_part: self.is_standalone() }
     }
 
-    /// Opens the ledger store, if the flow has durable links.
-    fn open_store(&self, plan: &FlowPlan) -> Result<Option<LedgerStore>> {
-        let joins = self.part.as_ref().is_some_and(|part| !part.is_standalone);
-        let open = if joins { LedgerStore::join } else { LedgerStore::open };
-        self.ledger_folder(plan)?.map(|folder| open(folder, &self.link_signature(plan))).transpose()
-    }
-
-    /// Returns the ledger folder, if the flow has durable links. Rejects a folder with ledgers of other links instead
-    /// of ignoring them.
-    fn ledger_folder(&self, plan: &FlowPlan) -> Result<Option<&Path>> {
-        if let Some(folder) = &self.folder {
-            LedgerStore::check(folder, &self.link_signature(plan))?;
-        }
-        let Some(link) = plan.links.iter().find(|link| link.link.qos == Qos::Durable) else {
-            return Ok(None);
+    /// Opens the ledger store, if the flow has one, and brings it to the layout of `plan`.
+    fn open_store(
+        &self,
+        plan: &FlowPlan,
+        workflow: &Workflow,
+        params: &Params,
+    ) -> Result<(Option<LedgerStore>, Launch)> {
+        let mut launch = Launch {
+            fingerprint: format!("{:032x}", workflow.fingerprint()).into(),
+            durable_id: None,
+            is_movable: false,
+            layout: FlowLayout::first(plan),
+            ledger_folder: None,
+            change: FlowChange::default(),
         };
+        let Some(folder) = self.ledger_folder(plan)? else {
+            return Ok((None, Launch { layout: launch.layout.without_ledgers(), ..launch }));
+        };
+
+        let store = if self.part.is_some() && !self.is_standalone() {
+            let store = LedgerStore::join(folder)?;
+            launch.layout = FlowLayout::read(store.folder())?.unwrap_or(launch.layout);
+            launch.layout.check_matches(plan)?;
+            store
+        } else {
+            let mut store = LedgerStore::open(folder, &self.link_signature(plan))?;
+            (launch.layout, launch.change) = self.migrate(&mut store, plan, (workflow, params))?;
+            store
+        };
+        launch.durable_id = Some(store.id());
+        launch.ledger_folder = Some(store.folder().to_owned());
+        Ok((Some(store), launch))
+    }
+
+    /// Returns the stored flow that `plan` would continue, without locking it.
+    ///
+    /// # Errors
+    /// As [`LedgerStore::check`].
+    pub(super) fn find_store(&self, plan: &FlowPlan) -> Result<Option<LedgerStore>> {
+        let Some(folder) = &self.folder else { return Ok(None) };
+        let Some(store) = LedgerStore::find(folder)? else { return Ok(None) };
+        store.check(&self.link_signature(plan))?;
+        Ok(Some(store))
+    }
+
+    /// Returns the ledger folder, if the flow has durable links or continues one that had some.
+    fn ledger_folder(&self, plan: &FlowPlan) -> Result<Option<&Path>> {
+        if self.find_store(plan)?.is_some() {
+            return Ok(self.folder());
+        }
+        let Some(link) = plan.durable_links().next() else { return Ok(None) };
         let Some(folder) = &self.folder else {
             let node = &plan.members[link.to].id;
             let error = Error::invalid("flow.folder", "a durable link needs a folder for its ledger");

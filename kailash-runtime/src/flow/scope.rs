@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    path::PathBuf,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicI64},
@@ -9,18 +10,22 @@ use std::{
 };
 
 use kailash_core::{
-    Error, RunId, Step, Text, UnitId,
+    Error, Result, RunId, Step, Text, UnitId,
     event::EventKind,
     exec::Clock,
     locks::MutexExt,
     node::{RunScope, UnitKey},
-    workflow::Qos,
 };
 use tokio::{runtime::Handle, sync::watch};
 
 use super::{
-    dead_letters::DeadLetters, inbox::DurableOrigin, item_hold::ItemHold, outbox::ItemObserver,
+    change::{DrainPlan, FlowChange, FlowLayout, Handover},
+    dead_letters::DeadLetters,
+    inbox::DurableOrigin,
+    item_hold::ItemHold,
+    outbox::ItemObserver,
     recording::ReplayWiring,
+    stats::NodeCounters,
 };
 use crate::{
     plan::{FlowLink, FlowPlan},
@@ -48,6 +53,18 @@ pub(super) struct FlowScope {
     /// The origin of the last item from each durable link, by the node number in the call key.
     pub(super) origins: Mutex<BTreeMap<u32, DurableOrigin>>,
     pub(super) plan: FlowPlan,
+    /// The counters of each node of the plan.
+    pub(super) counters: Box<[Arc<NodeCounters>]>,
+    /// The ledgers of the nodes and links at this start, and the folder in which that layout is stored.
+    pub(super) layout: Arc<FlowLayout>,
+    pub(super) ledger_folder: Option<PathBuf>,
+    /// What this start has changed in the stored flow.
+    pub(super) change: FlowChange,
+    /// Takes the nodes that the next version continues.
+    pub(super) handover: Arc<Handover>,
+    /// Set if the flow has started only to drain some of its links, and whether that drain has been given up.
+    pub(super) drain: Option<Arc<DrainPlan>>,
+    pub(super) is_drain_over: Arc<AtomicBool>,
     /// The names of all replicas of all nodes.
     pub(super) names: Box<[Text]>,
     /// The fingerprint of the workflow.
@@ -180,8 +197,11 @@ impl RunScope for FlowScope {
 
     fn is_behind_durable_link(&self, unit: UnitKey) -> bool {
         let index = self.node_index(unit);
-        self.plan.members[index].cycle.is_none()
-            && self.plan.links.iter().any(|link| link.to == index && link.link.qos == Qos::Durable)
+        self.plan.members[index].cycle.is_none() && self.layout.nodes[index].is_behind_durable_link
+    }
+
+    fn report_connection(&self, unit: UnitKey, state: Result<(), &Error>) {
+        self.counters[self.node_index(unit)].report_connection(state);
     }
 
     fn flow_start(&self) -> Option<RunId> {

@@ -1,6 +1,6 @@
 //! The loop that runs a source node: it pulls items and reopens the source after a failure.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::FutureExt;
@@ -11,9 +11,10 @@ use kailash_core::{
 use tokio::task::coop::consume_budget;
 
 use super::{
+    change::ParkedBody,
     durable::CheckpointWriter,
     error_handling::ErrorHandler,
-    node_task::{NodeExit, NodeTask, catch_panic},
+    node_task::{NodeExit, NodeTask, catch_panic, elapsed},
     outbox::Outbox,
     reload::NodeReload,
     scope::{FlowPhase, FlowScope},
@@ -55,9 +56,19 @@ impl NodeTask {
                 }
                 None => source.pressure() == Backpressure::Lossy,
             };
+            if let (Some(ParkedBody::State(position)), Some(state)) = (self.parked.take(), source.state()) {
+                *state = position;
+                state.mark_all_changed();
+            }
             self.inbox.reload.set_allowed(can_resume);
+            self.mark_started();
+
             let emitted_before = self.errors.counters.emitted();
-            let error = match self.pull_until_exit(&mut *source, &mut attempt).await? {
+            let exit = self.pull_until_exit(&mut *source, &mut attempt).await?;
+            if self.checkpoints.is_none() && !matches!(exit, PullExit::Failed(_)) {
+                self.parked = source.state().map(|position| ParkedBody::State(position.clone()));
+            }
+            let error = match exit {
                 PullExit::Exhausted => {
                     if attempt > 0 {
                         self.errors.counters.record_success();
@@ -67,6 +78,7 @@ impl NodeTask {
                 PullExit::Stopped => return catch_panic(source.finish(&self.cx)).await.map(NodeExit::Paused),
                 PullExit::Failed(error) => error,
             };
+            self.errors.counters.record_pull(Err(&error));
             self.outbox.truncate_uncommitted(0);
             let would_repeat_items = !can_resume && self.errors.counters.emitted() > emitted_before;
             if would_repeat_items || error.kind() == ErrorKind::Cancelled {
@@ -86,7 +98,16 @@ impl NodeTask {
     /// A checkpoint cannot be written.
     async fn pull_until_exit(&mut self, source: &mut dyn Source, attempt: &mut u32) -> Result<PullExit> {
         let mut is_idle = false;
+        let mut is_first = true;
         while self.should_continue() {
+            if let Some((port, items)) = self.next_resent().await? {
+                self.outbox.emit(port, items).await?;
+                self.checkpoint().await?;
+                continue;
+            }
+
+            let letters = self.outbox.dead_letters.as_ref().filter(|letters| letters.has_letters());
+            let letter_poll = letters.map(|letters| letters.poll_interval());
             let emitted_before = self.errors.counters.emitted();
             self.next_call(None);
             let mut out = SourceEmitter {
@@ -94,11 +115,15 @@ impl NodeTask {
                 checkpoints: self.checkpoints.as_mut(),
                 errors: &self.errors,
                 idle: is_idle.then(|| (Arc::clone(&self.flow), Arc::clone(&self.inbox.reload))),
+                letter_poll,
             };
             let progress = match catch_panic(source.pull(&self.cx, &mut out)).await {
                 Ok(progress) => progress,
                 Err(error) => return Ok(PullExit::Failed(error)),
             };
+            if std::mem::take(&mut is_first) {
+                self.errors.counters.record_pull(Ok(()));
+            }
             if let Some(checkpoints) = &mut self.checkpoints {
                 checkpoints.record_changes(source.state());
                 self.checkpoint().await?;
@@ -125,6 +150,8 @@ struct SourceEmitter<'m> {
     errors: &'m ErrorHandler,
     /// Set after a pull without items. That one has reported the source as healthy, so this one may take long.
     idle: Option<(Arc<FlowScope>, Arc<NodeReload>)>,
+    /// When the node must look for dead letters that were sent again, if it has any.
+    letter_poll: Option<Duration>,
 }
 
 #[async_trait]
@@ -138,8 +165,10 @@ impl Emit for SourceEmitter<'_> {
 
     fn interruption(&self) -> Option<BoxFuture<'static, ()>> {
         let (flow, reload) = self.idle.clone()?;
+        let letter_poll = self.letter_poll;
         Some(Box::pin(async move {
             tokio::select! {
+                () = elapsed(letter_poll) => {}
                 () = flow.wait_for_phase(FlowPhase::Stopping) => {}
                 () = reload.requested.notified() => {}
             }
@@ -156,6 +185,9 @@ impl Emit for SourceEmitter<'_> {
 
     async fn flush(&mut self) -> Result<()> {
         let Some(checkpoints) = &mut self.checkpoints else { return Ok(()) };
+        if let Some(letters) = &mut self.outbox.dead_letters {
+            checkpoints.record_changes(Some(&mut letters.state));
+        }
         let reject = |error: &Error| self.errors.record_failure(1, error);
         checkpoints.commit(std::iter::empty(), self.outbox.take_uncommitted(), None, reject)?;
         checkpoints.flush().await

@@ -1,19 +1,27 @@
 //! The loops that run a stage node or an adapted body, with retries and rollback.
 
-use std::{collections::VecDeque, time::Instant};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, PoisonError},
+    time::Instant,
+};
 
 use kailash_core::{
     Error, ErrorKind, Result, Value,
-    node::{Emit, Item, Outputs, Stage, StageFactory, StageState, Wake},
+    node::{Emit, Item, Outputs, Stage, StageFactory, StageState, Streaming, Wake},
 };
 
 use super::{
     adapted_body::AdaptedBody,
     batch_sizer::{BatchSizer, TARGET_BATCH_TIME},
+    change::ParkedBody,
     error_handling::item_retry_delay,
     node_task::{NodeExit, NodeTask, catch_panic, elapsed},
 };
-use crate::{plan::FlowMember, run::report_deferred_warning};
+use crate::{
+    plan::{FlowMember, StreamForm},
+    run::report_deferred_warning,
+};
 
 impl NodeTask {
     /// Runs a stage on batches of items until its input ends.
@@ -27,9 +35,11 @@ impl NodeTask {
         // Persist what the stage prepared on resume, such as a new file, in case it crashes during its first batch.
         self.commit(None)?;
         self.flush().await?;
+        self.mark_started();
+
         let competes = plan.competes() && !self.inbox.has_durable_links();
         let mut sizer = if competes { BatchSizer::ADAPTIVE } else { BatchSizer::MAX };
-        while let Some((port, items)) = self.recv_or_wake(&mut *stage, sizer.size).await? {
+        while let Some((port, items)) = self.recv_or_wake(&mut stage, sizer.size).await? {
             sizer.start_batch();
             let failed_after = self.errors.counters.failed() + items.len() as u64;
             if self.can_roll_back(&mut *stage) {
@@ -45,10 +55,21 @@ impl NodeTask {
             }
             self.record_state(&mut *stage);
             sizer.finish_batch();
-            self.checkpoint().await?;
+            self.checkpoint_stage(&mut stage).await?;
             if plan.has_effects {
                 self.flush().await?;
             }
+        }
+
+        let is_wanted = !self.should_continue() && self.flow.handover.wants(&plan.id);
+        if is_wanted && stage.keys().is_some() {
+            self.parked = Some(ParkedBody::Stage(stage.into()));
+            return Ok(NodeExit::Paused(Outputs::default()));
+        }
+        if is_wanted && self.checkpoints.is_none() && stage.state().is_some() {
+            catch_panic(stage.pause(&self.cx)).await?;
+            self.parked = stage.state().map(|state| ParkedBody::State(std::mem::take(state)));
+            return Ok(NodeExit::Paused(Outputs::default()));
         }
         match (self.is_pausing(), stage.state().is_some()) {
             // Its saved state stays in the ledger for the next start.
@@ -64,30 +85,64 @@ impl NodeTask {
         }
     }
 
-    /// Waits for the next batch, and wakes `stage` whenever it asks for that meanwhile.
+    /// Waits for the next batch. Meanwhile it wakes `stage` whenever that asks for it, and answers requests.
     async fn recv_or_wake(
         &mut self,
-        stage: &mut dyn Stage,
+        stage: &mut Box<dyn Stage>,
         max: usize,
     ) -> Result<Option<(usize, Vec<Item>)>> {
         loop {
             // A pausing node saves its timers for the next start.
-            let Some(wait) = stage.next_wake(&self.cx).filter(|_| !self.is_pausing()) else {
+            let wait = stage.next_wake(&self.cx).filter(|_| !self.is_pausing());
+            if wait.is_none() && self.plan.state.is_none() {
                 return self.recv(max).await;
-            };
+            }
+
+            let mailbox = Arc::clone(&self.inbox.mailbox);
             tokio::select! {
                 biased;
-                () = elapsed(Some(wait)) => {}
+                request = mailbox.next_request() => {
+                    self.answer(request, stage).await?;
+                    continue;
+                }
+                () = elapsed(wait) => {}
                 batch = self.recv(max) => return batch,
             }
             catch_panic(stage.wake(&self.cx, &mut self.outbox)).await?;
-            self.record_state(stage);
-            self.checkpoint().await?;
+            self.record_state(&mut **stage);
+            self.checkpoint_stage(stage).await?;
         }
     }
 
+    /// Like [`NodeTask::checkpoint`], and answers requests while the node's links are full.
+    async fn checkpoint_stage(&mut self, stage: &mut Box<dyn Stage>) -> Result<()> {
+        if self.plan.state.is_none() {
+            return self.checkpoint().await;
+        }
+
+        let mailbox = Arc::clone(&self.inbox.mailbox);
+        loop {
+            tokio::select! {
+                biased;
+                committed = self.checkpoint() => return committed,
+                request = mailbox.next_request() => self.answer(request, stage).await?,
+            }
+        }
+    }
+
+    /// Replaces `stage` with one that has no state.
+    pub(super) async fn reopen_without_state(&mut self, stage: &mut Box<dyn Stage>) -> Result<()> {
+        let plan = Arc::clone(&self.plan);
+        let Some(StreamForm::Native(Streaming::Stage(factory))) = &plan.form else { return Ok(()) };
+        if let Some(checkpoints) = &mut self.checkpoints {
+            checkpoints.clear_state();
+        }
+        *stage = self.open_stage(&plan, &**factory).await?;
+        Ok(())
+    }
+
     /// Hands the changes of a stage's state to the next checkpoint. Without checkpoints they would pile up.
-    fn record_state(&mut self, stage: &mut dyn Stage) {
+    pub(super) fn record_state(&mut self, stage: &mut dyn Stage) {
         match &mut self.checkpoints {
             Some(checkpoints) => checkpoints.record_changes(stage.state()),
             None => stage.state().into_iter().for_each(StageState::forget_changes),
@@ -96,12 +151,28 @@ impl NodeTask {
 
     /// Opens a stage and restores its state from the last checkpoint.
     async fn open_stage(&mut self, plan: &FlowMember, factory: &dyn StageFactory) -> Result<Box<dyn Stage>> {
+        let parked_state = match self.parked.take() {
+            Some(ParkedBody::Stage(stage)) => {
+                return self.take_over(stage.into_inner().unwrap_or_else(PoisonError::into_inner));
+            }
+            Some(ParkedBody::State(state)) => Some(state),
+            None => None,
+        };
+
         let mut stage = self.open_with_retry(|cx| factory.open(plan.inputs.clone(), cx)).await?;
         if self.inbox.is_on_cycle() && stage.keeps_state() && stage.state().is_none() {
             let message =
                 "this node emits its result when its input ends, and on a cycle no node would receive it";
             return Err(Error::invalid("flow.state", message).with_hint("take it out of the cycle"));
         }
+        if let (Some(parked), Some(state)) = (parked_state, stage.state()) {
+            *state = parked;
+            state.mark_all_changed();
+            catch_panic(stage.resume(&self.cx)).await?;
+            self.record_state(&mut *stage);
+            return Ok(stage);
+        }
+
         let Some(checkpoints) = &mut self.checkpoints else { return Ok(stage) };
         if let Some(state) = stage.state() {
             *state = checkpoints.state();
@@ -111,6 +182,22 @@ impl NodeTask {
             let message = "this node keeps unsaved state, which a crash would lose; a durable link does not deliver its items again";
             return Err(Error::invalid("flow.state", message).with_hint("make its link `reliable`"));
         }
+        Ok(stage)
+    }
+
+    /// Continues with a `stage` that the previous version of the flow has left.
+    fn take_over(&mut self, mut stage: Box<dyn Stage>) -> Result<Box<dyn Stage>> {
+        if let Some(keys) = stage.keys() {
+            keys.take_over(self.checkpoints.is_some(), &self.cx)?;
+        }
+
+        // A ledger that is new has none of its entries.
+        let is_new_ledger =
+            self.checkpoints.as_ref().is_some_and(|checkpoints| checkpoints.next_record() == 0);
+        if let Some(state) = stage.state().filter(|_| is_new_ledger) {
+            state.mark_all_changed();
+        }
+        self.record_state(&mut *stage);
         Ok(stage)
     }
 
@@ -198,6 +285,8 @@ impl NodeTask {
         };
         let mut joiner = self.open_joiner()?;
         self.inbox.reload.set_allowed(joiner.is_none());
+        self.mark_started();
+
         while let Some((port, items)) = self.recv(sizer.size).await? {
             sizer.start_batch();
             let mut started = Instant::now();

@@ -2,16 +2,26 @@
 
 use std::{
     sync::{
-        Mutex,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
 
-use kailash_core::{Error, Text, exec::Timestamp, locks::MutexExt, node::Item};
+use kailash_core::{
+    Error, ErrorKind, Result, Text,
+    exec::{Clock, Timestamp},
+    locks::MutexExt,
+    node::Item,
+};
 use serde::{Deserialize, Serialize};
 
-use super::{tap::Taps, video::FirstItems};
+use super::{
+    health::{NodeActivity, NodeHealth, PeerStatus},
+    recent_items::RecentItems,
+    tap::Taps,
+    video::FirstItems,
+};
 
 /// The statistics of one node of a flow.
 #[derive(Clone, Debug)]
@@ -31,7 +41,7 @@ pub struct NodeStats {
     pub waiting: usize,
     /// The p50 and p99 of the age of items when the node received them. Each is at most 25 % too high.
     pub age: [Duration; 2],
-    /// The node's last error.
+    /// The node's last error, or the present loss of its peer, or its stall.
     pub error: Option<Error>,
     /// Whether the node has ended.
     pub ended: bool,
@@ -46,40 +56,17 @@ impl NodeStats {
     }
 }
 
-/// Whether a node of a flow does its work, and what has become of the items on which it failed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct NodeHealth {
-    /// Whether its latest attempt has failed, with [`NodeStats::error`]. An item that leaves by `error` is no failure.
-    pub is_failing: bool,
-    /// The number of failed items that left by the output `error`.
-    pub handled: u64,
-    /// The number of its dead letters.
-    pub dead_letters: u64,
-    /// Whether it waits, because its dead letters are at their limit.
-    pub is_blocked: bool,
-    /// Whether its saved state may hold items, such as those of an open window.
-    #[serde(default)]
-    pub holds_state: bool,
-}
-
-impl NodeHealth {
-    /// Returns whether the node neither fails nor is blocked.
-    #[must_use]
-    pub fn is_ok(&self) -> bool {
-        !self.is_failing && !self.is_blocked
-    }
-}
-
 /// The live counters of one node, shared by its replicas.
-#[derive(Default)]
 pub(super) struct NodeCounters {
+    clock: Arc<dyn Clock>,
+    has_peer: bool,
     received: AtomicU64,
     emitted: AtomicU64,
     failed: AtomicU64,
     dropped: AtomicU64,
     ages: AgeHistogram,
-    error: Mutex<Option<Error>>,
+    /// The last error, with its time.
+    error: Mutex<Option<(Error, Timestamp)>>,
     running_replicas: AtomicUsize,
     is_failing: AtomicBool,
     handled: AtomicU64,
@@ -90,9 +77,68 @@ pub(super) struct NodeCounters {
     pub(super) first_items: FirstItems,
     /// The taps on the items that the node takes from its links.
     pub(super) input_taps: Taps,
+    pub(super) recent_items: RecentItems,
+    pub(super) peer: Mutex<PeerStatus>,
+    pub(super) activity: NodeActivity,
 }
 
 impl NodeCounters {
+    pub(super) fn new(clock: &Arc<dyn Clock>, has_peer: bool) -> Self {
+        Self {
+            clock: Arc::clone(clock),
+            has_peer,
+            received: AtomicU64::default(),
+            emitted: AtomicU64::default(),
+            failed: AtomicU64::default(),
+            dropped: AtomicU64::default(),
+            ages: AgeHistogram::default(),
+            error: Mutex::default(),
+            running_replicas: AtomicUsize::default(),
+            is_failing: AtomicBool::default(),
+            handled: AtomicU64::default(),
+            dead_letters: AtomicU64::default(),
+            is_blocked: AtomicBool::default(),
+            holds_state: AtomicBool::default(),
+            taps: Taps::default(),
+            first_items: FirstItems::default(),
+            input_taps: Taps::default(),
+            recent_items: RecentItems::default(),
+            peer: Mutex::default(),
+            activity: NodeActivity::default(),
+        }
+    }
+
+    /// Returns the number of received items.
+    pub(super) fn received(&self) -> u64 {
+        self.received.load(Relaxed)
+    }
+
+    pub(super) fn is_starting(&self) -> bool {
+        self.activity.starting.load(Relaxed) > 0
+    }
+
+    /// Records what the node, or the check of its peer, says about its connection.
+    pub(super) fn report_connection(&self, state: Result<(), &Error>) {
+        self.peer.locked().report(state, self.clock.now());
+    }
+
+    /// Records that a source has been pulled for the first time since it was opened, or was closed after an error.
+    pub(super) fn record_pull(&self, result: Result<(), &Error>) {
+        match result {
+            _ if !self.has_peer => {}
+            Ok(()) => self.peer.locked().record_attempt(Ok(()), self.clock.now()),
+            Err(error) => self.peer.locked().record_closed(error, self.clock.now()),
+        }
+    }
+
+    /// Records that an item is tried again after `error`, which may be the loss of the node's peer.
+    pub(super) fn record_retry(&self, error: &Error) {
+        self.record_failed(0, error);
+        if self.has_peer && matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout) {
+            self.peer.locked().record_attempt(Err(error), self.clock.now());
+        }
+    }
+
     /// Counts `items` as received at `now`, and `dropped` items before them as dropped. Only those whose origin lies
     /// after `resent_until` have an age.
     pub(super) fn record_received(&self, items: &[Item], dropped: u64, now: Timestamp, resent_until: i64) {
@@ -123,7 +169,7 @@ impl NodeCounters {
 
     /// Counts failed items and stores their error. Returns the new total.
     pub(super) fn record_failed(&self, items: usize, error: &Error) -> u64 {
-        *self.error.locked() = Some(error.clone());
+        *self.error.locked() = Some((error.clone(), self.clock.now()));
         self.is_failing.store(true, Relaxed);
         self.failed.fetch_add(items as u64, Relaxed) + items as u64
     }
@@ -136,6 +182,10 @@ impl NodeCounters {
         // Replicas would contend for the cache line if each item wrote it.
         if self.is_failing.load(Relaxed) {
             self.is_failing.store(false, Relaxed);
+            let mut peer = self.peer.locked();
+            if peer.has_failed_attempt() {
+                peer.record_attempt(Ok(()), self.clock.now());
+            }
         }
     }
 
@@ -147,7 +197,11 @@ impl NodeCounters {
 
     /// Returns the error of the latest attempt, if that has failed.
     pub(super) fn current_failure(&self) -> Option<Error> {
-        self.error.locked().clone().filter(|_| self.is_failing.load(Relaxed))
+        self.last_error().filter(|_| self.is_failing.load(Relaxed))
+    }
+
+    fn last_error(&self) -> Option<Error> {
+        self.error.locked().as_ref().map(|(error, _)| error.clone())
     }
 
     pub(super) fn health(&self) -> NodeHealth {
@@ -157,12 +211,16 @@ impl NodeCounters {
             dead_letters: self.dead_letters.load(Relaxed),
             is_blocked: self.is_blocked.load(Relaxed),
             holds_state: self.holds_state.load(Relaxed),
+            is_starting: self.is_starting(),
+            error_at: self.error.locked().as_ref().map(|(_, at)| *at),
+            ..NodeHealth::default()
         }
     }
 
     /// Records how many replicas have started.
     pub(super) fn replicas_started(&self, replicas: usize) {
         self.running_replicas.store(replicas, Relaxed);
+        self.activity.starting.store(replicas, Relaxed);
     }
 
     /// Records that one replica has ended.
@@ -190,7 +248,7 @@ impl NodeCounters {
             missed: self.dropped.load(Relaxed),
             waiting,
             age: [0.5, 0.99].map(|quantile| ages.quantile(quantile)),
-            error: self.error.locked().clone(),
+            error: self.last_error(),
             ended: self.has_ended(),
         }
     }

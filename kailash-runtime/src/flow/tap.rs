@@ -16,6 +16,8 @@ use kailash_core::{
 };
 use tokio::sync::mpsc;
 
+use super::recent_items::RecentItem;
+
 /// How many items wait for the reader of a sample. Further ones are skipped.
 const SAMPLE_CAPACITY: usize = 32;
 
@@ -121,6 +123,20 @@ pub struct TapFeed {
 }
 
 impl TapFeed {
+    /// Queues an item that `node` has emitted before the tap was opened.
+    pub(super) fn push_recent(&self, node: &Text, output: &Text, RecentItem { at, value, .. }: RecentItem) {
+        let item = TappedItem {
+            node: node.clone(),
+            output: output.clone(),
+            at,
+            value,
+            origin: None,
+            meta: None,
+            skipped: 0,
+        };
+        self.queue.locked().waiting.push_back((item, 0));
+    }
+
     fn push(&self, node: &Text, output: &Text, items: &[Item], now: impl Fn() -> Timestamp) {
         let mut queue = self.queue.locked();
         // The clock is read under the lock, so that the times of several nodes are in order.

@@ -11,15 +11,17 @@ use kailash_core::{
 use tokio::sync::Notify;
 
 use super::{
+    change::{Handover, LinkLayout, ParkedBody},
     cycle_termination::{CycleMember, CycleTermination},
     dead_letters::DeadLetterWriter,
     dedup::Deduplicator,
     durable::{
-        CheckpointStore, CheckpointWriter, DurableLinkId, ItemFilter, LedgerIndex, LedgerReplica,
-        LedgerSource, LedgerSubscription,
+        CheckpointStore, CheckpointWriter, ItemFilter, LedgerReplica, LedgerSource, LedgerSubscription,
+        RecoveredCheckpoint,
     },
     error_handling::ErrorHandler,
     inbox::{Inbox, InputLink, MemoryReceiver},
+    link_gauge::{LinkGauge, LinkLevel},
     memory_link::{LinkConsumer, LinkProducer, MemoryLink},
     node_task::NodeTask,
     outbox::{Outbox, OutputLink},
@@ -36,8 +38,8 @@ use crate::plan::{FlowLink, FlowPlan};
 #[derive(Default)]
 pub(super) struct FlowWiring {
     pub(super) nodes: Vec<NodeTask>,
-    /// A gauge for each link to a local node, with the index of that node.
-    pub(super) gauges: Vec<(usize, LinkGauge)>,
+    /// A gauge for each link to a local node.
+    pub(super) gauges: Vec<LinkGauge>,
     /// The servers of links to remote nodes, by link number, and the clients of links from remote nodes.
     pub(super) servers: BTreeMap<u32, LinkServer>,
     pub(super) clients: Vec<LinkClient>,
@@ -45,27 +47,6 @@ pub(super) struct FlowWiring {
     pub(super) reloaders: Vec<NodeReloader>,
     /// The cycles, by the index of one of their nodes.
     cycles: BTreeMap<usize, Arc<CycleTermination>>,
-}
-
-/// Reports the number of items in flight on a link.
-pub(super) enum LinkGauge {
-    Memory(Arc<MemoryLink>),
-    Remote(Arc<RemoteLinkBuffer>),
-    /// A ledger's index and a reader in it. It does not hold the ledger, so that this can be reopened after the flow
-    /// has ended.
-    Durable(Arc<LedgerIndex>, usize),
-    Replicated(Arc<LedgerReplica>),
-}
-
-impl LinkGauge {
-    pub(super) fn backlog(&self) -> usize {
-        match self {
-            Self::Memory(link) => link.len(),
-            Self::Remote(buffer) => buffer.len(),
-            Self::Durable(ledger_index, reader) => ledger_index.backlog(*reader),
-            Self::Replicated(ledger_replica) => ledger_replica.backlog(),
-        }
-    }
 }
 
 /// The link ends of a node during wiring. All its replicas wait on one `wakeup`, which arriving items notify.
@@ -78,8 +59,42 @@ struct NodeEndpoints {
 #[derive(Default)]
 struct ReplicaEndpoints {
     checkpoints: Option<CheckpointWriter>,
+    parked: Option<ParkedBody>,
     inputs: Vec<(usize, InputLink)>,
     outputs: Vec<OutputLink>,
+}
+
+impl ReplicaEndpoints {
+    /// Opens the ledger of a replica of the node at `index`, if it has one, and takes what its `predecessor` has left.
+    fn open(
+        flow: &FlowScope,
+        (index, replica): (usize, usize),
+        store: Option<&dyn CheckpointStore>,
+        predecessor: Option<&Handover>,
+    ) -> Result<Self> {
+        let member = &flow.plan.members[index];
+        let ledger = flow.layout.nodes[index].ledgers.get(replica);
+        let (mut parked, known) =
+            match predecessor.and_then(|handover| handover.take(member, replica, ledger)) {
+                Some(node) => (Some(node.body), node.checkpoint.map(|(_, checkpoint)| checkpoint)),
+                None => (None, None),
+            };
+        let Some((store, ledger)) = store.zip(ledger) else { return Ok(Self { parked, ..Self::default() }) };
+
+        let parked_at = known.as_ref().map_or(0, RecoveredCheckpoint::next_record);
+        let inputs = if member.ports.is_empty() { member.inputs_debug() } else { String::new() };
+        let checkpoints = store.open_checkpoints(ledger, member.outputs.len(), &inputs, known)?;
+        // The ledger is right if anything has written to it since.
+        parked.take_if(|_| checkpoints.next_record() != parked_at);
+        Ok(Self { checkpoints: Some(checkpoints), parked, ..Self::default() })
+    }
+
+    /// Adds a durable link at `input`. It gets the next number among those of the replica.
+    fn subscribe(&mut self, input: usize, subscription: impl FnOnce(usize) -> LedgerSubscription) {
+        let durable = self.inputs.iter().filter(|(_, link)| matches!(link, InputLink::Durable(_)));
+        let subscription = subscription(durable.count() + 1);
+        self.inputs.push((input, InputLink::Durable(Box::new(subscription))));
+    }
 }
 
 impl FlowWiring {
@@ -87,33 +102,46 @@ impl FlowWiring {
     ///
     /// # Errors
     /// A durable link cannot be read.
-    pub(super) fn new(flow: &Arc<FlowScope>, store: Option<&dyn CheckpointStore>) -> Result<Self> {
+    pub(super) fn new(
+        flow: &Arc<FlowScope>,
+        store: Option<&dyn CheckpointStore>,
+        predecessor: Option<&Handover>,
+    ) -> Result<Self> {
         let plan = &flow.plan;
         let mut wiring = Self::default();
-        let endpoints = (0..plan.members.len()).map(|index| {
-            let replica = |number| {
-                let checkpoints =
-                    if flow.is_local[index] { open_checkpoints(flow, index, number, store)? } else { None };
-                Ok(ReplicaEndpoints { checkpoints, ..ReplicaEndpoints::default() })
+        let mut endpoints = Vec::new();
+        for (index, member) in plan.members.iter().enumerate() {
+            let replica = |replica| match flow.is_local[index] {
+                true => ReplicaEndpoints::open(flow, (index, replica), store, predecessor),
+                false => Ok(ReplicaEndpoints::default()),
             };
-            let replicas = (0..plan.members[index].replicas).map(replica).collect::<Result<_>>()?;
-            Ok(NodeEndpoints { wakeup: Arc::default(), replicas })
-        });
-        let mut endpoints = endpoints.collect::<Result<Vec<_>>>()?;
+            let replicas = (0..member.replicas).map(replica).collect::<Result<_>>()?;
+            endpoints.push(NodeEndpoints { wakeup: Arc::default(), replicas });
+        }
+
+        let mut durable_layouts = flow.layout.links.iter();
         for (number, link) in (0..).zip(&plan.links) {
-            match (flow.is_local[link.from], flow.is_local[link.to]) {
-                (false, false) => {}
-                _ if link.link.qos == Qos::Durable => {
-                    wiring.connect_durable(flow, number, link, &mut endpoints)?;
+            let layout = if link.link.qos == Qos::Durable { durable_layouts.next() } else { None };
+            match (flow.is_local[link.from] || flow.is_local[link.to], layout) {
+                (false, _) => {}
+                (true, Some(layout)) => {
+                    wiring.connect_durable(flow, number, (link, layout), &mut endpoints)?;
                 }
-                _ => wiring.connect_in_memory(flow, number, link, &mut endpoints),
+                (true, None) => wiring.connect_in_memory(flow, number, link, &mut endpoints),
             }
         }
+        if let Some(store) = store {
+            for backlog in &flow.layout.backlogs {
+                wiring.connect_backlog(flow, backlog, store, &mut endpoints)?;
+            }
+        }
+
         let mut slots = 0..;
         for (index, endpoints) in endpoints.into_iter().enumerate() {
             let slots = slots.by_ref().take(endpoints.replicas.len()).collect();
             if flow.is_local[index] {
-                let errors = Arc::new(ErrorHandler::new(&plan.members[index], plan.on_failure));
+                let errors =
+                    Arc::new(ErrorHandler::new(&plan.members[index], plan.on_failure, &flow.counters[index]));
                 wiring.add_node(flow, index, &errors, slots, endpoints);
             }
         }
@@ -137,8 +165,9 @@ impl FlowWiring {
         let order = plan.flow.in_order.then(Arc::default);
         let error_port = (plan.flow.on_error == OnError::Output).then(|| plan.outputs.len() - 1);
         let mut reloads = Vec::new();
+        let mut mailboxes = Vec::new();
         for (replica, (slot, endpoints)) in slots.into_iter().zip(replicas).enumerate() {
-            let ReplicaEndpoints { checkpoints, inputs, outputs } = endpoints;
+            let ReplicaEndpoints { checkpoints, parked, inputs, outputs } = endpoints;
             let run: Arc<dyn RunScope> = Arc::clone(flow) as _;
             let unit = UnitKey { frame: 0, node: flow.node_key(slot, 0) };
             let ticket = order.as_ref().map(|order| Arc::new(OrderTicket::new(order)));
@@ -147,17 +176,23 @@ impl FlowWiring {
             let mut inbox = Inbox::new(inputs, &wakeup);
             inbox.cycle = cycle_member;
             inbox.ticket = ticket.clone();
+            inbox.counters = Some(Arc::clone(&errors.counters));
+            inbox.is_drain_over = Arc::clone(&flow.is_drain_over);
             reloads.push(Arc::clone(&inbox.reload));
+            mailboxes.push(Arc::clone(&inbox.mailbox));
+
             let mut outbox =
                 Outbox::new(outputs, durable_outputs(&flow.plan, index), errors, &flow.clock, slot);
             outbox.error_port = error_port;
             outbox.ticket = ticket;
             let drops_failed = error_port.is_none() && !errors.fail_fast;
             outbox.holding_flow = (drops_failed && inbox.has_only_durable_links()).then(|| Arc::clone(flow));
+            let is_durable_source =
+                plan.ports.is_empty() && flow.plan.durable_links().any(|link| link.from == index);
             outbox.dead_letters =
-                checkpoints.as_ref().filter(|_| inbox.has_durable_links()).and_then(|checkpoints| {
-                    DeadLetterWriter::new(flow, index, replica, &errors.counters, checkpoints)
-                });
+                checkpoints.as_ref().filter(|_| inbox.has_durable_links() || is_durable_source).and_then(
+                    |checkpoints| DeadLetterWriter::new(flow, index, replica, &errors.counters, checkpoints),
+                );
             outbox.split_outputs.clone_from(&plan.split_outputs);
             outbox.observer.clone_from(&flow.observer);
             if flow.replay.is_some() {
@@ -167,6 +202,7 @@ impl FlowWiring {
                 flow: Arc::clone(flow),
                 node_index: index,
                 plan: Arc::clone(plan),
+                replica,
                 slot,
                 cx: Context::new(run, unit, 1, None),
                 inbox,
@@ -176,9 +212,11 @@ impl FlowWiring {
                 cost: (plan.is_bounded() && flow.observer.is_none()).then(Arc::default),
                 checkpoints,
                 dedup: dedup.clone(),
+                parked,
+                is_starting: true,
             });
         }
-        self.reloaders.push(NodeReloader::new(index, plan, wakeup, reloads));
+        self.reloaders.push(NodeReloader::new(index, plan, wakeup, reloads, mailboxes));
     }
 
     /// Connects an in-memory link. All upstream replicas send to it, and one downstream replica receives each item.
@@ -221,13 +259,11 @@ impl FlowWiring {
             self.servers.insert(link_number(number, 0, 0), server);
             return;
         }
-        self.gauges.push((
-            link.to,
-            match &buffer {
-                Some(buffer) => LinkGauge::Remote(Arc::clone(buffer)),
-                None => LinkGauge::Memory(Arc::clone(&queue)),
-            },
-        ));
+        let level = match &buffer {
+            Some(buffer) => LinkLevel::Remote(Arc::clone(buffer)),
+            None => LinkLevel::Memory(Arc::clone(&queue)),
+        };
+        self.gauges.push(LinkGauge::of_link(link, level));
         if let Some(buffer) = &buffer {
             let to = LinkDestination::Memory(Arc::clone(buffer));
             self.clients.push(link_client(flow, link_number(number, 0, 0), link, to));
@@ -260,19 +296,18 @@ impl FlowWiring {
         &mut self,
         flow: &Arc<FlowScope>,
         number: u32,
-        link: &FlowLink,
+        (link, layout): (&FlowLink, &LinkLayout),
         endpoints: &mut [NodeEndpoints],
     ) -> Result<()> {
         let plan = &flow.plan;
         let output = link.output;
         let capacity = link.link.holds();
-        for upstream in 0..endpoints[link.from].replicas.len() {
+        for (upstream, feed) in layout.feeds.iter().enumerate() {
             let ledger = endpoints[link.from].replicas[upstream]
                 .checkpoints
                 .as_ref()
                 .map(CheckpointWriter::ledger)
                 .cloned();
-            let id = link_id(plan, link, upstream);
             let NodeEndpoints { wakeup, replicas } = &mut endpoints[link.to];
             let count = replicas.len();
             for (downstream, replica) in replicas.iter_mut().enumerate() {
@@ -283,7 +318,7 @@ impl FlowWiring {
                     }
                     continue;
                 };
-                let offset = checkpoints.offset(&id);
+                let offset = checkpoints.offset(&feed.id).unwrap_or(feed.start);
                 let (source, offset) = if let Some(ledger) = &ledger {
                     LedgerSource::local(ledger, (output, capacity), offset, wakeup)?
                 } else {
@@ -292,24 +327,78 @@ impl FlowWiring {
                     self.clients.push(link_client(flow, number, link, to));
                     (LedgerSource::Remote(ledger_replica), offset)
                 };
-                let gauge = match &source {
-                    LedgerSource::Local(ledger, reader) => {
-                        LinkGauge::Durable(Arc::clone(ledger.index()), *reader)
-                    }
-                    LedgerSource::Remote(ledger_replica) => LinkGauge::Replicated(Arc::clone(ledger_replica)),
-                };
-                self.gauges.push((link.to, gauge));
+                self.gauges.push(LinkGauge::of_link(link, level_of(&source)));
+
                 let key = plan.members[link.to].partition_by.clone();
                 let filter =
                     ItemFilter { output, path: link.path.clone(), key, replicas: count, replica: downstream };
-                let durable = |(_, link): &&(usize, InputLink)| matches!(link, InputLink::Durable(_));
-                let link_position = replica.inputs.iter().filter(durable).count() + 1;
-                let subscription =
-                    LedgerSubscription::new(id.clone(), (source, offset), (filter, capacity), link_position);
-                replica.inputs.push((link.input, InputLink::Durable(Box::new(subscription))));
+                replica.subscribe(link.input, |number| {
+                    let mut subscription = LedgerSubscription::new(
+                        feed.id.clone(),
+                        (source, offset),
+                        (filter, capacity),
+                        number,
+                    );
+                    subscription.is_drained =
+                        flow.drain.as_ref().is_some_and(|drain| drain.reads(&layout.to, &feed.id));
+                    subscription
+                });
             }
         }
         Ok(())
+    }
+
+    /// Connects a backlog to the replicas of its node. One that they have emptied is connected too, because their
+    /// checkpoints would otherwise forget its offsets.
+    fn connect_backlog(
+        &mut self,
+        flow: &FlowScope,
+        backlog: &LinkLayout,
+        store: &dyn CheckpointStore,
+        endpoints: &mut [NodeEndpoints],
+    ) -> Result<()> {
+        let Some(index) = flow.plan.members.iter().position(|member| member.id == backlog.to) else {
+            return Ok(());
+        };
+        let member = &flow.plan.members[index];
+        let input = member.input_names.iter().position(|name| *name == backlog.input);
+        let (Some(input), Some(feed), true) = (input, backlog.feeds.first(), flow.is_local[index]) else {
+            return Ok(());
+        };
+
+        let ledger = Arc::clone(store.open_checkpoints(&feed.ledger, 1, "", None)?.ledger());
+        let NodeEndpoints { wakeup, replicas } = &mut endpoints[index];
+        let offset_of = |replica: &ReplicaEndpoints| {
+            replica
+                .checkpoints
+                .as_ref()
+                .and_then(|checkpoints| checkpoints.offset(&feed.id))
+                .unwrap_or(feed.start)
+        };
+        for (number, replica) in replicas.iter_mut().enumerate() {
+            let (source, offset) = LedgerSource::local(&ledger, (0, usize::MAX), offset_of(replica), wakeup)?;
+            self.gauges.push(LinkGauge::of_backlog(index, level_of(&source)));
+
+            let key = member.partition_by.clone();
+            let filter =
+                ItemFilter { output: 0, path: None, key, replicas: member.replicas, replica: number };
+            replica.subscribe(input, |number| {
+                let mut subscription =
+                    LedgerSubscription::new(feed.id.clone(), (source, offset), (filter, usize::MAX), number);
+                subscription.backlog_rank = Some(backlog.rank);
+                subscription.is_drained =
+                    flow.drain.as_ref().is_some_and(|drain| drain.reads(&backlog.to, &feed.id));
+                subscription
+            });
+        }
+        Ok(())
+    }
+}
+
+fn level_of(source: &LedgerSource) -> LinkLevel {
+    match source {
+        LedgerSource::Local(ledger, reader) => LinkLevel::Durable(Arc::clone(ledger.index()), *reader),
+        LedgerSource::Remote(ledger_replica) => LinkLevel::Replicated(Arc::clone(ledger_replica)),
     }
 }
 
@@ -336,50 +425,17 @@ fn to_u32(index: usize) -> u32 {
 ///
 /// Its hash names the ledger folder, so the format must not change, including the literal `Way`.
 pub(super) fn link_signature(plan: &FlowPlan) -> String {
-    let durable = plan.links.iter().filter(|link| link.link.qos == Qos::Durable);
     let describe = |link: &FlowLink| {
         let [from, to] = [link.from, link.to].map(|index| &plan.members[index]);
         let replicas = [from, to].into_iter().filter(|node| node.replicas > 1);
         let partitions: String =
             replicas.map(|node| format!(" {} {} {:?}", node.id, node.replicas, node.partition_by)).collect();
-        let key = link_id(plan, link, 0);
-        let prefix =
-            format!("Way {{ from: {:?}, output: {:?}, input: {:?} }}", key.from, key.output, key.input);
+        let output = &from.outputs[link.output];
+        let input = &to.input_names[link.input];
+        let prefix = format!("Way {{ from: {:?}, output: {output:?}, input: {input:?} }}", from.name(0));
         format!("{prefix} {} {:?}{partitions}\n", link.output, to.id)
     };
-    durable.map(describe).collect()
-}
-
-fn is_source(plan: &FlowPlan, index: usize) -> bool {
-    !plan.links.iter().any(|link| link.to == index)
-}
-
-/// Whether the node at `index` writes checkpoints: it has a durable link or is a source. A source needs them because its
-/// downstream nodes resume with their state.
-fn has_ledger(plan: &FlowPlan, index: usize) -> bool {
-    let is_durable =
-        |link: &FlowLink| link.link.qos == Qos::Durable && (link.from == index || link.to == index);
-    is_source(plan, index) || plan.links.iter().any(is_durable)
-}
-
-/// Opens the checkpoint writer for a replica of the node at `index`, if it has a ledger. Every node that can move has one,
-/// so that its saved state and its end move with it.
-fn open_checkpoints(
-    flow: &FlowScope,
-    index: usize,
-    replica: usize,
-    store: Option<&dyn CheckpointStore>,
-) -> Result<Option<CheckpointWriter>> {
-    let plan = &flow.plan;
-    let member = &flow.plan.members[index];
-    match store {
-        // A setup step runs at each start.
-        Some(store) if member.setup_step.is_none() && (flow.is_movable || has_ledger(plan, index)) => {
-            let inputs = if is_source(plan, index) { member.inputs_debug() } else { String::new() };
-            store.open_checkpoints(&member.name(replica), member.outputs.len(), &inputs).map(Some)
-        }
-        _ => Ok(None),
-    }
+    plan.durable_links().map(describe).collect()
 }
 
 /// Returns which outputs of the node at `index` have durable links.
@@ -390,13 +446,4 @@ fn durable_outputs(plan: &FlowPlan, index: usize) -> Vec<bool> {
         plan.links.iter().any(is_durable_output)
     };
     (0..plan.members[index].outputs.len()).map(is_durable).collect()
-}
-
-/// Returns the id of a durable link from replica `upstream`. It is stable across processes.
-fn link_id(plan: &FlowPlan, link: &FlowLink, upstream: usize) -> DurableLinkId {
-    let from = &plan.members[link.from];
-    let to = &plan.members[link.to];
-    let output = from.outputs[link.output].clone();
-    let input = to.input_names[link.input].clone();
-    DurableLinkId { from: from.name(upstream), output, input }
 }

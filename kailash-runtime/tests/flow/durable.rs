@@ -278,7 +278,7 @@ async fn failed_item_is_dropped_and_its_changes_are_rolled_back() {
 }
 
 #[tokio::test]
-async fn changed_durable_links_are_rejected() {
+async fn flow_continues_with_other_durable_links() {
     let folder = tempfile::tempdir().expect("a folder");
     let linked = |input: &str| {
         let mut flow = TestWorkflow::new();
@@ -289,11 +289,12 @@ async fn changed_durable_links_are_rejected() {
     let flow = start(&linked("items"), folder.path());
     flow.control().stop();
     flow.wait().await.expect("it stops");
-    let other = linked("more");
-    let rejected = FlowRuntime::new(other.services()).in_folder(folder.path());
-    let issues =
-        rejected.start(&other.workflow(), &Params::new()).err().expect("the folder holds other links");
-    assert_eq!(issues.errors().map(|issue| &*issue.code).collect::<Vec<_>>(), ["flow.changed"]);
+
+    let changed = start(&linked("more"), folder.path());
+
+    assert!(changed.control().change().changes_links);
+    changed.control().stop();
+    changed.wait().await.expect("it stops");
 }
 
 #[tokio::test]

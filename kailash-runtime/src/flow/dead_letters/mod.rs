@@ -1,4 +1,5 @@
-//! Dead letters: the items of durable links on which a node has failed for good.
+//! Dead letters: the items of durable links on which a node has failed for good, and the messages that a source cannot
+//! decode.
 //!
 //! ```text
 //! dead-letters/<hash of a node's id>/<id>                    a letter, in MessagePack
@@ -7,6 +8,7 @@
 //! Each letter is a file, so other processes can list, edit and send letters again without a lock, also while the flow
 //! is stopped.
 
+mod moving;
 mod writer;
 
 use std::{
@@ -22,7 +24,10 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::writer::{DeadLetterWriter, is_dead_letter_key};
+pub(super) use self::{
+    moving::LetterBatch,
+    writer::{DeadLetterWriter, is_dead_letter_key},
+};
 use super::{codec, durable::hash_of};
 use crate::journal::StoredError;
 
@@ -57,7 +62,7 @@ struct StoredLetter {
     format: FormatVersion,
     node: Text,
     replica: usize,
-    /// The input at which the item arrived, or `None` for the map of a join.
+    /// The input at which the item arrived, or `None` for the map of a join. That of a source has no name.
     input: Option<Text>,
     metadata: codec::ItemMetadata<Map>,
     item: Value,

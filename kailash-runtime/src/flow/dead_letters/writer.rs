@@ -109,6 +109,7 @@ impl DeadLetterWriter {
         error: &Error,
     ) -> Result<()> {
         let plan = Arc::clone(&self.flow.plan.members[self.node_index]);
+        let is_source = plan.ports.is_empty();
         let name = |input: usize| plan.input_names[input].clone();
         let (input, value) = match (joined, self.input) {
             (Some(values), _) => (
@@ -116,6 +117,8 @@ impl DeadLetterWriter {
                 values.iter().map(|(input, value)| (name(*input), value.clone())).collect::<Map>().into(),
             ),
             (None, Some(input)) => (Some(name(input)), item.value.clone()),
+            // A source fails with an empty item if its fault concerns no message.
+            (None, None) if is_source && !item.value.is_null() => (Some(Text::default()), item.value.clone()),
             (None, None) => return Ok(()),
         };
         let (origin, meta) = codec::metadata(item);
@@ -132,7 +135,11 @@ impl DeadLetterWriter {
         let stored = loop {
             match self.try_store(&letter).await {
                 Ok(()) => break Ok(()),
-                Err(_) if plan.flow.dead_letters.when_full == WhenFull::Drop => break Ok(()),
+                // A source that waited would stop the good messages too.
+                Err(_) if is_source || plan.flow.dead_letters.when_full == WhenFull::Drop => {
+                    self.counters.record_dropped(u64::from(is_source));
+                    break Ok(());
+                }
                 Err(obstacle) => {
                     let message =
                         format!("{}; the item has failed with: {}", obstacle.message(), error.message());
@@ -158,6 +165,11 @@ impl DeadLetterWriter {
     /// Returns how often a node that waits for items must look at its letters.
     pub(in crate::flow) fn poll_interval(&self) -> Duration {
         if self.has_letters { RESEND_INTERVAL } else { IDLE_INTERVAL }
+    }
+
+    /// Returns whether the node has letters, which may be sent again at any time.
+    pub(in crate::flow) fn has_letters(&self) -> bool {
+        self.has_letters
     }
 
     /// Returns whether the node's present item comes from a dead letter.
@@ -190,7 +202,7 @@ impl DeadLetterWriter {
 
     /// Returns the id of this replica's letter `number`. Its ids ascend, and differ from those of other ledgers.
     fn id(&self, number: u64) -> String {
-        let name = self.flow.plan.members[self.node_index].name(self.replica);
+        let name = &self.flow.layout.nodes[self.node_index].ledgers[self.replica];
         let ledger = hash_of(&format!("{} {name}", self.flow.durable_id.unwrap_or(self.flow.id)));
         format!("{}{:08x}", &ledger[..8], number % (1 << 32))
     }
@@ -243,6 +255,11 @@ impl DeadLetterWriter {
     fn items_of(&self, file: &Path) -> Result<Vec<(usize, Item)>> {
         let StoredLetter { input, metadata, item, .. } = StoredLetter::read(file)?;
         let plan = &self.flow.plan.members[self.node_index];
+        // A source emits the item by its first output.
+        if plan.ports.is_empty() {
+            return Ok(vec![(0, codec::item_from_parts(metadata, item))]);
+        }
+
         let values: Map = match input {
             Some(input) => Map::from_iter([(input, item)]),
             None => item.into_map().unwrap_or_default(),
@@ -278,7 +295,7 @@ impl NodeTask {
                     if items.is_empty() {
                         letters.state.set(TAKEN_KEY, id_of(file));
                     }
-                    letters.input = Some(input);
+                    letters.input = Some(input).filter(|_| !self.plan.ports.is_empty());
                     if let Some(origin) = item.origin {
                         self.flow.resent_until.fetch_max(origin.at.unix_micros(), Relaxed);
                     }

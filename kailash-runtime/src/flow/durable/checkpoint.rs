@@ -7,7 +7,7 @@ use std::{
 
 use kailash_core::{
     Error, ErrorKind, Result, RunId, Text, Value,
-    node::{Item, Outputs, StageState},
+    node::{Item, Outputs, StageState, is_runtime_entry},
 };
 
 use super::{
@@ -20,6 +20,7 @@ use super::{
     subscription::LedgerSubscription,
 };
 use crate::flow::{
+    change::SHAPE_KEY,
     codec,
     dedup::{DEDUP_WINDOW, DedupEntry},
 };
@@ -118,12 +119,29 @@ impl CheckpointWriter {
         &self.ledger
     }
 
-    /// Returns the recovered offset of the node on a link.
-    pub(in crate::flow) fn offset(&self, link_id: &DurableLinkId) -> LedgerOffset {
-        self.offsets
-            .iter()
-            .find(|(id, _)| id == link_id)
-            .map_or_else(LedgerOffset::default, |(_, offset)| *offset)
+    /// Returns the recovered offset of the node on a link, if it has stored one.
+    pub(in crate::flow) fn offset(&self, link_id: &DurableLinkId) -> Option<LedgerOffset> {
+        self.offsets.iter().find(|(id, _)| id == link_id).map(|(_, offset)| *offset)
+    }
+
+    /// Returns the index of the next record.
+    pub(in crate::flow) fn next_record(&self) -> u64 {
+        self.next_record
+    }
+
+    /// Returns the last checkpoint, as a new start would read it from the ledger. It must be on disk.
+    pub(in crate::flow) fn into_checkpoint(self) -> RecoveredCheckpoint {
+        RecoveredCheckpoint {
+            offsets: self.offsets,
+            state: self.state,
+            admitted: self.admitted,
+            snapshot_record: self.snapshot_record,
+            snapshot_bytes: self.snapshot_bytes,
+            bytes_since_snapshot: self.bytes_since_snapshot,
+            emitted: self.emitted,
+            next_record: self.next_record,
+            ..RecoveredCheckpoint::default()
+        }
     }
 
     /// Returns the final outputs, if the node had already ended.
@@ -174,7 +192,16 @@ impl CheckpointWriter {
     /// Returns the state after the last successful batch.
     pub(in crate::flow) fn state(&mut self) -> StageState {
         let copy = || self.state.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
-        self.stage_state.take().unwrap_or_else(copy)
+        let mut state = self.stage_state.take().unwrap_or_else(copy);
+        state.restore(&SHAPE_KEY.into(), None);
+        state
+    }
+
+    /// Removes all entries of the node itself with the next checkpoint.
+    pub(in crate::flow) fn clear_state(&mut self) {
+        self.stage_state = None;
+        let removed = self.state.extract_if(|name, _| !is_runtime_entry(name));
+        self.changes.extend(removed.map(|(name, _)| (name, None)));
     }
 
     /// Returns the keys of that state.
@@ -327,7 +354,8 @@ mod tests {
 
     fn open(folder: &std::path::Path) -> CheckpointWriter {
         let flow = RunId::from_u128(1);
-        let (ledger, recovered) = Ledger::open(Folder::open(folder).unwrap(), flow, 2).unwrap();
+        let (ledger, recovered) =
+            Ledger::open(Folder::open(folder).unwrap(), flow, 2, RecoveredCheckpoint::default()).unwrap();
         CheckpointWriter::new(ledger, recovered, Text::default())
     }
 
@@ -383,7 +411,7 @@ mod tests {
                 state.set("once", Value::Null);
                 producer.record_changes(Some(&mut state));
             }
-            let offset = consumer.offset(&LINK_ID("x"));
+            let offset = consumer.offset(&LINK_ID("x")).unwrap_or_default();
             let wakeup = Arc::new(Notify::new());
             let mut link = {
                 let source = LedgerSource::local(producer.ledger(), (1, 1000), offset, &wakeup).unwrap();

@@ -47,6 +47,8 @@ struct IndexState {
     /// The record at which the last snapshot of the node's state starts.
     snapshot_record: u64,
     ended: bool,
+    /// Whether the node has left a drain, and writes nothing more in it.
+    is_closed: bool,
     error: Option<Error>,
     readers: Vec<LedgerReader>,
 }
@@ -57,6 +59,8 @@ struct LedgerReader {
     capacity: u64,
     /// The offset that the consumer has committed to its own ledger.
     committed: LedgerOffset,
+    /// The number of items of which none is left for the consumer, although it has not committed them yet.
+    skipped: u64,
     wakeup: Arc<Notify>,
 }
 
@@ -109,7 +113,13 @@ impl LedgerIndex {
         wakeup: &Arc<Notify>,
     ) -> usize {
         let mut state = self.state.locked();
-        state.readers.push(LedgerReader { output, capacity, committed, wakeup: Arc::clone(wakeup) });
+        state.readers.push(LedgerReader {
+            output,
+            capacity,
+            committed,
+            skipped: 0,
+            wakeup: Arc::clone(wakeup),
+        });
         state.readers.len() - 1
     }
 
@@ -199,7 +209,17 @@ impl LedgerIndex {
     /// Whether the node has ended and `next_record` is the end of the ledger.
     pub(super) fn has_ended_at(&self, next_record: u64) -> bool {
         let state = self.state.locked();
-        state.ended && state.next_record == next_record
+        let has_ended = state.ended || state.is_closed && state.unflushed_bytes == 0;
+        has_ended && state.next_record == next_record
+    }
+
+    /// Shows the readers an end after the checkpoints so far, without storing it.
+    pub(in crate::flow) fn close(&self) {
+        let mut state = self.state.locked();
+        state.is_closed = true;
+        let wakeups: Vec<_> = state.readers.iter().map(|reader| Arc::clone(&reader.wakeup)).collect();
+        drop(state);
+        wakeups.iter().for_each(|wakeup| wakeup.notify_waiters());
     }
 
     /// Returns the number of items that a reader has not committed.
@@ -209,11 +229,28 @@ impl LedgerIndex {
         usize::try_from(state.in_flight(reader)).unwrap_or(usize::MAX)
     }
 
+    /// Returns the [backlog](Self::backlog) of a reader without the items that it has skipped.
+    pub(in crate::flow) fn waiting(&self, reader: usize) -> usize {
+        let state = self.state.locked();
+        let reader = &state.readers[reader];
+        let skipped = reader.skipped.saturating_sub(reader.committed.consumed);
+        usize::try_from(state.in_flight(reader).saturating_sub(skipped)).unwrap_or(usize::MAX)
+    }
+
+    /// Records that a reader has nothing to do among the first `consumed` items.
+    pub(super) fn skip_to(&self, reader: usize, consumed: u64) {
+        self.state.locked().readers[reader].skipped = consumed;
+    }
+
     /// Returns how many more items fit into the fullest link.
     pub(super) fn free_capacity(&self) -> usize {
         let state = self.state.locked();
         let free = state.readers.iter().map(|reader| reader.capacity.saturating_sub(state.in_flight(reader)));
         free.min().and_then(|free| usize::try_from(free).ok()).unwrap_or(usize::MAX)
+    }
+
+    pub(in crate::flow) fn has_full_link(&self) -> bool {
+        self.free_capacity() == 0
     }
 
     /// Waits while a link is full or too many bytes are not yet on disk.

@@ -18,7 +18,7 @@ pub(in crate::flow) struct ItemFilter {
 
 impl ItemFilter {
     /// Returns `item` if it belongs to this replica. `position` is the item's position on the link.
-    pub(super) fn select(&self, item: &Item, position: u64) -> Option<Item> {
+    pub(in crate::flow) fn select(&self, item: &Item, position: u64) -> Option<Item> {
         let part = self
             .path
             .as_ref()

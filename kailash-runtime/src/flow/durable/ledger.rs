@@ -65,7 +65,7 @@ pub(in crate::flow) fn state_lost(message: &str) -> Error {
 
 impl Ledger {
     /// Opens the ledger on `disk` for a node of `flow` with the given number of `outputs`. Truncates an incomplete
-    /// checkpoint.
+    /// checkpoint. It reads only the checkpoints after `recovered`.
     ///
     /// # Errors
     /// A corrupt record, a newer format, storage errors; kind `Conflict` while another process uses the ledger.
@@ -73,9 +73,9 @@ impl Ledger {
         disk: impl Disk + 'static,
         flow: RunId,
         outputs: usize,
+        mut recovered: RecoveredCheckpoint,
     ) -> Result<(Arc<Self>, RecoveredCheckpoint)> {
         let log = open_log(disk)?;
-        let mut recovered = RecoveredCheckpoint::default();
         recovered.advance(&log)?;
         if recovered.next_record < log.next() {
             pollster::block_on(log.truncate(recovered.next_record)?)?;

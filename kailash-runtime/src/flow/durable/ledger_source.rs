@@ -73,6 +73,13 @@ impl LedgerSource {
         }
     }
 
+    /// Reports that the consumer has nothing to do before `offset`, which is not worth a checkpoint.
+    pub(super) fn skip_to(&self, offset: LedgerOffset) {
+        if let Self::Local(ledger, reader) = self {
+            ledger.index().skip_to(*reader, offset.consumed);
+        }
+    }
+
     /// Reports that the consumer has committed `offset` to its own ledger.
     pub(super) fn commit(&self, offset: LedgerOffset) {
         match self {

@@ -10,6 +10,7 @@
 //! disk. A ledger purges records once all downstream nodes have checkpointed past them.
 
 mod checkpoint;
+mod closed;
 mod index;
 mod item_filter;
 mod ledger;
@@ -21,6 +22,7 @@ mod store;
 mod subscription;
 
 pub(super) use checkpoint::CheckpointWriter;
+pub(super) use closed::{BacklogWriter, ClosedLedger, SavedState};
 pub(super) use index::LedgerIndex;
 pub(super) use item_filter::ItemFilter;
 pub(super) use ledger::{Ledger, STATE_LOST, open_log, state_lost};
@@ -28,5 +30,7 @@ pub(super) use ledger_source::LedgerSource;
 pub(super) use record::{DurableLinkId, LedgerOffset, RecordId};
 pub(super) use recovery::{RecoveredCheckpoint, epoch_at, last_checkpoint_end, read_records};
 pub(super) use replica::LedgerReplica;
-pub(super) use store::{CheckpointStore, LedgerStore, REMOVED_SUFFIX, folder_error, hash_of};
+pub(super) use store::{
+    CheckpointStore, LedgerStore, LinkSignature, REMOVED_SUFFIX, changed_error, folder_error, hash_of,
+};
 pub(super) use subscription::{LedgerPoll, LedgerSubscription};

@@ -71,6 +71,11 @@ pub(in crate::flow) struct LedgerOffset {
 }
 
 impl LedgerOffset {
+    /// Returns the number of items of the link before the offset.
+    pub(in crate::flow) fn consumed(&self) -> u64 {
+        self.consumed
+    }
+
     /// Returns the last record that the consumer has read from.
     pub(super) fn last_record(&self) -> Option<RecordId> {
         Some(RecordId {

@@ -47,6 +47,11 @@ impl RecoveredCheckpoint {
         Self { stage_state: Some(StageState::default()), ..Self::default() }
     }
 
+    /// Returns the index of the record after the checkpoint.
+    pub(in crate::flow) fn next_record(&self) -> u64 {
+        self.next_record
+    }
+
     /// Applies the complete checkpoints of `log` that it has not seen. Blocks.
     ///
     /// # Errors

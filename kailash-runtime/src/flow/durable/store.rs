@@ -2,12 +2,14 @@
 //!
 //! ```text
 //! lock                                             one process at a time
-//! <id of the flow>.<hash of its durable links>/    valid only for these links
-//!     <hash of a node's id>/                       its ledger
+//! <id of the flow>.<hash of its durable links>/    `changed` replaces the hash at the first change of nodes or links
+//!     layout                                       see `change/layout.rs`
+//!     <hash of a ledger's name>/                   the ledger of a node, or a backlog
 //! ended.gone/                                      see `completion.rs`
 //! ```
 
 use std::{
+    collections::HashSet,
     fs, io,
     path::{Path, PathBuf},
     str::FromStr,
@@ -16,22 +18,45 @@ use std::{
 use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId, Step, Text, UnitId,
     exec::BlobRef,
+    folders::{list_paths, rename_durably, sync_folder},
     log::{Folder, disk_error},
 };
 
-use super::{CheckpointWriter, ledger::Ledger};
+use super::{
+    CheckpointWriter, ClosedLedger, RecoveredCheckpoint,
+    ledger::{Ledger, open_log},
+};
+use crate::flow::change::FlowLayout;
 
 /// The suffix of a folder that is being removed.
 pub(in crate::flow) const REMOVED_SUFFIX: &str = ".gone";
 
+/// Ends the name of a folder that only its layout describes. Releases without layouts refuse it, as one of other links.
+const CHANGED_SUFFIX: &str = "changed";
+
 /// Holds the ledgers of the local nodes.
 pub(in crate::flow) trait CheckpointStore {
-    /// Opens the ledger of `node`, which has the given number of `outputs`, and returns its checkpoint writer.
+    /// Opens the ledger `name` of a node with the given number of `outputs`, and returns its checkpoint writer. What is
+    /// already `known` of the ledger need not be read again.
     ///
     /// # Errors
     /// Code `flow.changed` for a source that ended with other `inputs`; a corrupt record, a newer format, storage
     /// errors.
-    fn open_checkpoints(&self, node: &Text, outputs: usize, inputs: &str) -> Result<CheckpointWriter>;
+    fn open_checkpoints(
+        &self,
+        name: &Text,
+        outputs: usize,
+        inputs: &str,
+        known: Option<RecoveredCheckpoint>,
+    ) -> Result<CheckpointWriter>;
+}
+
+/// The durable links with which a flow starts.
+pub(in crate::flow) struct LinkSignature {
+    /// Describes the links. Its hash names the folder of a new flow.
+    pub(in crate::flow) text: String,
+    /// Whether other hosts run some of the nodes, so that the links must be those of the last start.
+    pub(in crate::flow) is_part: bool,
 }
 
 /// The ledger folder of a flow.
@@ -43,40 +68,122 @@ pub(in crate::flow) struct LedgerStore {
 }
 
 impl LedgerStore {
-    /// Opens the unfinished flow in `root`, or creates a new one. `links` describes its durable links.
+    /// Opens the unfinished flow in `root`, or creates a new one.
     ///
     /// # Errors
-    /// Code `flow.changed` if the flow had other links at its last start; kind `Conflict` while another process uses
-    /// the folder; storage errors.
-    pub(in crate::flow) fn open(root: &Path, links: &str) -> Result<Self> {
-        let lock = Folder::open(root)?;
+    /// As [`LedgerStore::check`]; kind `Conflict` while another process uses the folder; storage errors.
+    pub(in crate::flow) fn open(root: &Path, links: &LinkSignature) -> Result<Self> {
+        let lock = Some(Folder::open(root)?);
         let io_error = |error| folder_error(&error, root);
         finish_removals(root).map_err(io_error)?;
-        let hash = hash_of(links);
-        let id = find_flow(root, &hash)?.unwrap_or_else(RunId::generate);
-        let folder = root.join(format!("{id}.{hash}"));
+        if let Some(found) = Self::find(root)? {
+            found.check(links)?;
+            return Ok(Self { lock, ..found });
+        }
+
+        let id = RunId::generate();
+        let folder = root.join(format!("{id}.{}", hash_of(&links.text)));
         fs::create_dir_all(&folder).map_err(io_error)?;
-        Ok(Self { folder, id, lock: Some(lock) })
+        Ok(Self { folder, id, lock })
     }
 
     /// Joins a flow that another process has opened in `root`, to run a part of it.
     ///
     /// # Errors
     /// Kind `Missing`, code `flow.parts`, if no process has opened it.
-    pub(in crate::flow) fn join(root: &Path, links: &str) -> Result<Self> {
-        let hash = hash_of(links);
+    pub(in crate::flow) fn join(root: &Path) -> Result<Self> {
         let not_opened =
             || Error::missing("flow.parts", "no process has opened the folder for the whole flow");
-        let id = find_flow(root, &hash)?.ok_or_else(|| not_opened().at(root.display().to_string()))?;
-        Ok(Self { folder: root.join(format!("{id}.{hash}")), id, lock: None })
+        Self::find(root)?.ok_or_else(|| not_opened().at(root.display().to_string()))
     }
 
-    /// Checks whether a flow with these `links` can start or resume in `root`.
+    /// Returns the unfinished flow in `root`, without locking it.
     ///
     /// # Errors
-    /// As [`LedgerStore::open`], except that the lock is not checked.
-    pub(in crate::flow) fn check(root: &Path, links: &str) -> Result<()> {
-        if root.exists() { find_flow(root, &hash_of(links)).map(drop) } else { Ok(()) }
+    /// Storage errors.
+    pub(in crate::flow) fn find(root: &Path) -> Result<Option<Self>> {
+        for folder in Self::ledger_folders(root)? {
+            let name = folder.file_name().unwrap_or_default().to_string_lossy();
+            let id = name.split_once('.').and_then(|(id, _)| RunId::from_str(id).ok());
+            if let Some(id) = id.filter(|_| !name.ends_with(REMOVED_SUFFIX)) {
+                return Ok(Some(Self { folder, id, lock: None }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Checks whether a flow with these `links` can continue the stored one.
+    ///
+    /// # Errors
+    /// Code `flow.changed` for other links, if the folder has no layout or either flow is a part.
+    pub(in crate::flow) fn check(&self, links: &LinkSignature) -> Result<()> {
+        if self.folder.extension().is_some_and(|hash| *hash == *hash_of(&links.text)) {
+            return Ok(());
+        }
+
+        let error = changed_error("the durable links differ from those of the last start");
+        let error = error.at(self.root().display().to_string());
+        match FlowLayout::read(&self.folder)? {
+            Some(layout) if !layout.is_part && !links.is_part => Ok(()),
+            Some(_) => Err(error),
+            None => Err(error.with_hint(
+                "an earlier release has written it: start its previous document once, then this one",
+            )),
+        }
+    }
+
+    /// Returns the folder that holds the layout and the ledgers.
+    pub(in crate::flow) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    /// Returns the folder of the whole flow.
+    pub(in crate::flow) fn root(&self) -> &Path {
+        self.folder.parent().unwrap_or(&self.folder)
+    }
+
+    fn ledger_folder(&self, name: &Text) -> PathBuf {
+        let path = vec![Step { node: name.clone(), iteration: 0, item: 0 }];
+        self.folder.join(UnitId { run: self.id, path }.idempotency_key())
+    }
+
+    /// Opens the ledger `name`, to which no node may write meanwhile.
+    ///
+    /// # Errors
+    /// Code `log.locked` while its node runs; a corrupt record, a newer format, storage errors.
+    pub(in crate::flow) fn read_ledger(&self, name: &Text) -> Result<ClosedLedger> {
+        ClosedLedger::new(open_log(Folder::open(self.ledger_folder(name))?)?, self.id)
+    }
+
+    /// Prepares the folder for a layout that its name does not describe, and makes the names of new ledgers durable.
+    ///
+    /// # Errors
+    /// Storage errors.
+    pub(in crate::flow) fn mark_changed(&mut self) -> Result<()> {
+        let changed = self.folder.with_extension(CHANGED_SUFFIX);
+        if changed != self.folder {
+            rename_durably(&self.folder, &changed)?;
+            self.folder = changed;
+        }
+        sync_folder(&self.folder).map_err(|error| folder_error(&error, &self.folder))
+    }
+
+    /// Removes every folder but those of the ledgers `kept`.
+    ///
+    /// # Errors
+    /// Storage errors.
+    pub(in crate::flow) fn remove_other_ledgers<'n>(
+        &self,
+        kept: impl Iterator<Item = &'n Text>,
+    ) -> Result<()> {
+        let kept: HashSet<PathBuf> = kept.map(|name| self.ledger_folder(name)).collect();
+        let io_error = |error| folder_error(&error, &self.folder);
+        for path in list_paths(&self.folder).map_err(io_error)? {
+            if path.is_dir() && !kept.contains(&path) {
+                fs::remove_dir_all(&path).map_err(io_error)?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the id of the flow. It survives restarts until the flow has ended.
@@ -125,11 +232,16 @@ impl LedgerStore {
 }
 
 impl CheckpointStore for LedgerStore {
-    fn open_checkpoints(&self, node: &Text, outputs: usize, inputs: &str) -> Result<CheckpointWriter> {
-        let path = vec![Step { node: node.clone(), iteration: 0, item: 0 }];
-        let name = UnitId { run: self.id, path }.idempotency_key();
-        let (ledger, recovered) = Ledger::open(Folder::open(self.folder.join(name))?, self.id, outputs)?;
-        CheckpointWriter::resume(ledger, recovered, node, inputs)
+    fn open_checkpoints(
+        &self,
+        name: &Text,
+        outputs: usize,
+        inputs: &str,
+        known: Option<RecoveredCheckpoint>,
+    ) -> Result<CheckpointWriter> {
+        let folder = Folder::open(self.ledger_folder(name))?;
+        let (ledger, recovered) = Ledger::open(folder, self.id, outputs, known.unwrap_or_default())?;
+        CheckpointWriter::resume(ledger, recovered, name, inputs)
     }
 }
 
@@ -151,24 +263,6 @@ pub(in crate::flow) fn hash_of(text: &str) -> String {
     BlobRef::of(text.as_bytes(), "").hash[..16].to_owned()
 }
 
-/// Returns the id of the flow in `root`, if there is one. Its links must have this `hash`.
-fn find_flow(root: &Path, hash: &str) -> Result<Option<RunId>> {
-    let io_error = |error| folder_error(&error, root);
-    for entry in fs::read_dir(root).map_err(io_error)? {
-        let name = entry.map_err(io_error)?.file_name();
-        let Some((id, links_hash)) = name.to_str().and_then(|name| name.split_once('.')) else { continue };
-        match RunId::from_str(id) {
-            Ok(id) if links_hash == hash => return Ok(Some(id)),
-            Ok(_) if !links_hash.ends_with(REMOVED_SUFFIX) => {
-                let error = changed_error("the durable links differ from those of the last start");
-                return Err(error.at(root.display().to_string()));
-            }
-            _ => {}
-        }
-    }
-    Ok(None)
-}
-
 /// Completes interrupted removals.
 fn finish_removals(root: &Path) -> io::Result<()> {
     for entry in fs::read_dir(root)? {
@@ -180,7 +274,7 @@ fn finish_removals(root: &Path) -> io::Result<()> {
     Ok(())
 }
 
-pub(super) fn changed_error(reason: &str) -> Error {
+pub(in crate::flow) fn changed_error(reason: &str) -> Error {
     Error::new(
         ErrorKind::Conflict,
         "flow.changed",

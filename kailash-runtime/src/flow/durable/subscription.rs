@@ -21,6 +21,10 @@ const MAX_READ_BYTES: usize = 1 << 20;
 /// A consumer of one output of an upstream node.
 pub(in crate::flow) struct LedgerSubscription {
     pub(in crate::flow) link_id: DurableLinkId,
+    /// Set for a backlog, which its node reads before the links and the backlogs of a higher rank at its input.
+    pub(in crate::flow) backlog_rank: Option<u32>,
+    /// Whether the link is read to its end while the flow stops.
+    pub(in crate::flow) is_drained: bool,
     source: LedgerSource,
     filter: ItemFilter,
     /// The capacity of the link, in items.
@@ -33,6 +37,8 @@ pub(in crate::flow) struct LedgerSubscription {
     checkpointed: LedgerOffset,
     /// The size of the records read since the last checkpoint.
     bytes_since_checkpoint: usize,
+    /// Whether its node has got an item since then. Otherwise all those items were for other replicas.
+    has_delivered: bool,
     /// The batches read from disk, and the read in progress.
     loaded: VecDeque<Arc<LedgerBatch>>,
     loading: Option<JoinHandle<Result<VecDeque<Arc<LedgerBatch>>>>>,
@@ -65,6 +71,8 @@ impl LedgerSubscription {
         let capacity = capacity as u64;
         Self {
             link_id,
+            backlog_rank: None,
+            is_drained: false,
             source,
             filter,
             capacity,
@@ -73,6 +81,7 @@ impl LedgerSubscription {
             session: None,
             checkpointed,
             bytes_since_checkpoint: 0,
+            has_delivered: false,
             loaded,
             loading,
         }
@@ -124,6 +133,7 @@ impl LedgerSubscription {
                 self.offset.checksum = batch.checksum;
                 if *output == self.filter.output {
                     items.extend(self.filter.select(item, self.offset.consumed));
+                    self.has_delivered |= !items.is_empty();
                     self.offset.consumed += 1;
                     self.session = batch.session;
                 }
@@ -137,6 +147,10 @@ impl LedgerSubscription {
             bytes += batch.bytes();
             self.bytes_since_checkpoint += batch.bytes();
         }
+        if !self.has_delivered && self.offset.consumed > self.checkpointed.consumed {
+            self.source.skip_to(self.offset);
+        }
+
         // The upstream node blocks until the offset is committed, even past items that belong to other replicas.
         let needs_checkpoint = self.bytes_since_checkpoint >= MAX_SKIPPED_BYTES
             || 2 * self.offset.consumed.saturating_sub(self.checkpointed.consumed) > self.capacity;
@@ -187,6 +201,7 @@ impl LedgerSubscription {
     pub(super) fn checkpoint(&mut self) -> (DurableLinkId, LedgerOffset, OffsetAck) {
         self.checkpointed = self.offset;
         self.bytes_since_checkpoint = 0;
+        self.has_delivered = false;
         (self.link_id.clone(), self.offset, OffsetAck(self.source.clone(), self.offset))
     }
 }

@@ -13,12 +13,11 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-use super::ipc::{
-    ChildEvent, EncodedParams, NODE_VAR, NodeReport, ParentCommand, SOCKET_FOLDER_VAR, control_socket_name,
-};
+use super::ipc::{ChildEvent, NODE_VAR, NodeReport, ParentCommand, SOCKET_FOLDER_VAR, control_socket_name};
 use crate::{
     flow::{
         Flow, FlowControl, FlowRuntime, PeerConnector, SocketFolder,
+        change::{DrainPlan, EncodedParams},
         remote::{read, write},
     },
     plan::colocation_groups,
@@ -56,10 +55,10 @@ impl FlowPart {
             |error: std::io::Error| Error::new(ErrorKind::Unavailable, "flow.away", error.to_string());
         let transport = self.sockets.reach(&control_socket_name(&self.node)).await.map_err(unavailable)?;
         let (mut commands, mut events) = split(transport);
-        let ParentCommand::Start { document, params, folder } = read(&mut commands).await?.0 else {
+        let ParentCommand::Start { document, params, folder, drain } = read(&mut commands).await?.0 else {
             return Err(Error::internal("the first command from the parent process is not a start command"));
         };
-        let failure = match self.start_flow(registry, services, (document, params), folder) {
+        let failure = match self.start_flow(registry, services, (document, params), folder, drain) {
             Ok((flow, listeners)) => {
                 let control = flow.control();
                 tokio::select! {
@@ -81,6 +80,7 @@ impl FlowPart {
         services: Services,
         (document, params): (Value, EncodedParams),
         folder: Option<PathBuf>,
+        drain: Option<DrainPlan>,
     ) -> Result<(Flow, Vec<UnixListener>)> {
         let workflow = WorkflowBuilder::from(document_of(&document)?).build(registry)?;
         let nodes = workflow.nodes();
@@ -92,6 +92,9 @@ impl FlowPart {
         let mut runtime = FlowRuntime::new(services).only(local_nodes, Arc::new(self.sockets.clone()));
         if let Some(folder) = folder {
             runtime = runtime.in_folder(folder);
+        }
+        if let Some(drain) = drain {
+            runtime = runtime.draining(drain);
         }
         Ok((runtime.start(&workflow, &Params::from(params))?, listeners))
     }

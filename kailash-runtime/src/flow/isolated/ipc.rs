@@ -2,11 +2,14 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use kailash_core::{Map, Text, Value, workflow::Params};
+use kailash_core::{Map, Text, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    flow::{FlowControl, ItemAges, NodeHealth, NodeStats},
+    flow::{
+        FlowControl, ItemAges, NodeHealth, NodeStats,
+        change::{DrainPlan, EncodedParams},
+    },
     journal::StoredError,
 };
 
@@ -32,41 +35,15 @@ pub(super) enum ParentCommand {
         /// The folder of the ledgers.
         #[serde(default, with = "kailash_core::path_text::optional")]
         folder: Option<PathBuf>,
+        /// Set if the flow starts only to drain some of its links.
+        #[serde(default)]
+        drain: Option<DrainPlan>,
     },
     /// Stop the sources and drain the links.
     Stop,
     /// Exit, because all nodes have ended.
     #[serde(rename = "Over")]
     Shutdown,
-}
-
-/// The serializable form of [`Params`].
-#[derive(Serialize, Deserialize)]
-pub(super) struct EncodedParams {
-    everywhere: Map,
-    nodes: Vec<(Text, Map)>,
-}
-
-impl From<&Params> for EncodedParams {
-    fn from(params: &Params) -> Self {
-        let nodes = params.nodes().map(|(node, inputs)| (node.clone(), inputs.clone()));
-        Self { everywhere: params.everywhere().clone(), nodes: nodes.collect() }
-    }
-}
-
-impl From<EncodedParams> for Params {
-    fn from(encoded: EncodedParams) -> Self {
-        let mut params = Self::new();
-        for (name, value) in encoded.everywhere {
-            params.set_everywhere(name, value);
-        }
-        for (node, inputs) in encoded.nodes {
-            for (name, value) in inputs {
-                params.set(node.clone(), name, value);
-            }
-        }
-        params
-    }
 }
 
 /// An event from a child to the parent.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use kailash_core::{
-    Error, Map, Result, Text, Value, Workflow,
+    Error, Map, Registry, Result, Text, Value, Workflow,
     format::write,
     locks::MutexExt,
     validate::Issues,
@@ -21,8 +21,13 @@ use super::{
     supervisor::supervise,
 };
 use crate::{
-    flow::{FlowFolder, FlowRuntime, ItemAges, NodeHealth, NodeStats, SocketFolder, node_task::cancelled},
+    flow::{
+        FlowChange, FlowFolder, FlowRuntime, ItemAges, NodeHealth, NodeStats, SocketFolder,
+        change::{DrainGoal, DrainPlan, supervise_drain},
+        node_task::cancelled,
+    },
     plan::colocation_groups,
+    task,
 };
 
 /// Runs flows with each node in its own process. The nodes of a cycle share a process, and nodes that use in-process
@@ -40,6 +45,46 @@ impl IsolatedRuntime {
     #[must_use]
     pub fn new(runtime: FlowRuntime, command: impl Fn() -> Command + Send + Sync + 'static) -> Self {
         Self { runtime, command: Arc::new(command) }
+    }
+
+    /// As [`FlowRuntime::drain_for`], with each node in its own process. `sockets` is as for [`start`](Self::start).
+    ///
+    /// # Errors
+    /// As [`FlowRuntime::drain_for`].
+    pub async fn drain_for(
+        &self,
+        workflow: &Workflow,
+        params: &Params,
+        registry: &Registry,
+        sockets: impl Into<PathBuf>,
+    ) -> Result<(), Issues> {
+        self.drain(DrainGoal::Change(workflow.clone(), params.clone()), registry, sockets.into()).await
+    }
+
+    /// As [`FlowRuntime::drain_all`], with each node in its own process. `sockets` is as for [`start`](Self::start).
+    ///
+    /// # Errors
+    /// As [`FlowRuntime::drain_all`].
+    pub async fn drain_all(&self, registry: &Registry, sockets: impl Into<PathBuf>) -> Result<(), Issues> {
+        self.drain(DrainGoal::AllLinks, registry, sockets.into()).await
+    }
+
+    async fn drain(&self, goal: DrainGoal, registry: &Registry, sockets: PathBuf) -> Result<(), Issues> {
+        let Some(drain) = self.runtime.prepare_drain(goal, registry).await? else {
+            return Ok(());
+        };
+        let runtime = Self { runtime: drain.runtime, command: Arc::clone(&self.command) };
+        match task::blocking(move || Ok(runtime.start(&drain.workflow, &drain.params, sockets)?)).await {
+            Ok(flow) => {
+                let control = flow.control();
+                supervise_drain(flow.wait(), || control.stats(), || control.stop(), || control.cancel())
+                    .await;
+            }
+            Err(error) => {
+                tracing::warn!(%error, "the previous version of the flow cannot start to drain its links");
+            }
+        }
+        Ok(())
     }
 
     /// Starts `workflow` on the current tokio executor. The processes connect through the folder `sockets`. No other
@@ -72,7 +117,7 @@ impl IsolatedRuntime {
             lead: nodes[*lead].id.clone(),
             stats: NodeStats::new(node.id.clone()),
             ages: ItemAges::default(),
-            health: NodeHealth::default(),
+            health: NodeHealth { is_starting: true, holds_state: true, ..NodeHealth::default() },
             outcome: None,
         });
         let shared = Arc::new(SupervisorState {
@@ -81,6 +126,8 @@ impl IsolatedRuntime {
             document: write(&workflow.document_with_vars(), Dialect::Own)?,
             params: params.clone(),
             folder,
+            drain: self.runtime.drain_plan().cloned(),
+            change: ledgers.change().clone(),
             nodes: Mutex::new(states.collect()),
             phase: watch::Sender::new(IsolatedPhase::Running),
         });
@@ -141,6 +188,8 @@ pub(super) struct SupervisorState {
     document: Value,
     params: Params,
     folder: Option<PathBuf>,
+    drain: Option<DrainPlan>,
+    change: FlowChange,
     nodes: Mutex<Vec<IsolatedNodeState>>,
     phase: watch::Sender<IsolatedPhase>,
 }
@@ -150,7 +199,7 @@ impl SupervisorState {
     pub(super) fn start_command(&self) -> ParentCommand {
         let document = self.document.clone();
         let folder = self.folder.clone();
-        ParentCommand::Start { document, params: (&self.params).into(), folder }
+        ParentCommand::Start { document, params: (&self.params).into(), folder, drain: self.drain.clone() }
     }
 
     pub(super) fn update_stats(&self, report: NodeReport) {
@@ -232,6 +281,12 @@ impl IsolatedControl {
     /// Stops the sources. The flow ends after the items in flight have arrived.
     pub fn stop(&self) {
         self.0.advance_to(IsolatedPhase::Stopping);
+    }
+
+    /// Returns what this start has changed in the flow that its folder held.
+    #[must_use]
+    pub fn change(&self) -> &FlowChange {
+        &self.0.change
     }
 
     /// Terminates all processes.

@@ -6,7 +6,9 @@ use kailash_core::{RunId, Text, Workflow, validate::Issues, workflow::Params};
 
 use super::Primary;
 use crate::{
-    flow::{Flow, FlowRuntime, PeerConnector, durable::hash_of, runtime::Launch},
+    flow::{
+        Flow, FlowChange, FlowRuntime, PeerConnector, change::FlowLayout, durable::hash_of, runtime::Launch,
+    },
     plan::{FlowEnvironment, FlowPlan},
 };
 
@@ -79,8 +81,14 @@ impl MovablePart {
         peers: Arc<dyn PeerConnector>,
     ) -> Result<Flow, Issues> {
         let runtime = self.runtime.clone().only(self.nodes.iter().cloned(), peers).standalone();
-        let launch =
-            Launch { fingerprint: flow.to_string().into(), durable_id: Some(flow), is_movable: true };
+        let launch = Launch {
+            fingerprint: flow.to_string().into(),
+            durable_id: Some(flow),
+            is_movable: true,
+            layout: FlowLayout::of_movable(&self.plan),
+            ledger_folder: None,
+            change: FlowChange::default(),
+        };
         runtime.launch(self.plan.clone(), launch, Some(primary))
     }
 }

@@ -67,7 +67,13 @@ impl Drop for Primary {
 }
 
 impl CheckpointStore for Primary {
-    fn open_checkpoints(&self, node: &Text, outputs: usize, inputs: &str) -> Result<CheckpointWriter> {
+    fn open_checkpoints(
+        &self,
+        node: &Text,
+        outputs: usize,
+        inputs: &str,
+        _: Option<RecoveredCheckpoint>,
+    ) -> Result<CheckpointWriter> {
         let (number, copy) = self.copy.ledger(node)?;
         let mut recovered = copy.take_loaded().unwrap_or_else(RecoveredCheckpoint::default);
         recovered.advance(&copy.log)?;

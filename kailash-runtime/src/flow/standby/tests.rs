@@ -38,7 +38,7 @@ fn awaited(primary: &Primary) -> Arc<Standby> {
 }
 
 fn writer(primary: &Primary) -> CheckpointWriter {
-    primary.open_checkpoints(&"count".into(), 1, "").unwrap()
+    primary.open_checkpoints(&"count".into(), 1, "", None).unwrap()
 }
 
 fn set(writer: &mut CheckpointWriter, key: &str, value: impl Into<Value>) {

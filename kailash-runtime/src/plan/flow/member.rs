@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use kailash_core::{
     Error, Kind, Map, Path, Result, Text, Value,
     exec::{FlowOptions, NodeOptions},
-    node::{Body, Context, Effect, Inputs, StreamAdapter, Streaming, Warmup, Whole},
+    node::{Body, Context, Effect, Inputs, PeerCheck, StateSpec, StreamAdapter, Streaming, Warmup, Whole},
     workflow::Qos,
 };
 
@@ -22,6 +22,11 @@ pub(crate) struct FlowMember {
     type_name: Text,
     configs: [Map; 2],
     into: Option<Text>,
+    /// The name of its type without any alias, and what that type declares.
+    pub(crate) spec_name: &'static str,
+    pub(crate) state: Option<StateSpec>,
+    pub(crate) has_peer: bool,
+    pub(crate) peer_check: Option<Arc<PeerCheck>>,
     /// How the node processes items; `None` if it runs in another process.
     pub(crate) form: Option<StreamForm>,
     pub(crate) warmup: Option<Arc<Warmup>>,
@@ -79,6 +84,28 @@ impl FlowMember {
             && self.inputs == other.inputs
     }
 
+    /// Returns whether `other` computes the same from the same items, whatever its id and its options.
+    pub(crate) fn same_logic(&self, other: &Self) -> bool {
+        (self.spec_name, &self.configs[0], &self.into) == (other.spec_name, &other.configs[0], &other.into)
+            && self.inputs == other.inputs
+            && self.ports == other.ports
+    }
+
+    /// Formats what [`Self::same_logic`] compares.
+    pub(crate) fn logic_debug(&self) -> String {
+        format!("{:?}", (self.spec_name, &self.configs[0], &self.into, &self.inputs, &self.ports))
+    }
+
+    /// Returns the value that the config gives to `name`, with those of vars put in.
+    pub(crate) fn setting(&self, name: &str) -> Option<&Value> {
+        self.configs[0].get(name).filter(|value| !value.is_null())
+    }
+
+    /// Returns whether the node is a stage whose type declares a state.
+    pub(crate) fn lists_state(&self) -> bool {
+        self.state.is_some() && matches!(self.form, Some(StreamForm::Native(Streaming::Stage(_))))
+    }
+
     /// Returns whether the node needs its thread only while its calls are slow. Replicas exist to compute in parallel.
     pub(crate) fn is_bounded(&self) -> bool {
         self.replicas == 1
@@ -121,6 +148,9 @@ impl FlowGraph<'_> {
         let blocks = body.as_ref().is_some_and(|body| body.blocks);
         let suspends = body.as_ref().is_some_and(|body| body.suspends);
         let warmup = body.as_ref().and_then(|body| body.ready.clone());
+        let peer_check =
+            body.as_ref().and_then(|body| body.peer_check.clone()).filter(|_| setup_step.is_none());
+        let spec = node.registered.spec();
         let form = body.map(|body| self.stream_form(index, body, setup_step.is_some())).transpose()?;
         let ports: Vec<usize> =
             self.incoming(index).map(|link| link.input).collect::<BTreeSet<_>>().into_iter().collect();
@@ -140,6 +170,10 @@ impl FlowGraph<'_> {
             type_name: draft.type_name.clone(),
             configs: [workflow.config_of(index).clone(), draft.config.clone()],
             into: draft.into.clone(),
+            spec_name: spec.name,
+            state: spec.state.clone(),
+            has_peer: spec.has_peer && setup_step.is_none(),
+            peer_check,
             has_thread: blocks || matches!(form, Some(StreamForm::Adapted { body: Whole::Compute(_), .. })),
             form,
             warmup,
@@ -194,8 +228,12 @@ impl FlowGraph<'_> {
         let node = &self.workflow.nodes()[index];
         let ports = &node.config.ports;
         let incoming: Vec<&FlowLink> = self.incoming(index).collect();
+        // A call for each item would start from an empty state, so the link that closes a cycle joins the others.
+        let keeps_state =
+            node.registered.spec().state.is_some() && incoming.iter().any(|link| link.is_stream);
         let is_streamed = |link: &&&FlowLink| {
-            link.is_stream && ports.inputs.get(link.input).is_some_and(|input| input.streams)
+            (link.is_stream || link.is_back_edge && keeps_state)
+                && ports.inputs.get(link.input).is_some_and(|input| input.streams)
         };
         let streamed_count = incoming.iter().filter(is_streamed).count();
         // A stage computes its inputs once, so one that appends would never move on to the next day's file.

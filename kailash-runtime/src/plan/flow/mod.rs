@@ -155,6 +155,19 @@ impl FlowPlan {
         Ok(Self { members, links, on_failure: workflow.document().on_failure })
     }
 
+    pub(crate) fn durable_links(&self) -> impl Iterator<Item = &FlowLink> {
+        self.links.iter().filter(|link| link.link.qos == Qos::Durable)
+    }
+
+    /// Returns whether the node at `index` must write checkpoints in a flow with durable links: it has such a link, or
+    /// is a source. A source needs them because the nodes behind it resume with their state. A setup step runs at each
+    /// start.
+    pub(crate) fn needs_ledger(&self, index: usize) -> bool {
+        let member = &self.members[index];
+        let has_durable_link = self.durable_links().any(|link| link.from == index || link.to == index);
+        member.setup_step.is_none() && (member.ports.is_empty() || has_durable_link)
+    }
+
     /// Returns whether the nodes of `other` can replace these nodes without any change to the links.
     pub(crate) fn is_replaceable_by(&self, other: &Self) -> bool {
         let members = self.members.iter().zip(&other.members);

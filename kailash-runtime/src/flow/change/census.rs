@@ -1,0 +1,133 @@
+//! What a change must know about the stored version: which nodes hold state, which have ended, and what waits.
+
+use std::{cell::RefCell, collections::HashMap, rc::Rc};
+
+use kailash_core::{Result, Text, node::is_runtime_entry};
+
+use super::layout::{FlowLayout, LinkFeed, LinkLayout, NodeLayout};
+use crate::flow::{
+    NodeHealth, NodeStats,
+    durable::{ClosedLedger, LedgerOffset, LedgerStore},
+};
+
+pub(super) trait Census {
+    /// Returns whether `node` holds state that comes from items.
+    fn holds_state(&self, node: &NodeLayout) -> Result<bool>;
+
+    /// Returns the hash of the inputs with which `node` has ended, if it has ended.
+    fn end_of(&self, node: &NodeLayout) -> Result<Option<Text>>;
+
+    /// Returns the number of items that wait for `node`.
+    fn waiting(&self, layout: &FlowLayout, node: &NodeLayout) -> Result<u64>;
+}
+
+/// The census of a flow that runs, from its statistics. A node without any is taken to hold state.
+pub(super) struct LiveCensus<'n>(pub(super) &'n [(NodeStats, NodeHealth)]);
+
+impl LiveCensus<'_> {
+    pub(super) const UNKNOWN: Self = Self(&[]);
+
+    fn find(&self, node: &NodeLayout) -> Option<&(NodeStats, NodeHealth)> {
+        self.0.iter().find(|(stats, _)| stats.node == node.id)
+    }
+}
+
+impl Census for LiveCensus<'_> {
+    fn holds_state(&self, node: &NodeLayout) -> Result<bool> {
+        Ok(self.find(node).is_none_or(|(_, health)| health.holds_state))
+    }
+
+    /// Statistics do not tell a node that has ended from one that was stopped.
+    fn end_of(&self, _: &NodeLayout) -> Result<Option<Text>> {
+        Ok(None)
+    }
+
+    fn waiting(&self, _: &FlowLayout, node: &NodeLayout) -> Result<u64> {
+        Ok(self.find(node).map_or(0, |(stats, _)| stats.waiting as u64))
+    }
+}
+
+/// The census of a stopped flow, from its ledgers. It opens each one when it is first needed, and locks it from then on.
+pub(super) struct StoredCensus<'s> {
+    pub(super) store: &'s LedgerStore,
+    opened: RefCell<HashMap<Text, Rc<ClosedLedger>>>,
+}
+
+impl<'s> StoredCensus<'s> {
+    pub(super) fn new(store: &'s LedgerStore) -> Self {
+        Self { store, opened: RefCell::default() }
+    }
+
+    pub(super) fn ledger(&self, name: &Text) -> Result<Rc<ClosedLedger>> {
+        if let Some(ledger) = self.opened.borrow().get(name) {
+            return Ok(Rc::clone(ledger));
+        }
+
+        let ledger = Rc::new(self.store.read_ledger(name)?);
+        self.opened.borrow_mut().insert(name.clone(), Rc::clone(&ledger));
+        Ok(ledger)
+    }
+
+    /// Like [`Census::holds_state`], and also for a type that declares no state, unless it is a source or a plain sink.
+    pub(super) fn may_hold_items(&self, node: &NodeLayout) -> Result<bool> {
+        if node.shape.is_declared() {
+            return self.holds_state(node);
+        }
+        if node.inputs.is_empty() || node.inputs.len() == 1 && !node.has_consumers {
+            return Ok(false);
+        }
+
+        for name in &node.ledgers {
+            if self.ledger(name)?.read_state()?.entries.keys().any(|entry| !is_runtime_entry(entry)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the offset of each replica of `consumer` in `feed`.
+    pub(super) fn offsets(&self, feed: &LinkFeed, consumer: &NodeLayout) -> Result<Vec<LedgerOffset>> {
+        let producer = self.ledger(&feed.ledger)?;
+        let mut offsets = Vec::new();
+        for name in &consumer.ledgers {
+            offsets.push(producer.valid_offset(self.ledger(name)?.offset(&feed.id).unwrap_or(feed.start)));
+        }
+        Ok(offsets)
+    }
+
+    /// Returns the number of items in `link` that the slowest replica of `consumer` has not passed.
+    pub(super) fn waiting_in(&self, link: &LinkLayout, consumer: &NodeLayout) -> Result<u64> {
+        let mut waiting = 0;
+        for feed in &link.feeds {
+            let producer = self.ledger(&feed.ledger)?;
+            let counts =
+                self.offsets(feed, consumer)?.into_iter().map(|at| producer.count_after(link.output, at));
+            waiting += counts.max().unwrap_or(0);
+        }
+        Ok(waiting)
+    }
+}
+
+impl Census for StoredCensus<'_> {
+    fn holds_state(&self, node: &NodeLayout) -> Result<bool> {
+        for name in &node.ledgers {
+            if self.ledger(name)?.read_state()?.entries.keys().any(|entry| node.shape.has_entry(entry)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn end_of(&self, node: &NodeLayout) -> Result<Option<Text>> {
+        for name in &node.ledgers {
+            if let Some(inputs_hash) = self.ledger(name)?.end() {
+                return Ok(Some(inputs_hash.clone()));
+            }
+        }
+        Ok(None)
+    }
+
+    fn waiting(&self, layout: &FlowLayout, node: &NodeLayout) -> Result<u64> {
+        layout.inputs_of(&node.id).map(|link| self.waiting_in(link, node)).sum()
+    }
+}

@@ -1,0 +1,232 @@
+//! [`FlowChange`]: what a new version does to each node of a flow, for the people who deploy it.
+
+use std::fmt;
+
+use kailash_core::{Result, Text};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    census::Census,
+    layout::NodeLayout,
+    shape::StateFit,
+    transition::{NodeStep, Transition},
+};
+use crate::plan::{FlowMember, FlowPlan};
+
+/// What a new version does to a flow, or has done.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FlowChange {
+    /// The nodes of the new version in their order, and then the removed ones.
+    pub nodes: Vec<NodeChange>,
+    /// Whether there is no earlier version to continue.
+    pub is_first: bool,
+    /// Whether a durable link is added or removed, or must be set up again.
+    pub changes_links: bool,
+    /// The nodes that the next version takes over as they are, by their present and their next id.
+    #[serde(skip)]
+    pub(super) handed_over: Vec<(Text, Text)>,
+}
+
+/// What a new version does to one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NodeChange {
+    /// The id of the node.
+    pub node: Text,
+    /// What happens to its state.
+    pub fate: NodeFate,
+    /// The number of items that wait for it.
+    pub waiting: u64,
+    /// The reasons, and what else people should know.
+    pub details: Vec<String>,
+    /// After the change: the items of closed links that it could not take in time, and takes first now.
+    pub left_waiting: u64,
+    /// After the change: those that have become dead letters, because the node or its input is gone.
+    pub dead_letters: u64,
+}
+
+/// What happens to the state of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum NodeFate {
+    /// The node continues with its state.
+    Kept,
+    /// The node did not exist.
+    New,
+    /// The node adapts its state to its new settings, or to its new replicas.
+    Converted,
+    /// The node starts without its state.
+    Reset,
+    /// The node no longer exists.
+    Removed,
+}
+
+impl NodeFate {
+    /// Returns the word that plans and API responses use.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Kept => "kept",
+            Self::New => "new",
+            Self::Converted => "converted",
+            Self::Reset => "reset",
+            Self::Removed => "removed",
+        }
+    }
+}
+
+impl FlowChange {
+    pub(super) fn of_new_flow(plan: &FlowPlan) -> Self {
+        let nodes = plan.members.iter().map(|member| NodeChange::new(&member.id, NodeFate::New)).collect();
+        Self { nodes, is_first: true, ..Self::default() }
+    }
+
+    /// Returns whether an earlier version exists, and more than its free settings change.
+    #[must_use]
+    pub fn is_notable(&self) -> bool {
+        let is_plain = |node: &NodeChange| node.fate == NodeFate::Kept && node.details.is_empty();
+        !self.is_first && (self.changes_links || !self.nodes.iter().all(is_plain))
+    }
+
+    /// Returns a sentence for each node that could not take its waiting items during the change.
+    #[must_use]
+    pub fn outcome(&self) -> Vec<String> {
+        let mut sentences = Vec::new();
+        for NodeChange { node, left_waiting, dead_letters, .. } in &self.nodes {
+            if *left_waiting > 0 {
+                sentences.push(format!("{} of a former link stay with `{node}`", items(*left_waiting)));
+            }
+            if *dead_letters > 0 {
+                sentences.push(format!(
+                    "{} that `{node}` could not take became dead letters",
+                    items(*dead_letters)
+                ));
+            }
+        }
+        sentences
+    }
+}
+
+impl NodeChange {
+    fn new(node: &Text, fate: NodeFate) -> Self {
+        Self { node: node.clone(), fate, waiting: 0, details: Vec::new(), left_waiting: 0, dead_letters: 0 }
+    }
+}
+
+/// Writes a line such as ``sums: converted; `metrics` changes; 3 items waiting``.
+impl fmt::Display for NodeChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.node, self.fate.as_str())?;
+        for detail in &self.details {
+            write!(f, "; {detail}")?;
+        }
+        if self.waiting > 0 {
+            write!(f, "; {} waiting", items(self.waiting))?;
+        }
+        Ok(())
+    }
+}
+
+fn items(count: u64) -> String {
+    if count == 1 { "1 item".to_owned() } else { format!("{count} items") }
+}
+
+impl Transition<'_> {
+    /// Describes the change with the numbers of waiting items.
+    pub(super) fn describe(&self, census: &dyn Census) -> Result<FlowChange> {
+        let mut change = self.describe_fates();
+        if !change.is_notable() {
+            return Ok(change);
+        }
+
+        let earlier = self.steps.iter().map(|step| step.earlier.filter(|_| !step.is_returning));
+        for (node, earlier) in change.nodes.iter_mut().zip(earlier.chain(self.removed_nodes().map(Some))) {
+            let Some(earlier) = earlier else { continue };
+            node.waiting = census.waiting(self.old, earlier)?;
+            if node.fate == NodeFate::Removed && earlier.shape.is_declared() && census.holds_state(earlier)? {
+                node.details.push(removal_detail(earlier).to_owned());
+            }
+        }
+        Ok(change)
+    }
+
+    /// Describes the change without reading any ledger.
+    pub(super) fn describe_fates(&self) -> FlowChange {
+        let has_new_links = self.links.iter().any(|(_, continued)| continued.is_none());
+        let mut change = FlowChange {
+            changes_links: has_new_links || !self.closed_links().is_empty(),
+            ..FlowChange::default()
+        };
+
+        for (step, member) in self.steps.iter().zip(&self.plan.members) {
+            change.nodes.push(describe_node(step, member));
+            if let Some(earlier) = step.earlier.filter(|_| can_hand_over(step, member)) {
+                change.handed_over.push((earlier.id.clone(), member.id.clone()));
+            }
+        }
+        change.nodes.extend(self.removed_nodes().map(|node| NodeChange::new(&node.id, NodeFate::Removed)));
+        change
+    }
+}
+
+fn removal_detail(node: &NodeLayout) -> &'static str {
+    if node.ledgers.is_empty() { "it emits what it holds" } else { "its state is set aside" }
+}
+
+/// Returns whether what the node has in memory can continue in `member`.
+fn can_hand_over(step: &NodeStep<'_>, member: &FlowMember) -> bool {
+    let Some(earlier) = step.earlier.filter(|_| !step.is_returning && step.fit == StateFit::Kept) else {
+        return false;
+    };
+    // A source handles other settings itself, as it does with a position from its ledger.
+    if member.ports.is_empty() {
+        return earlier.inputs.is_empty() && earlier.shape.type_name == member.spec_name;
+    }
+
+    let is_keyed = member.state.as_ref().is_some_and(|state| state.key.is_some());
+    is_keyed
+        && earlier.digest == step.next.digest
+        && earlier.replicas == step.next.replicas
+        && earlier.partition_by == step.next.partition_by
+}
+
+fn describe_node(step: &NodeStep<'_>, member: &FlowMember) -> NodeChange {
+    let Some(earlier) = step.earlier else { return NodeChange::new(&member.id, NodeFate::New) };
+    let mut change = NodeChange::new(&member.id, NodeFate::Kept);
+    if earlier.id != member.id {
+        change.details.push(format!("it was `{}`", earlier.id));
+    }
+    if step.is_returning {
+        change.details.push("it returns with the state that it had when it was removed".to_owned());
+    }
+
+    if earlier.ledgers.is_empty() && earlier.shape.is_declared() && !can_hand_over(step, member) {
+        change.fate = NodeFate::Reset;
+        change.details.push("its state is only in memory, so it emits what it holds".to_owned());
+        return change;
+    }
+    match &step.fit {
+        StateFit::Reset(reason) => {
+            change.fate = NodeFate::Reset;
+            change.details.push(reason.clone());
+            return change;
+        }
+        StateFit::Converted(settings) => {
+            change.fate = NodeFate::Converted;
+            change.details.extend(settings.iter().map(|name| format!("`{name}` changes")));
+        }
+        StateFit::Kept => {}
+    }
+
+    if earlier.replicas != member.replicas {
+        change.details.push(format!("its replicas change from {} to {}", earlier.replicas, member.replicas));
+    }
+    let is_repartitioned =
+        earlier.replicas != member.replicas || earlier.partition_by != step.next.partition_by;
+    if is_repartitioned && member.state.is_some() {
+        change.fate = NodeFate::Converted;
+    }
+    change
+}
