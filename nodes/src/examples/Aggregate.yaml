@@ -1,5 +1,5 @@
 # Computes the revenue and the number of orders per region.
-format: "1.0"
+format: "2.0"
 nodes:
   totals:
     type: Aggregate

@@ -1,5 +1,5 @@
 # Converts several readings concurrently.
-format: "1.0"
+format: "2.0"
 nodes:
   convert:
     type: AsyncPythonCode

@@ -1,5 +1,5 @@
 # Fetches one row from SQLite, in the result format of the Kailash SDK for Python.
-format: "1.0"
+format: "2.0"
 nodes:
   due:
     type: AsyncSQLDatabase

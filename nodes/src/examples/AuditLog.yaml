@@ -1,5 +1,5 @@
 # Records who changed an account, without the bank details.
-format: "1.0"
+format: "2.0"
 nodes:
   audit:
     type: AuditLog

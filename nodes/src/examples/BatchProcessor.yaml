@@ -1,5 +1,5 @@
 # Splits ids into batches of two.
-format: "1.0"
+format: "2.0"
 nodes:
   batches:
     type: BatchProcessor

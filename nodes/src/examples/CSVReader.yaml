@@ -1,7 +1,7 @@
 # Reads a table with typed numbers. The zip codes stay text.
 #
 #   $ printf 'city,zip,orders\nDresden,01067,12\nKiel,24103,7\n' > cities.csv
-format: "1.0"
+format: "2.0"
 nodes:
   read:
     type: CSVReader

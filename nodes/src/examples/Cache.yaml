@@ -1,5 +1,5 @@
 # Stores an exchange rate for an hour. The operation `get` reads it in another node or run.
-format: "1.0"
+format: "2.0"
 nodes:
   store:
     type: Cache

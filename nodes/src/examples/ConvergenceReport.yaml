@@ -1,5 +1,5 @@
 # Reports whether a score has reached 0.9.
-format: "1.0"
+format: "2.0"
 nodes:
   report:
     type: ConvergenceReport

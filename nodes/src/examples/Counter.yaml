@@ -1,5 +1,5 @@
 # Numbers the visits of each page.
-format: "1.0"
+format: "2.0"
 nodes:
   visits:
     type: Counter

@@ -1,5 +1,5 @@
 # Converts prices from cents, then adds them up.
-format: "1.0"
+format: "2.0"
 nodes:
   total:
     type: DataTransformer

@@ -1,5 +1,5 @@
 # Passes a command on after a fifth of a second.
-format: "1.0"
+format: "2.0"
 nodes:
   settle:
     type: Delay

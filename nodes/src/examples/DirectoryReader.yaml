@@ -1,7 +1,7 @@
 # Lists the CSV files of a folder.
 #
 #   $ mkdir -p inbox && touch inbox/orders.csv inbox/notes.txt
-format: "1.0"
+format: "2.0"
 nodes:
   list:
     type: DirectoryReader

@@ -1,7 +1,7 @@
 # Reads a Markdown file and lists its headings.
 #
 #   $ printf '# Pump\n\n## Maintenance\n\nChange the filter monthly.\n' > manual.md
-format: "1.0"
+format: "2.0"
 nodes:
   read:
     type: DocumentProcessor

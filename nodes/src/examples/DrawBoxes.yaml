@@ -1,15 +1,14 @@
 # Marks the faces in a photo. Needs astronaut.png and the model, both in examples/data/vision of the repository.
-format: "1.0"
+format: "2.0"
 nodes:
   photo:
     type: FileReader
     config: { file_path: astronaut.png }
   find:
     type: ONNXModel
+    from: photo
     config: { model_path: version-RFB-320.onnx, task: ultraface }
   draw:
     type: DrawBoxes
+    from: find.annotated
     config: { jpeg: true }
-connections:
-  - { from: photo.data, to: find.input }
-  - { from: find.annotated, to: draw.annotated }

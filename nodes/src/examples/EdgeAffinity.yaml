@@ -1,5 +1,5 @@
 # Chooses the host nearest to London that is in the GDPR zone. Without `hosts`, it chooses among those of the cluster.
-format: "1.0"
+format: "2.0"
 nodes:
   choose:
     type: EdgeAffinity

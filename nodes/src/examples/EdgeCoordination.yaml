@@ -1,5 +1,5 @@
 # Commits a proposal to the cluster's log. Without a host, the cluster is temporary and has one member.
-format: "1.0"
+format: "2.0"
 nodes:
   propose:
     type: EdgeCoordination

@@ -1,5 +1,5 @@
 # Moves the node `count` of the placed flow `ticks` to the host `edge-2`. Run it on any host of that cluster.
-format: "1.0"
+format: "2.0"
 nodes:
   plan:
     type: EdgeMigration
@@ -9,6 +9,5 @@ nodes:
       target_edge: edge-2
   move:
     type: EdgeMigration
+    from: { migration_id: plan.migration_id }
     config: { operation: execute_migration }
-connections:
-  - { from: plan.migration_id, to: move.migration_id }

@@ -1,5 +1,5 @@
 # Creates a record of a model. On a host, the record is replicated and outlasts the run.
-format: "1.0"
+format: "2.0"
 nodes:
   add:
     type: EdgeModel

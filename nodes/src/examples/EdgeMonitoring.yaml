@@ -1,5 +1,5 @@
 # Records the latency of an edge, in seconds.
-format: "1.0"
+format: "2.0"
 nodes:
   record:
     type: EdgeMonitoring

@@ -1,5 +1,5 @@
 # Counts visitors. On a host, the count is replicated and outlasts the run.
-format: "1.0"
+format: "2.0"
 nodes:
   count:
     type: EdgeStateMachine

@@ -1,5 +1,5 @@
 # Records a use of an edge, from which a host predicts the next ones.
-format: "1.0"
+format: "2.0"
 nodes:
   record:
     type: EdgeWarming

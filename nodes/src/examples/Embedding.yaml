@@ -1,5 +1,5 @@
 # Converts two texts to vectors of length 1. Needs an Ollama server with the model.
-format: "1.0"
+format: "2.0"
 nodes:
   embed:
     type: Embedding

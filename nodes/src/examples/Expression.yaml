@@ -1,5 +1,5 @@
 # Computes a price with a discount. Each variable is an input.
-format: "1.0"
+format: "2.0"
 nodes:
   total:
     type: Expression

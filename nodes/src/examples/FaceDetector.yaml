@@ -1,13 +1,12 @@
 # Finds the faces in a photo. Needs astronaut.png and the model, both in examples/data/vision of the repository.
-format: "1.0"
+format: "2.0"
 nodes:
   photo:
     type: FileReader
     config: { file_path: astronaut.png }
   find:
     type: FaceDetector
+    from: photo
     config:
       model_path: version-RFB-320.onnx
       min_score: 0.7
-connections:
-  - { from: photo.data, to: find.image }

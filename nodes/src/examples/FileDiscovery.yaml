@@ -1,7 +1,7 @@
 # Finds the log files that are not empty, at any depth.
 #
 #   $ mkdir -p logs/pump && echo started > logs/pump/today.log && touch logs/empty.log
-format: "1.0"
+format: "2.0"
 nodes:
   find:
     type: FileDiscovery

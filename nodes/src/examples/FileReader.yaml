@@ -1,7 +1,7 @@
 # Reads a binary file of at most 1 MiB.
 #
 #   $ printf '\001\002\003' > firmware.bin
-format: "1.0"
+format: "2.0"
 nodes:
   read:
     type: FileReader

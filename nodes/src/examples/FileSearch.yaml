@@ -1,7 +1,7 @@
 # Finds the CSV files of the last week in two folders.
 #
 #   $ mkdir -p inbox archive && touch inbox/orders.csv && touch -t 202001010000 archive/old.csv
-format: "1.0"
+format: "2.0"
 nodes:
   search:
     type: FileSearch

@@ -1,5 +1,5 @@
 # Keeps the readings above 30 degrees.
-format: "1.0"
+format: "2.0"
 nodes:
   hot:
     type: Filter

@@ -1,5 +1,5 @@
 # Runs a workflow for each reading and collects the results in order.
-format: "1.0"
+format: "2.0"
 nodes:
   convert:
     type: ForEach

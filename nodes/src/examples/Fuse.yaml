@@ -1,5 +1,6 @@
 # A flow that pairs the items of two sources by time. Start it with `kailash flow run`.
-format: "1.0"
+format: "2.0"
+links: reliable
 nodes:
   camera:
     type: Timer
@@ -9,13 +10,11 @@ nodes:
     config: { every: 0.2, count: 3 }
   pair:
     type: Fuse
+    from: { camera: camera, lidar: lidar }
     config:
       streams: [camera, lidar]
       slop: 0.1
   log:
     type: JSONLinesLog
+    from: pair
     config: { folder: pairs }
-connections:
-  - { from: camera.ticks, to: pair.camera, stream: reliable }
-  - { from: lidar.ticks, to: pair.lidar, stream: reliable }
-  - { from: pair.groups, to: log.data, stream: reliable }

@@ -1,5 +1,5 @@
 # Queries one device. Needs a GraphQL service.
-format: "1.0"
+format: "2.0"
 nodes:
   device:
     type: GraphQL

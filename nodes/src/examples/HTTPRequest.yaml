@@ -1,5 +1,5 @@
 # Posts an alarm as JSON, and fails unless the status is 2xx. Needs an HTTP service.
-format: "1.0"
+format: "2.0"
 nodes:
   alarm:
     type: HTTPRequest

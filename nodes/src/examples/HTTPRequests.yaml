@@ -1,7 +1,8 @@
 # A flow that adds up the numbers of each request. Start it with `kailash flow run`, then:
 #
 #   curl http://127.0.0.1:8091/sum --json '[3, 4, 8]'
-format: "1.0"
+format: "2.0"
+links: reliable
 nodes:
   requests:
     type: HTTPRequests
@@ -11,9 +12,8 @@ nodes:
       timeout_s: 5
   sum:
     type: Expression
+    from: requests
     config: { expression: "{'sum': item.body|sum}" }
   reply:
     type: HTTPReply
-connections:
-  - { from: requests.requests, to: sum.item, stream: reliable }
-  - { from: sum.result, to: reply.data, stream: reliable }
+    from: sum

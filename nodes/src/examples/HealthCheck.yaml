@@ -1,5 +1,5 @@
 # Checks a service and the file system of the working directory.
-format: "1.0"
+format: "2.0"
 nodes:
   check:
     type: HealthCheck

@@ -1,5 +1,5 @@
 # Splits a manual into chunks of whole sentences.
-format: "1.0"
+format: "2.0"
 nodes:
   chunk:
     type: HierarchicalChunker

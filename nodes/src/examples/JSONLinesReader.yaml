@@ -1,7 +1,7 @@
 # Reads one event from each line.
 #
 #   $ printf '{"door": "open"}\n{"door": "closed"}\n' > events.jsonl
-format: "1.0"
+format: "2.0"
 nodes:
   read:
     type: JSONLinesReader

@@ -1,5 +1,5 @@
 # Writes one event to each line.
-format: "1.0"
+format: "2.0"
 nodes:
   write:
     type: JSONLinesWriter

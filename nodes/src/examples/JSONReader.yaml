@@ -1,7 +1,7 @@
 # Reads a file of settings.
 #
 #   $ echo '{"site": "north", "limit": 30}' > settings.json
-format: "1.0"
+format: "2.0"
 nodes:
   read:
     type: JSONReader

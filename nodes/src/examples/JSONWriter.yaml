@@ -1,5 +1,5 @@
 # Writes a report to a file in a new folder.
-format: "1.0"
+format: "2.0"
 nodes:
   write:
     type: JSONWriter

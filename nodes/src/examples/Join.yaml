@@ -1,5 +1,5 @@
 # Adds the customer's name to each order, and keeps orders of unknown customers.
-format: "1.0"
+format: "2.0"
 nodes:
   join:
     type: Join

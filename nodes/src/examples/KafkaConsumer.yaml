@@ -1,5 +1,5 @@
 # Receives the group's next order. Needs a Kafka broker.
-format: "1.0"
+format: "2.0"
 nodes:
   orders:
     type: KafkaConsumer

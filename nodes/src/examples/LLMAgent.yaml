@@ -1,5 +1,5 @@
 # Asks a model to classify an alarm. Needs an Ollama server with the model.
-format: "1.0"
+format: "2.0"
 nodes:
   classify:
     type: LLMAgent

@@ -1,5 +1,5 @@
 # A flow that shows a camera at http://127.0.0.1:8090. Needs the camera; start it with `kailash flow run`.
-format: "1.0"
+format: "2.0"
 nodes:
   camera:
     type: MJPEGCamera
@@ -8,6 +8,6 @@ nodes:
       timeout_s: 5
   show:
     type: Gateway
+    from: camera
+    stream: realtime
     config: { listen: "127.0.0.1:8090", streams: [door] }
-connections:
-  - { from: camera.frames, to: show.door, stream: realtime }

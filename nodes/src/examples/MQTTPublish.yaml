@@ -1,5 +1,5 @@
 # Publishes a reading that the broker retains for later subscribers. Needs an MQTT broker.
-format: "1.0"
+format: "2.0"
 nodes:
   publish:
     type: MQTTPublish

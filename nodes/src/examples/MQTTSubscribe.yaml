@@ -1,5 +1,5 @@
 # Waits for one temperature from any sensor. Needs an MQTT broker.
-format: "1.0"
+format: "2.0"
 nodes:
   readings:
     type: MQTTSubscribe

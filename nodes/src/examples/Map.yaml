@@ -1,5 +1,5 @@
 # Adds a computed field to each row.
-format: "1.0"
+format: "2.0"
 nodes:
   totals:
     type: Map

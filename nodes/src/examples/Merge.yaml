@@ -1,5 +1,5 @@
 # Overrides default settings with those of a site.
-format: "1.0"
+format: "2.0"
 nodes:
   settings:
     type: Merge

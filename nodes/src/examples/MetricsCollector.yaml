@@ -1,5 +1,5 @@
 # Adds three orders to a counter, which a host exports to Prometheus.
-format: "1.0"
+format: "2.0"
 nodes:
   count:
     type: MetricsCollector

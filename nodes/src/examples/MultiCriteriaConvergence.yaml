@@ -1,5 +1,5 @@
 # Reports which of two scores have reached their thresholds.
-format: "1.0"
+format: "2.0"
 nodes:
   check:
     type: MultiCriteriaConvergence

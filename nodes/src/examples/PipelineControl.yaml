@@ -1,5 +1,5 @@
 # Checks the inputs of a FlowMason pipeline against its schema, and passes them on.
-format: "1.0"
+format: "2.0"
 nodes:
   start:
     type: PipelineControl

@@ -1,5 +1,5 @@
 # Runs a loop in which an item fails, and outputs that failure instead of failing.
-format: "1.0"
+format: "2.0"
 nodes:
   check:
     type: PipelineLoop

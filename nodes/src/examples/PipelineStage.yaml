@@ -1,5 +1,5 @@
 # Runs the component `json_transform` of a FlowMason pipeline, with a template in its settings.
-format: "1.0"
+format: "2.0"
 nodes:
   paid:
     type: PipelineStage

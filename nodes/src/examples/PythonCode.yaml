@@ -1,5 +1,5 @@
 # Computes the median of some readings. A connection or `--param` overrides the variable.
-format: "1.0"
+format: "2.0"
 nodes:
   median:
     type: PythonCode

@@ -1,5 +1,5 @@
 # Gets /v1/devices/7, with two retries. Needs a REST service.
-format: "1.0"
+format: "2.0"
 nodes:
   device:
     type: RESTClient

@@ -1,5 +1,5 @@
 # Calls a service that allows 60 requests a minute. Needs an HTTP service.
-format: "1.0"
+format: "2.0"
 nodes:
   weather:
     type: RateLimitedAPI

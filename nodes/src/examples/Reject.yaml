@@ -1,5 +1,5 @@
 # Passes an order on. With a quantity below 1, the run fails with the message, and a host responds with 422.
-format: "1.0"
+format: "2.0"
 nodes:
   check:
     type: Reject

@@ -1,5 +1,5 @@
 # Records that an edge uses three of its four cores.
-format: "1.0"
+format: "2.0"
 nodes:
   record:
     type: ResourceAnalyzer

@@ -1,5 +1,5 @@
 # Records the cost of one day of a machine.
-format: "1.0"
+format: "2.0"
 nodes:
   record:
     type: ResourceOptimizer

@@ -1,5 +1,5 @@
 # Records the demand of an edge, from which a host forecasts the capacity that it needs.
-format: "1.0"
+format: "2.0"
 nodes:
   record:
     type: ResourceScaler

@@ -1,5 +1,5 @@
 # Creates an audit entry, as AuditLogNode of the Kailash SDK for Python does.
-format: "1.0"
+format: "2.0"
 nodes:
   audit:
     type: SDKAuditLog

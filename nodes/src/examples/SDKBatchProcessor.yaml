@@ -1,5 +1,5 @@
 # Doubles numbers in batches, as BatchProcessorNode of the Kailash SDK for Python does.
-format: "1.0"
+format: "2.0"
 nodes:
   double:
     type: SDKBatchProcessor

@@ -1,5 +1,5 @@
 # Stores a value, as CacheNode of the Kailash SDK for Python does.
-format: "1.0"
+format: "2.0"
 nodes:
   store:
     type: SDKCache

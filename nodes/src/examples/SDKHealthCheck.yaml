@@ -1,5 +1,5 @@
 # Checks a service, as HealthCheckNode of the Kailash SDK for Python does.
-format: "1.0"
+format: "2.0"
 nodes:
   check:
     type: SDKHealthCheck

@@ -1,5 +1,5 @@
 # Formats a metric for Prometheus, as MetricsCollectorNode of the Kailash SDK for Python does.
-format: "1.0"
+format: "2.0"
 nodes:
   collect:
     type: SDKMetricsCollector

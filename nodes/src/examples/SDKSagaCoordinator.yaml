@@ -1,5 +1,5 @@
 # Creates an empty saga, as SagaCoordinatorNode of the Kailash SDK for Python does.
-format: "1.0"
+format: "2.0"
 nodes:
   saga:
     type: SDKSagaCoordinator

@@ -1,5 +1,5 @@
 # Creates a table, then inserts or updates its rows by key.
-format: "1.0"
+format: "2.0"
 nodes:
   table:
     type: SQLDatabase
@@ -8,13 +8,12 @@ nodes:
       query: CREATE TABLE IF NOT EXISTS stock (part TEXT PRIMARY KEY, count INTEGER)
   rows:
     type: Expression
+    from: { after: table.row_count }
     config: { expression: "[{'part': 'bolt', 'count': 120}, {'part': 'nut', 'count': 80}]" }
   upsert:
     type: SQLBulkUpsert
+    from: rows
     config:
       connection_string: sqlite:stock.db
       table: stock
       key_columns: [part]
-connections:
-  - { from: table.row_count, to: rows.after }
-  - { from: rows.result, to: upsert.rows }

@@ -1,5 +1,5 @@
 # Runs a query with a named parameter. For PostgreSQL, use `postgres://USER@HOST/DATABASE` or `env:NAME`.
-format: "1.0"
+format: "2.0"
 nodes:
   due:
     type: SQLDatabase

@@ -1,5 +1,5 @@
 # Reserves a room, then reads the payment. Without the file payment.json, the saga releases the room.
-format: "1.0"
+format: "2.0"
 nodes:
   booking:
     type: SagaCoordinator

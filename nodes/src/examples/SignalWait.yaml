@@ -1,5 +1,5 @@
 # Waits for an approval, and passes the order to `timed_out` if none arrives. Real timeouts are hours or days.
-format: "1.0"
+format: "2.0"
 nodes:
   approval:
     type: SignalWait

@@ -1,5 +1,5 @@
 # Sorts orders by price, the highest first.
-format: "1.0"
+format: "2.0"
 nodes:
   sort:
     type: Sort

@@ -1,5 +1,5 @@
 # Publishes an order, keyed by its customer. Needs a Kafka broker.
-format: "1.0"
+format: "2.0"
 nodes:
   publish:
     type: StreamPublisher

@@ -1,5 +1,5 @@
 # Routes a ticket by its priority, to `case_high`, `case_low` or `default`.
-format: "1.0"
+format: "2.0"
 nodes:
   route:
     type: Switch

@@ -1,5 +1,5 @@
 # Renders a message. Each variable is an input.
-format: "1.0"
+format: "2.0"
 nodes:
   message:
     type: Template

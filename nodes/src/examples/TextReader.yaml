@@ -1,7 +1,7 @@
 # Reads a text in a legacy encoding.
 #
 #   $ printf 'Caf\351 closed\n' > notice.txt
-format: "1.0"
+format: "2.0"
 nodes:
   read:
     type: TextReader

@@ -1,5 +1,5 @@
 # Splits a text into chunks of at most 40 characters, preferably between sentences.
-format: "1.0"
+format: "2.0"
 nodes:
   split:
     type: TextSplitter

@@ -1,5 +1,5 @@
 # Appends a line to a file.
-format: "1.0"
+format: "2.0"
 nodes:
   note:
     type: TextWriter

@@ -1,5 +1,6 @@
 # A flow that logs five heartbeats, ten a second. Start it with `kailash flow run`.
-format: "1.0"
+format: "2.0"
+links: reliable
 nodes:
   heartbeat:
     type: Timer
@@ -8,6 +9,5 @@ nodes:
       count: 5
   log:
     type: JSONLinesLog
+    from: heartbeat
     config: { folder: heartbeats }
-connections:
-  - { from: heartbeat.ticks, to: log.data, stream: reliable }

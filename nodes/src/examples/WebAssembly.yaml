@@ -1,5 +1,5 @@
 # Calls a module that returns its input. `kailash fn new` creates the project of a real one, for `module: function.wasm`.
-format: "1.0"
+format: "2.0"
 nodes:
   echo:
     type: WebAssembly

@@ -1,5 +1,5 @@
 # Subscribes to a channel and waits for the first message. Needs a WebSocket server.
-format: "1.0"
+format: "2.0"
 nodes:
   prices:
     type: WebSocket

@@ -1,5 +1,5 @@
 # Forms sliding windows of three readings.
-format: "1.0"
+format: "2.0"
 nodes:
   windows:
     type: Window

@@ -1,5 +1,5 @@
 # Runs an inner workflow as one node, with the input `net` and the output `gross`.
-format: "1.0"
+format: "2.0"
 nodes:
   vat:
     type: Workflow
