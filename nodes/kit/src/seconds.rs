@@ -2,13 +2,7 @@
 
 use std::{borrow::Cow, time::Duration};
 
-use jiff::{SignedDuration, Span, SpanRelativeTo};
-use kailash_core::{
-    Error, Result, Value,
-    comparison::{as_number, display_value},
-    node::Setup,
-    validate::Issue,
-};
+use kailash_core::{Error, Result, Value, comparison::display_value, node::Setup, validate::Issue};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer};
 
@@ -27,16 +21,7 @@ pub struct Seconds(pub Micros);
 impl Seconds {
     /// Returns `None` for a value that is no duration.
     pub fn parse(value: &Value) -> Option<Self> {
-        let duration = match as_number(value) {
-            Some(number) => SignedDuration::try_from_secs_f64(number.as_f64()?).ok()?,
-            None => value
-                .as_str()?
-                .trim()
-                .parse::<Span>()
-                .ok()?
-                .to_duration(SpanRelativeTo::days_are_24_hours())
-                .ok()?,
-        };
+        let duration = kailash_core::duration::parse(value)?;
         let micros = Micros::try_from((duration.as_nanos() + 500) / 1000).ok()?;
         (0..=MAX_DURATION).contains(&micros).then_some(Self(micros))
     }

@@ -72,6 +72,7 @@ impl NodeType for OpcUaRead {
             .outputs([Output::new("readings", Kind::List, doc).streaming()])
             .effect(Effect::Idempotent)
             .host_local()
+            .with_peer()
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
@@ -80,6 +81,10 @@ impl NodeType for OpcUaRead {
 
     fn always_emits(&self, _: &str) -> bool {
         true
+    }
+
+    fn is_endless(&self) -> bool {
+        self.every.is_some()
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
@@ -128,6 +133,7 @@ impl VariableReader {
         loop {
             let started = Instant::now();
             let Err(cause) = self.watch_session(&mut log, &batches, &cx).await;
+            cx.report_connection(Err(&cause));
             log.record_outage(&cause);
             if batches.send(log.take_batch()).await.is_err() {
                 return;
@@ -146,6 +152,8 @@ impl VariableReader {
         cx: &Context,
     ) -> Result<Infallible> {
         let session = ServerSession::open(&self.server, cx).await?;
+        cx.report_connection(Ok(()));
+
         let mut subscription = match self.is_polling {
             true => None,
             false => Some(Subscription::create(&session, self.sampling).await?),

@@ -75,6 +75,7 @@ impl NodeType for OpcUaWrite {
             )])
             .effect(Effect::Effectful)
             .host_local()
+            .with_peer()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -88,9 +89,14 @@ impl NodeType for OpcUaWrite {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let writer = Arc::new(self.writer(&FileAccess::of(cx))?);
         writer.server.policy.check_machine_write(&writer.server.address.machine())?;
-        Ok(writer.policy.body(move |mut inputs: Inputs, cx: Context| {
+        let checked = Arc::clone(&writer);
+        let body = writer.policy.body(move |mut inputs: Inputs, cx: Context| {
             let writer = Arc::clone(&writer);
             async move { Ok(Outputs::one(writer.write(inputs.map(0)?, &cx).await?).into()) }
+        });
+        Ok(body.with_peer_check(move |cx| {
+            let writer = Arc::clone(&checked);
+            async move { writer.check(&cx).await }
         }))
     }
 }
@@ -104,6 +110,20 @@ struct VariableWriter {
 }
 
 impl VariableWriter {
+    /// Checks that the session for the next write is open, or opens it. A session ends by itself with its server.
+    async fn check(&self, cx: &Context) -> Result<()> {
+        if self.idle_session.locked().as_ref().is_some_and(ServerSession::is_open) {
+            return Ok(());
+        }
+
+        let session = ServerSession::open(&self.server, cx).await?;
+        let replaced = self.idle_session.locked().replace(session);
+        if let Some(replaced) = replaced {
+            replaced.close().await;
+        }
+        Ok(())
+    }
+
     async fn write(&self, values: Map, cx: &Context) -> Result<usize> {
         let started = Instant::now();
         let is_in_flow = cx.flow_start().is_some();

@@ -78,7 +78,7 @@ fn default_tasks() -> u32 {
 impl NodeType for AsyncPythonCode {
     fn spec() -> Spec {
         let summary = "Runs Python statements that may use `await` and outputs the value of `result`.";
-        script::spec("AsyncPythonCode", summary)
+        script::spec("AsyncPythonCode", summary).seconds(&["timeout"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -50,6 +50,7 @@ impl NodeType for DataTransformer {
             .open_inputs()
             .outputs([Output::new("result", Kind::Any, "The result of the last transformation.")])
             .requires::<PythonPool>(POOL_SERVICE)
+            .seconds(&["timeout"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -107,7 +107,7 @@ impl PythonCode {
 impl NodeType for PythonCode {
     fn spec() -> Spec {
         let summary = "Runs Python statements and outputs the value of `result`.";
-        script::spec("PythonCode", summary)
+        script::spec("PythonCode", summary).seconds(&["timeout"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -176,6 +176,7 @@ impl NodeType for AsyncSqlDatabase {
             ])
             .outputs([Output::new("result", Kind::Map, result)])
             .effect(Effect::Effectful)
+            .seconds(&["timeout"])
     }
 
     fn sdk(_: &str) -> SdkNode {

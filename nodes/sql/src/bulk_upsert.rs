@@ -93,6 +93,7 @@ impl NodeType for SqlBulkUpsert {
                 Output::new("batches", Kind::Int, "The number of batches written."),
             ])
             .effect(Effect::Idempotent)
+            .with_peer()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

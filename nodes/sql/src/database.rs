@@ -112,6 +112,7 @@ impl NodeType for SqlDatabase {
                 Output::new("rows_affected", Kind::Int, "The number of rows inserted, updated or deleted."),
             ])
             .effect(Effect::Effectful)
+            .with_peer()
     }
 
     fn sdk(_: &str) -> SdkNode {

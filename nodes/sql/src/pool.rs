@@ -121,6 +121,18 @@ impl ConnectionPool {
         Ok(())
     }
 
+    /// Checks that a database server answers. A file has no connection that could be lost.
+    ///
+    /// # Errors
+    /// The same as [`ConnectionPool::acquire`].
+    pub(crate) async fn check(self: &Arc<Self>) -> Result<()> {
+        // If all connections are in use, their statements find out.
+        if !matches!(self.target, DatabaseTarget::Sqlite { .. }) && self.permits.available_permits() > 0 {
+            self.acquire(WARMUP_TIMEOUT).await?.release();
+        }
+        Ok(())
+    }
+
     /// Returns whether dropping the pool would lose an in-memory database.
     pub(crate) fn holds_memory_database(&self) -> bool {
         self.anchor.initialized()

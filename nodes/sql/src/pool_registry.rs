@@ -91,10 +91,22 @@ impl SqlPools {
     pub(crate) fn with_warmup(&self, config: &PoolConfig, body: Body) -> Body {
         let pools = self.clone();
         let config = config.clone();
+        let body = self.with_server_check(&config, body);
         body.with_warmup(config.warmup_label(), move |cx| {
             let pools = pools.clone();
             let config = config.clone();
             async move { pools.get(&config, &cx).await?.warm(&cx).await }
+        })
+    }
+
+    /// Lets a flow watch the server of `config`.
+    fn with_server_check(&self, config: &PoolConfig, body: Body) -> Body {
+        let pools = self.clone();
+        let config = config.clone();
+        body.with_peer_check(move |cx| {
+            let pools = pools.clone();
+            let config = config.clone();
+            async move { pools.get(&config, &cx).await?.check().await }
         })
     }
 

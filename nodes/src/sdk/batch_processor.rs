@@ -118,6 +118,7 @@ pub(super) fn spec() -> Spec {
         ])
         .requires::<PythonPool>("python")
         .effect(Effect::Pure)
+        .seconds(&["retry_delay"])
 }
 
 pub(super) fn build(cx: &BuildContext<'_>) -> Result<Body> {

@@ -112,6 +112,7 @@ pub(super) fn spec() -> Spec {
         .outputs(OUTPUTS.map(|(name, kind, doc)| Output::new(name, kind, doc)))
         .effect(Effect::Idempotent)
         .host_local()
+        .seconds(&["ttl"])
 }
 
 pub(super) fn build(cx: &BuildContext<'_>) -> Result<Body> {

@@ -27,6 +27,7 @@ pub(super) fn spec() -> Spec {
             Input::optional("retries", Kind::Int, "Has no effect: a service that responds is checked once, as in the SDK."),
             Input::optional("retry_delay", Kind::Number, "Has no effect, like `retries`."),
         ])
+        .seconds(&["timeout", "retry_delay"])
         .outputs([
             Output::new("overall_status", Kind::Text, "One of healthy, unhealthy, or degraded if only some services are healthy."),
             Output::new("services", Kind::Map, "Each service by name: status, latency in seconds, and status_code or error."),

@@ -46,6 +46,7 @@ pub(super) fn spec() -> Spec {
         ])
         .effect(Effect::Idempotent)
         .host_local()
+            .seconds(&["interval"])
 }
 
 pub(super) fn body() -> Body {

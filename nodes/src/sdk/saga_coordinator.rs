@@ -73,6 +73,7 @@ pub(super) fn spec() -> Spec {
             Input::optional("state_storage", Kind::Text, "Has no effect: the saga ends with its node."),
             Input::optional("storage_config", Kind::Map, "Has no effect: the saga ends with its node."),
         ])
+        .seconds(&["timeout"])
         .outputs(outputs)
 }
 

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{Body, BuildContext, Input, NodeType, Outcome, Output, Outputs, Setup, Spec, Wake, Woken},
+    node::{
+        Body, BuildContext, Input, NodeType, Outcome, Output, Outputs, Setup, Spec, StateSpec, Wake, Woken,
+    },
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -26,6 +28,8 @@ impl NodeType for Delay {
                 Input::optional("data", Kind::Any, "The value to pass through."),
             ])
             .outputs([Output::new("data", Kind::Any, "The input `data`, or null if it was omitted.")])
+            .state(StateSpec::new(&["delayed/"]))
+            .seconds(&["seconds"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

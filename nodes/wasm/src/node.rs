@@ -7,7 +7,7 @@ use kailash_core::{
     Error, ErrorKind, Kind, Result, Text, Value,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
-        Stage, StreamAdapter, TextSyntax,
+        Stage, StateSetting, StateSpec, StreamAdapter, TextSyntax,
     },
 };
 use kailash_functions::{FunctionSpec, Grants};
@@ -144,6 +144,7 @@ impl NodeType for WebAssembly {
         Spec::new("WebAssembly", "code", "Calls a WebAssembly module in a sandbox, with limits and grants.")
             .inputs([Input::optional("data", Kind::Any, DATA).streaming()])
             .outputs([Output::new("result", Kind::Any, RESULT).streaming()])
+            .state(StateSpec::new(&[""]).shaped_by([StateSetting::Mode("state")]))
     }
 
     fn syntax(parameter: &str) -> TextSyntax {

@@ -111,7 +111,7 @@ impl From<CostError> for Error {
 
 impl From<PriceError> for Error {
     fn from(error: PriceError) -> Self {
-        let hint = "see the example table in guides/capacity.md";
+        let hint = "the manual has an example table, on its page about capacity";
         to_error(error, (ErrorKind::Invalid, "resources.prices", hint))
     }
 }

@@ -59,6 +59,7 @@ impl NodeType for MjpegCamera {
             )
             .streaming()])
             .effect(Effect::Idempotent)
+            .with_peer()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -91,6 +91,7 @@ impl NodeType for VideoInput {
                 Output::new("frames_read", Kind::Int, "The number of frames read; of a camera, since it last connected."),
             ])
             .effect(Effect::Idempotent)
+        .with_peer()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

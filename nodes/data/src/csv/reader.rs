@@ -169,6 +169,10 @@ impl NodeType for CsvReader {
         output == "data"
     }
 
+    fn is_endless(&self) -> bool {
+        self.follow
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let settings = self.settings();

@@ -116,6 +116,10 @@ impl NodeType for DirectoryReader {
         self.every.positive("every").map(drop)
     }
 
+    fn is_endless(&self) -> bool {
+        self.watch
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let this = *self;

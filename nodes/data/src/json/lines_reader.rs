@@ -76,6 +76,10 @@ impl NodeType for JsonLinesReader {
         true
     }
 
+    fn is_endless(&self) -> bool {
+        self.follow
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let max_bytes = self.max_bytes;

@@ -29,6 +29,9 @@ pub(crate) struct Event<'e> {
     pub(crate) watermark: Micros,
 }
 
+/// Converts the encoded state of one key to other settings.
+pub(crate) type StateConverter = Box<dyn Fn(&Value) -> Option<Value>>;
+
 /// What a node does with the state of one key. A `slot` of `None` is a key without state, which costs nothing.
 #[async_trait]
 pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
@@ -39,6 +42,11 @@ pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
 
     /// Returns what must be the same for stored states to mean the same.
     fn settings(&self) -> Value;
+
+    /// Returns the function that converts an encoded state from the `stored` settings to these, if that has a meaning.
+    fn converter(&self, _stored: &Value) -> Option<StateConverter> {
+        None
+    }
 
     /// Returns whether the results depend on time, so that a list needs the parameter `time`.
     fn needs_time(&self) -> bool;
@@ -81,6 +89,11 @@ pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
 
     /// Emits what a key still holds when it expires, or when the input ends.
     fn on_end(&self, _state: Self::State, _key: &Key, _out: &mut Emitted) {}
+
+    /// Returns `state` as operators see it. `out` formats its times.
+    fn describe(&self, state: &Self::State, _out: &Emitted) -> Value {
+        self.encode(state).unwrap_or_default()
+    }
 
     fn encode(&self, state: &Self::State) -> Result<Value>;
 

@@ -6,6 +6,7 @@
 //! A node type only decides, in a [`KeyedLogic`]. The stage owns the states, their timers and their limit, and mirrors
 //! each changed key as one entry of the `StageState`.
 
+mod inspection;
 mod logic;
 mod stage;
 mod table;
@@ -15,10 +16,11 @@ mod time;
 mod timeline;
 mod whole_list;
 
+use kailash_core::node::{StateSetting, StateSpec};
 pub(crate) use kailash_nodes_kit::key::{Key, KeyConfig, KeyReader};
 
 pub(crate) use self::{
-    logic::{Emitted, Event, KeyedLogic, decode, encode, with_fields},
+    logic::{Emitted, Event, KeyedLogic, StateConverter, decode, encode, with_fields},
     stage::{KeyedSettings, report_leftovers},
     time::{Micros, Seconds, seconds_value},
     timeline::{EventTime, TimeBase},
@@ -73,6 +75,12 @@ macro_rules! keyed_config {
     };
 }
 pub(crate) use keyed_config;
+
+/// Declares the state of a keyed node, which these `settings` shape beside those of all keyed nodes.
+pub(crate) fn state_spec(settings: impl IntoIterator<Item = StateSetting>) -> StateSpec {
+    let state = StateSpec::new(&[table::KEY_PREFIX, table::SNAPSHOT_PREFIX]).by_key("key");
+    state.shaped_by([StateSetting::Mode("time")]).shaped_by(settings)
+}
 
 pub(crate) fn default_max_keys() -> usize {
     1_000_000

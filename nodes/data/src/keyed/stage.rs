@@ -1,6 +1,6 @@
 //! The stage that drives a [`KeyedLogic`] with items and a clock, and the same for a whole list.
 
-use std::{iter::Peekable, sync::Arc, time::Duration, vec};
+use std::{collections::HashSet, iter::Peekable, sync::Arc, time::Duration, vec};
 
 use async_trait::async_trait;
 use jiff::tz::TimeZone;
@@ -9,7 +9,7 @@ use kailash_core::{
     data_warnings::reporting,
     exec::ClockReading,
     expr::{EvaluationTime, Expr},
-    node::{Body, Context, Emit, Inputs, Item, Outputs, Setup, Stage, StageFactory, StageState},
+    node::{Body, Context, Emit, Inputs, Item, KeyedState, Outputs, Setup, Stage, StageFactory, StageState},
     validate::Issue,
 };
 use kailash_nodes_kit::field::UnseenFields;
@@ -25,6 +25,8 @@ use super::{
 /// The state keys beside those of the table.
 const SETTINGS_KEY: &str = "settings";
 const PROGRESS_KEY: &str = "progress";
+/// The keys that existed before their first item, according to the settings of the last start.
+const INITIAL_KEY: &str = "initial";
 /// How long timers wait after a restart, so that items which have waited in links and brokers can still cancel them.
 const RESTART_GRACE: Micros = 2_000_000;
 
@@ -146,11 +148,11 @@ struct PendingItems {
     failed: Vec<(Item, Error)>,
 }
 
-struct KeyedStage<L: KeyedLogic> {
-    table: KeyTable<L>,
+pub(super) struct KeyedStage<L: KeyedLogic> {
+    pub(super) table: KeyTable<L>,
     keys: Vec<KeyReader>,
     timeline: Timeline,
-    emitted: Emitted,
+    pub(super) emitted: Emitted,
     unseen: UnseenFields,
     state: StageState,
     /// Whether checkpoints save the state. Only then does the stage mirror its keys there.
@@ -251,7 +253,63 @@ impl<L: KeyedLogic> KeyedStage<L> {
         Ok(())
     }
 
-    fn save(&mut self, cx: &Context) -> Result<()> {
+    /// Returns what must be the same for the saved keys to mean the same.
+    fn settings(&self) -> Value {
+        let key_count = self.keys[0].names().len();
+        Value::list(vec![self.table.logic.settings(), self.has_event_time().into(), key_count.into()])
+    }
+
+    /// Converts the saved keys to `settings`, if the logic can.
+    fn convert_keys(&mut self, settings: &Value) -> Option<()> {
+        let (stored_logic, stored_rest) = self.state.get(SETTINGS_KEY)?.as_list()?.split_first()?;
+        if Some(stored_rest) != settings.as_list()?.get(1..) {
+            return None;
+        }
+        let convert = self.table.logic.converter(stored_logic)?;
+        KeyTable::<L>::convert(&mut self.state, &convert)
+    }
+
+    /// Forgets the keys that the settings no longer expect, and starts to expect their new ones.
+    fn update_initial_keys(&mut self) -> Result<()> {
+        let watermark = self.timeline.watermark;
+        let initial = self.table.logic.initial(watermark);
+        let listed: Value = initial.iter().map(|(key, _)| key.to_value()).collect();
+        let stored = self.state.get(INITIAL_KEY).cloned().unwrap_or_else(|| Value::list(Vec::new()));
+        if stored == listed {
+            return Ok(());
+        }
+
+        let stored = stored.as_list().unwrap_or_default().iter().cloned().map(Key::new);
+        let mut former = stored.collect::<Result<HashSet<Key>>>()?;
+        for (key, state) in initial {
+            // Without event time, every start adds them. With it, the first item does, unless it has already come.
+            if !former.remove(&key) && self.has_event_time() && watermark != Micros::MIN {
+                self.table.insert(&key, state, watermark);
+            }
+        }
+        for key in &former {
+            self.table.remove(key);
+        }
+        self.state.set(INITIAL_KEY, listed);
+        Ok(())
+    }
+
+    /// Continues after a pause of the flow, in which no item could come. If it `saves`, the state is complete afterwards.
+    pub(super) fn continue_after_pause(&mut self, saves: bool, cx: &Context) -> Result<()> {
+        if saves && !self.is_saved {
+            self.is_saved = true;
+            self.table.start_saving();
+            self.state.set(SETTINGS_KEY, self.settings());
+            self.update_initial_keys()?;
+        }
+
+        let now = self.read_clock(cx);
+        self.timeline.start(now);
+        self.quiet_until = now.steady.unix_micros() + RESTART_GRACE;
+        self.save(cx)
+    }
+
+    pub(super) fn save(&mut self, cx: &Context) -> Result<()> {
         if self.is_saved && (self.table.save(&mut self.state)? || self.has_event_time()) {
             self.state.set(PROGRESS_KEY, self.timeline.progress());
             self.table.timers.save_clock(&mut self.state, cx.clock());
@@ -263,27 +321,26 @@ impl<L: KeyedLogic> KeyedStage<L> {
 #[async_trait]
 impl<L: KeyedLogic> Stage for KeyedStage<L> {
     async fn resume(&mut self, cx: &Context) -> Result<()> {
-        let key_count = self.keys[0].names().len();
-        let settings =
-            Value::list(vec![self.table.logic.settings(), self.has_event_time().into(), key_count.into()]);
+        let settings = self.settings();
         let has_keys = KeyTable::<L>::has_saved_keys(&self.state);
         if self.state.get(SETTINGS_KEY) != Some(&settings) {
-            if has_keys {
-                let error = Error::invalid(
-                    "flow.state",
-                    "the stored state belongs to another node type, or to other settings",
-                );
-                return Err(
-                    error.with_hint("start the flow with its previous settings, or remove it to start again")
-                );
+            if !has_keys {
+                self.state.remove(PROGRESS_KEY);
+            } else if self.convert_keys(&settings).is_none() {
+                let message = "the stored state belongs to another node type, or to other settings";
+                return Err(Error::invalid("flow.state", message).with_hint(
+                    "start the flow with its previous settings, or raise the node's `flow.state_version`",
+                ));
             }
-            self.state.remove(PROGRESS_KEY);
             self.state.set(SETTINGS_KEY, settings);
         }
+
         self.table.timers.restore_clock(&self.state, cx.clock());
         self.state.get(PROGRESS_KEY).into_iter().for_each(|progress| self.timeline.restore(progress));
         self.table.restore(&self.state)?;
         self.is_saved = true;
+        self.update_initial_keys()?;
+
         let now = self.read_clock(cx);
         if has_keys {
             self.quiet_until = now.steady.unix_micros() + RESTART_GRACE;
@@ -337,6 +394,10 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
 
     fn state(&mut self) -> Option<&mut StageState> {
         Some(&mut self.state)
+    }
+
+    fn keys(&mut self) -> Option<&mut dyn KeyedState> {
+        Some(self)
     }
 
     async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {

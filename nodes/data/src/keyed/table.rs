@@ -8,11 +8,11 @@ use kailash_core::{
     node::{StageState, Timers},
 };
 
-use super::{Emitted, Event, Key, KeyedLogic, Micros};
+use super::{Emitted, Event, Key, KeyedLogic, Micros, StateConverter};
 
 /// The prefixes of the state keys. The JSON of a key follows them.
-const KEY_PREFIX: &str = "key/";
-const SNAPSHOT_PREFIX: &str = "snapshot/";
+pub(super) const KEY_PREFIX: &str = "key/";
+pub(super) const SNAPSHOT_PREFIX: &str = "snapshot/";
 const NEVER: Micros = Micros::MAX;
 
 struct KeyEntry<S> {
@@ -47,6 +47,26 @@ impl<L: KeyedLogic> KeyTable<L> {
         let index = entry.index();
         entry.or_insert(KeyEntry { state: Some(state), seen, timer: NEVER });
         self.settle(index);
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.entries.keys()
+    }
+
+    /// Returns the state of `key`, and when it is next due or expires.
+    pub(super) fn get(&self, key: &Key) -> Option<(&L::State, Option<Micros>)> {
+        let entry = self.entries.get(key)?;
+        let state = entry.state.as_ref()?;
+        let expiry = self.expire.map(|expire| entry.seen + expire);
+        Some((state, self.logic.due(state).into_iter().chain(expiry).min()))
+    }
+
+    /// Removes `key` with its timer. Returns whether it had a state.
+    pub(super) fn remove(&mut self, key: &Key) -> bool {
+        let Some((index, _, entry)) = self.entries.get_full_mut(key) else { return false };
+        entry.state = None;
+        self.settle(index);
+        true
     }
 
     /// Passes an item to the logic.
@@ -149,6 +169,25 @@ impl<L: KeyedLogic> KeyTable<L> {
 
     pub(super) fn has_saved_keys(state: &StageState) -> bool {
         state.iter().any(|(name, _)| name.starts_with(KEY_PREFIX))
+    }
+
+    /// Converts the saved keys in `state`. Returns `None`, and changes nothing, if one cannot be converted.
+    pub(super) fn convert(state: &mut StageState, convert: &StateConverter) -> Option<()> {
+        let mut converted = Vec::new();
+        for (name, stored) in state.iter().filter(|(name, _)| name.starts_with(KEY_PREFIX)) {
+            let [seen, own] = stored.as_list()? else { return None };
+            converted.push((name.clone(), Value::list(vec![seen.clone(), convert(own)?])));
+        }
+
+        for (name, value) in converted {
+            state.set(name, value);
+        }
+        Some(())
+    }
+
+    /// Records changes from now on, and counts all keys as changed, because none is saved yet.
+    pub(super) fn start_saving(&mut self) {
+        self.changed = Some(self.entries.keys().cloned().collect());
     }
 
     /// Reads the keys in `state`, and records changes from now on.

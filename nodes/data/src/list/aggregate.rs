@@ -9,7 +9,7 @@ use kailash_core::{
     columns::{Columns, segments},
     node::{
         Body, BuildContext, Context, Emit, Input, Inputs, Item, NodeType, Outcome, Output, Outputs, Setup,
-        Spec, Stage,
+        Spec, Stage, StateSetting, StateSpec,
     },
 };
 use kailash_nodes_kit::field::{CANCEL_CHECK_ITEMS, UnseenFields};
@@ -29,8 +29,8 @@ pub(crate) struct AggregateNode {
     /// The fields or dot paths to group by. Without them, all items form one group.
     #[serde(default)]
     group_by: Vec<String>,
-    /// The metrics, keyed by result name: `{"total": {"op": "sum", "field": "price"}}`. After a durable link,
-    /// changing their operations or fields, or `group_by`, fails with `flow.state` while the node has groups.
+    /// The metrics, keyed by result name: `{"total": {"op": "sum", "field": "price"}}`. A metric that a new
+    /// version of a flow adds is null in the groups that already exist.
     metrics: Metrics,
     /// The maximum number of groups. After a durable link, an item beyond it counts as failed, as does any
     /// other that cannot be added.
@@ -54,6 +54,10 @@ impl NodeType for AggregateNode {
                 Kind::List,
                 "One map per group, in order of first appearance: the group's fields, then its metrics.",
             )])
+            .state(
+                StateSpec::new(&["group/"])
+                    .shaped_by([StateSetting::Fixed("group_by"), StateSetting::Entries("metrics")]),
+            )
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {

@@ -21,6 +21,8 @@ use kailash_nodes_kit::field::Field;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::MapAccess};
 
+pub(super) use self::stored::MetricChange;
+
 /// The code for a value without which a metric would be wrong.
 pub(super) const NOT_A_NUMBER: &str = "aggregate.number";
 
@@ -118,13 +120,31 @@ impl JsonSchema for Metrics {
 #[derive(Clone, Debug)]
 pub(super) enum Accumulator {
     Count(u64),
-    Sum { integer_sum: Option<i128>, sum: f64, correction: f64 },
-    Moments { n: u64, mean: f64, squares: f64, is_std: bool },
-    Extreme { best: Option<Value>, is_max: bool },
+    Sum {
+        integer_sum: Option<i128>,
+        sum: f64,
+        correction: f64,
+    },
+    Moments {
+        n: u64,
+        mean: f64,
+        squares: f64,
+        is_std: bool,
+    },
+    Extreme {
+        best: Option<Value>,
+        is_max: bool,
+    },
     First(Option<Value>),
     Last(Option<Value>),
-    ByTime { value: Value, at: i64, is_last: bool },
+    ByTime {
+        value: Value,
+        at: i64,
+        is_last: bool,
+    },
     List(Vec<Value>),
+    /// A metric that a new version of the flow has added while its group already had items. Any value would be wrong.
+    Unknown,
 }
 
 impl Accumulator {
@@ -217,6 +237,7 @@ impl Accumulator {
             Self::Last(last) => *last = Some(value),
             Self::ByTime { value: last, .. } => *last = value,
             Self::List(values) => values.push(value),
+            Self::Unknown => {}
         }
         Ok(())
     }
@@ -235,7 +256,7 @@ impl Accumulator {
                 (squares / as_f64(n - 1)).sqrt().into()
             }
             Self::Moments { n, mean, is_std: false, .. } if n > 0 => mean.into(),
-            Self::Moments { .. } => Value::Null,
+            Self::Moments { .. } | Self::Unknown => Value::Null,
             // Text is converted to a number only if the conversion is lossless.
             Self::Extreme { best: Some(Value::Str(text)), .. } => {
                 let regional = || {

@@ -21,7 +21,7 @@ use kailash_core::{
     Error, Kind, Result, Value,
     node::{
         Body, BuildContext, Context, Emit, Input, Inputs, Item, NodeType, Outcome, Output, Outputs, Setup,
-        Spec, Stage, TextSyntax,
+        Spec, Stage, StateSetting, StateSpec, TextSyntax,
     },
     value,
 };
@@ -86,6 +86,14 @@ const MAX_WINDOW_SIZE: usize = 1_000_000;
 /// The maximum number of sliding windows that one item is added to.
 const MAX_OVERLAP: i64 = 3600;
 
+/// The open windows by key, or the items of a window by count that has neither a key nor metrics.
+fn state_spec() -> StateSpec {
+    let spans = ["length", "every", "calendar", "offset", "timezone"].map(StateSetting::Fixed);
+    let modes = ["time", "size", "gap", "expire"].map(StateSetting::Mode);
+    let state = StateSpec::new(&["key/", "item/"]).by_key("key").shaped_by(spans).shaped_by(modes);
+    state.shaped_by([StateSetting::Converted("step"), StateSetting::Entries("metrics")])
+}
+
 impl NodeType for WindowNode {
     fn spec() -> Spec {
         let windows = "The windows: maps of the key's fields, the metrics, and `start` and `end`. Those of `size` have `index` \
@@ -102,6 +110,7 @@ impl NodeType for WindowNode {
         )
         .streaming()])
         .outputs([Output::new("windows", Kind::List, windows).streaming()])
+        .state(state_spec())
     }
 
     fn syntax(parameter: &str) -> TextSyntax {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Result, Value,
     expr::Expr,
-    node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, TextSyntax},
+    node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
 };
 use kailash_insights::anomaly::{Detector, DetectorQuality, DetectorSettings};
 use kailash_nodes_kit::item_time::read_time;
@@ -60,6 +60,10 @@ impl NodeType for Detect {
                 Output::new("alarms", Kind::List, alarms).streaming(),
                 Output::new("scored", Kind::List, scored).streaming(),
             ])
+            .state(keyed::state_spec([
+                StateSetting::Fixed("value"),
+                StateSetting::Converted("false_alarms_per_week"),
+            ]))
     }
 
     fn syntax(parameter: &str) -> TextSyntax {
@@ -180,6 +184,11 @@ impl KeyedLogic for DetectLogic {
 
     fn take_snapshot(&self, state: &mut Self::State) -> Result<Option<Value>> {
         state.take_snapshot()
+    }
+
+    /// The model of a key has kilobytes of numbers that tell an operator nothing.
+    fn describe(&self, _: &Self::State, _: &Emitted) -> Value {
+        "a model of its values".into()
     }
 
     fn encode(&self, state: &Self::State) -> Result<Value> {

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Map, Result, Value,
     expr::Expr,
-    node::{Body, BuildContext, Context, Effect, Input, NodeType, Output, Setup, Spec, TextSyntax},
+    node::{
+        Body, BuildContext, Context, Effect, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax,
+    },
     value,
 };
 use kailash_insights::forecast::{Calendar, ForecastError, SeriesHistory, point_count};
@@ -66,6 +68,7 @@ impl NodeType for Forecast {
             Output::new("forecasts", Kind::List, forecasts).streaming(),
             Output::new("skipped", Kind::List, skipped).streaming(),
         ])
+        .state(keyed::state_spec([StateSetting::Fixed("value")]))
     }
 
     fn syntax(parameter: &str) -> TextSyntax {
@@ -199,6 +202,11 @@ impl KeyedLogic for ForecastLogic {
 
     fn take_snapshot(&self, state: &mut SeriesState) -> Result<Option<Value>> {
         state.history.take_snapshot()
+    }
+
+    /// The history of a key has kilobytes of numbers that tell an operator nothing.
+    fn describe(&self, _: &SeriesState, _: &Emitted) -> Value {
+        "a history of its values".into()
     }
 
     fn encode(&self, state: &SeriesState) -> Result<Value> {

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Map, Result, Value,
     expr::Expr,
-    node::{Body, BuildContext, Input, Item, NodeType, Output, Setup, Spec, TextSyntax},
+    node::{Body, BuildContext, Input, Item, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
+    value,
 };
 use kailash_nodes_kit::field::ITEM;
 use serde::{Deserialize, Serialize};
@@ -68,6 +69,9 @@ impl NodeType for Alarm {
             .streaming(),
             Output::new("cleared", Kind::List, "The same, when the alarm ends.").streaming(),
         ])
+        .state(keyed::state_spec([StateSetting::Mode("silent")]).shaped_by(
+            ["when", "for", "until", "clear_after", "expect", "repeat"].map(StateSetting::Converted),
+        ))
     }
 
     fn syntax(parameter: &str) -> TextSyntax {
@@ -225,6 +229,16 @@ impl KeyedLogic for AlarmLogic {
 
     fn on_timer(&self, slot: &mut Option<AlarmState>, key: &Key, now: Micros, out: &mut Emitted) {
         self.settle(slot, key, now, out, &Item::default());
+    }
+
+    fn describe(&self, state: &AlarmState, out: &Emitted) -> Value {
+        let alarm = match (state.raised_at, state.clearing_since) {
+            (Some(_), Some(_)) => "clearing",
+            (Some(_), None) => "raised",
+            (None, _) if self.when.is_some() => "pending",
+            (None, _) => "watching",
+        };
+        value!({"alarm": alarm, "since": (out.time(state.since)), "item": (state.item.clone())})
     }
 
     fn encode(&self, state: &AlarmState) -> Result<Value> {

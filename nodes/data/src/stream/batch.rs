@@ -9,7 +9,7 @@ use kailash_core::{
     Error, Kind, Result, Size, Value,
     node::{
         Body, BuildContext, Context, Emit, Input, Inputs, Item, NodeType, Output, Outputs, Setup, Spec,
-        Stage, StageState, Timers,
+        Stage, StageState, StateSetting, StateSpec, Timers,
     },
     value,
 };
@@ -48,6 +48,7 @@ impl NodeType for Batch {
             .outputs([
                 Output::new("batches", Kind::List, "Maps of `items`, a list, and their `count`.").streaming()
             ])
+            .state(StateSpec::new(&["item/"]).shaped_by(["size", "within"].map(StateSetting::Converted)))
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {

@@ -6,7 +6,8 @@ use kailash_core::{
     Error, Kind, Result, Value,
     comparison::{Comparison, as_number, not_a_number},
     expr::Expr,
-    node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, TextSyntax},
+    node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
+    value,
 };
 use kailash_nodes_kit::field::ITEM;
 use serde::{Deserialize, Serialize};
@@ -61,6 +62,7 @@ impl NodeType for Changes {
         )
         .inputs([Input::required("data", Kind::List, "The items.").streaming()])
         .outputs([Output::new("changes", Kind::List, changes).streaming()])
+        .state(keyed::state_spec([StateSetting::Fixed("value"), StateSetting::Converted("deadband")]))
     }
 
     fn syntax(parameter: &str) -> TextSyntax {
@@ -173,6 +175,10 @@ impl KeyedLogic for ChangeLogic {
             out.push(0, event.item.with_value(with_fields(event.item.value.clone(), fields)));
         }
         Ok(())
+    }
+
+    fn describe(&self, state: &LastValue, out: &Emitted) -> Value {
+        value!({"value": (state.value.clone()), "since": (out.time(state.at))})
     }
 
     fn encode(&self, state: &LastValue) -> Result<Value> {

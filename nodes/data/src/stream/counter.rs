@@ -4,8 +4,8 @@ use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Retry, Text, Value,
     node::{
-        Body, BuildContext, Context, Emit, Input, Inputs, Item, NodeType, Outcome, Output, Outputs, Setup,
-        Spec, Stage, StageState,
+        Body, BuildContext, Context, Emit, Input, Inputs, Item, KeyState, KeyedState, NodeType, Outcome,
+        Output, Outputs, Setup, Spec, Stage, StageState, StateSpec, is_runtime_entry,
     },
 };
 use kailash_nodes_kit::field::{CANCEL_CHECK_ITEMS, Field, UnseenFields, at_item};
@@ -45,6 +45,7 @@ impl NodeType for Counter {
         Spec::new("Counter", "stream", "Adds to each item the running count of its key.")
             .inputs([Input::required("data", Kind::List, "The items.").streaming()])
             .outputs([Output::new("counts", Kind::List, counts).streaming()])
+            .state(StateSpec::new(&[""]).by_key("key"))
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
@@ -117,9 +118,7 @@ impl CounterStage {
 
     /// Counts `item`, and returns the new count of its key.
     fn increment(&mut self, item: &Value) -> Result<u64> {
-        let key = self.key.as_ref().and_then(|key| key.get(item)).unwrap_or_default();
-        // 1 and 1.0 are equal values.
-        let key = key.as_i64().map_or(key, Value::Int).to_json()?;
+        let key = entry_name(&self.key.as_ref().and_then(|key| key.get(item)).unwrap_or_default())?;
         let previous = self.counts.get(&key).and_then(Value::as_u64);
         if previous.is_none() && self.counts.len() >= self.max_keys {
             let message = format!("there are more than {} keys", self.max_keys);
@@ -139,6 +138,31 @@ impl CounterStage {
     }
 }
 
+/// Returns the name under which the count of `key` is stored.
+fn entry_name(key: &Value) -> Result<String> {
+    // 1 and 1.0 are equal values.
+    match key.as_i64() {
+        Some(number) => Value::Int(number).to_json(),
+        None => key.to_json(),
+    }
+}
+
+impl KeyedState for CounterStage {
+    fn for_each_key(&self, visit: &mut dyn FnMut(Value)) {
+        let names = self.counts.iter().map(|(name, _)| name).filter(|name| !is_runtime_entry(name));
+        names.filter_map(|name| Value::from_json(name).ok()).for_each(visit);
+    }
+
+    fn describe(&self, key: &Value) -> Option<KeyState> {
+        let count = self.counts.get(&entry_name(key).ok()?)?;
+        Some(KeyState::new(key.clone(), count.clone(), None))
+    }
+
+    fn forget(&mut self, key: &Value, _: &Context) -> Result<bool> {
+        Ok(self.counts.remove(&entry_name(key)?).is_some())
+    }
+}
+
 #[async_trait]
 impl Stage for CounterStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
@@ -155,6 +179,10 @@ impl Stage for CounterStage {
 
     fn state(&mut self) -> Option<&mut StageState> {
         Some(&mut self.counts)
+    }
+
+    fn keys(&mut self) -> Option<&mut dyn KeyedState> {
+        Some(self)
     }
 
     async fn finish(&mut self, cx: &Context, _: &mut dyn Emit) -> Result<Outputs> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Retry, Size, Value,
     expr::Expr,
-    node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, TextSyntax},
+    node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
 };
 use kailash_nodes_kit::field::ITEM;
 
@@ -39,6 +39,7 @@ impl NodeType for KeyState {
         Spec::new("State", "stream", "Keeps a value for each key, and updates it by an expression.")
             .inputs([Input::required("data", Kind::List, "The items.").streaming()])
             .outputs([Output::new("states", Kind::List, states).streaming()])
+            .state(keyed::state_spec([StateSetting::Converted("update")]))
     }
 
     fn syntax(parameter: &str) -> TextSyntax {

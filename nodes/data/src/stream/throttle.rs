@@ -9,7 +9,8 @@
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, TextSyntax},
+    node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
+    value,
 };
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +36,7 @@ impl NodeType for Throttle {
         Spec::new("Throttle", "stream", "Passes one item of a key in some time, or debounces a burst.")
             .inputs([Input::required("data", Kind::List, "The items.").streaming()])
             .outputs([Output::new("passed", Kind::List, "The items that pass, unchanged.").streaming()])
+            .state(keyed::state_spec(["every", "last", "quiet"].map(StateSetting::Converted)))
     }
 
     fn syntax(parameter: &str) -> TextSyntax {
@@ -126,6 +128,10 @@ impl KeyedLogic for ThrottleLogic {
 
     fn on_end(&self, pause: Pause, _: &Key, out: &mut Emitted) {
         pause.held.into_iter().for_each(|item| out.push(0, item));
+    }
+
+    fn describe(&self, pause: &Pause, out: &Emitted) -> Value {
+        value!({"until": (out.time(pause.until)), "held": (pause.held.first().cloned())})
     }
 
     fn encode(&self, pause: &Pause) -> Result<Value> {

@@ -38,11 +38,16 @@ impl NodeType for Timer {
             "Maps of `tick`, from 1, and `at`, the time (RFC 3339). Ticks that cannot be delivered in time are skipped.",
         )
         .streaming()])
+            .seconds(&["every"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         check_seconds(setup, "every", self.every);
         Ok(())
+    }
+
+    fn is_endless(&self) -> bool {
+        self.count.is_none()
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {

@@ -95,6 +95,10 @@ impl NodeType for TextReader {
         output == "text"
     }
 
+    fn is_endless(&self) -> bool {
+        self.follow
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let max_bytes = self.max_bytes;

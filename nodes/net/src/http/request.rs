@@ -44,9 +44,9 @@ request_config! {
         /// in that order, or else UTF-8. Text that is invalid in it becomes bytes, or with `text` an error.
         #[serde(default)]
         response_format: ResponseFormat,
-        /// Whether a status other than 2xx fails the node.
+        /// Whether a status other than 2xx fails the node. If omitted, it fails an item unless a link takes the status.
         #[serde(default)]
-        raise_for_status: bool,
+        raise_for_status: Option<bool>,
         #[serde(skip)]
         status_check: StatusCheck,
         /// The delay before the request in seconds.
@@ -113,7 +113,7 @@ impl NodeType for HttpRequest {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.honours_key = self.idempotent;
-        self.status_check = StatusCheck::from_config(self.raise_for_status, setup);
+        self.status_check = StatusCheck::from_config(self.raise_for_status);
         self.send_options().validate(setup);
         check_url(setup);
         self.bound_url = bind_auth(setup, self.auth.as_ref(), "url", crate::http::parts::parse_url);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use encoding_rs::Encoding;
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, Value, node::Context};
+use kailash_core::{Error, ErrorKind, Map, Result, Retry, Value, node::Context, secrets::mask_text};
 use reqwest::{
     Response, StatusCode, Url,
     header::{CONTENT_TYPE, HeaderMap, SET_COOKIE},
@@ -18,6 +18,10 @@ use super::{
     throttling,
 };
 use crate::charset;
+
+/// How much of a refusal's body is read for its reason, and how much of that an error quotes.
+const MAX_REASON_BYTES: usize = 4096;
+const MAX_REASON_CHARS: usize = 200;
 
 /// The format in which a response body is decoded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -83,7 +87,29 @@ impl BufferedResponse {
     /// Converts the status to an error. `idempotent` is whether the request is safe to repeat.
     pub(super) fn status_error(&self, idempotent: bool, cx: &Context) -> Error {
         let retry_after = throttling::requested_delay(self.status, &self.headers, cx.clock());
-        error::status(self.status, &self.headers, &self.url, retry_after, idempotent, self.redirected)
+        let error =
+            error::status(self.status, &self.headers, &self.url, retry_after, idempotent, self.redirected);
+        let Some(reason) = self.reason() else { return error };
+
+        let message = format!("{}: {reason}", error.message());
+        let explained = Error::new(error.kind(), "http.status", message).with_retry(error.retry());
+        error.hint().into_iter().fold(explained.at(redacted_url(&self.url)), Error::with_hint)
+    }
+
+    /// Returns the start of the body as one line, which usually says why the server refuses. A web page does not.
+    fn reason(&self) -> Option<String> {
+        let start = self.body[..self.body.len().min(MAX_REASON_BYTES)].utf8_chunks().next()?.valid().trim();
+        if start.is_empty() || start.starts_with('<') {
+            return None;
+        }
+
+        // The mask comes first, because a cut could take the name away from its secret.
+        let masked = mask_text(start);
+        let words: Vec<&str> = masked
+            .split(|c: char| c.is_whitespace() || c.is_control())
+            .filter(|word| !word.is_empty())
+            .collect();
+        Some(words.join(" ").chars().take(MAX_REASON_CHARS).collect())
     }
 
     /// Returns the status, with 429 instead of a 403 that reports a rate limit.

@@ -1,6 +1,6 @@
 //! Decides whether a status other than 2xx fails a node.
 
-use kailash_core::node::{Context, Setup};
+use kailash_core::node::Context;
 
 /// When a status other than 2xx fails a node.
 #[derive(Clone, Copy, Debug, Default)]
@@ -13,12 +13,12 @@ pub(super) enum StatusCheck {
 }
 
 impl StatusCheck {
-    /// Selects the check for `raise_for_status`, distinguishing an explicit false from an omitted field.
-    pub(super) fn from_config(raise_for_status: bool, setup: &Setup<'_>) -> Self {
-        match (raise_for_status, setup.config.get("raise_for_status")) {
-            (true, _) => Self::Always,
-            (false, Some(_)) => Self::Never,
-            (false, None) => Self::IfDiscarded,
+    /// Selects the check for `raise_for_status`.
+    pub(super) fn from_config(raise_for_status: Option<bool>) -> Self {
+        match raise_for_status {
+            Some(true) => Self::Always,
+            Some(false) => Self::Never,
+            None => Self::IfDiscarded,
         }
     }
 

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Brokers,
+    cluster_check::with_cluster_check,
     config::{KafkaCommonConfig, seconds},
     consumer_settings::{ConsumerSettings, MAX_POLL_INTERVAL},
     source::KafkaSource,
@@ -138,6 +139,7 @@ impl NodeType for KafkaConsumer {
             ])
             // Committed messages are not redelivered.
             .effect(Effect::Effectful)
+            .with_peer()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -172,6 +174,10 @@ impl NodeType for KafkaConsumer {
         ])
     }
 
+    fn is_endless(&self) -> bool {
+        self.max_messages.is_none() && self.duration_s.is_none()
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let session_timeout =
             seconds(self.session_timeout_s)?.clamp(SESSION_TIMEOUT_RANGE.0, SESSION_TIMEOUT_RANGE.1);
@@ -199,6 +205,7 @@ impl NodeType for KafkaConsumer {
             let source = topics(&inputs).map(|topics| KafkaSource::new(Arc::clone(&collecting), topics));
             async move { source?.collect(&cx).await.map(Outcome::Done) }
         });
+        let body = with_cluster_check(body, streamed.settings.clone());
         Ok(body.with_source(move |inputs: Inputs, _: &Context| {
             Ok(Box::new(KafkaSource::new(Arc::clone(&streamed), topics(&inputs)?)) as Box<dyn Source>)
         }))

@@ -1,6 +1,7 @@
 //! Kafka nodes: `KafkaConsumer` and `StreamPublisher`.
 
 mod callbacks;
+mod cluster_check;
 mod config;
 mod consume;
 mod consumer_settings;

@@ -12,12 +12,14 @@ use kailash_core::{
     },
 };
 use kailash_nodes_kit::secret::SecretRef;
+use rdkafka::producer::Producer;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{
     Brokers, KafkaProducers,
+    cluster_check::check_cluster,
     config::{KafkaCommonConfig, seconds},
     consume::{default_max_message_bytes, default_timeout_s},
     delivery::publish,
@@ -26,7 +28,9 @@ use super::{
     record::{KafkaRecord, RecordDefaults, parse_headers},
     topic,
 };
-use crate::messaging::{MessagePublisher, PublishStage, RejectedMessage, messages_from_inputs};
+use crate::messaging::{
+    MessagePublisher, PublishStage, RejectedMessage, messages_from_inputs, with_broker_check,
+};
 
 /// The compression of messages in transit and on the brokers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
@@ -139,6 +143,7 @@ impl NodeType for StreamPublisher {
             ])
             .outputs([Output::new("published", Kind::Int, "The number of messages published.")])
             .effect(Effect::Effectful)
+            .with_peer()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -171,7 +176,7 @@ impl NodeType for StreamPublisher {
             let publisher = Arc::clone(&publisher);
             async move { publisher.run(inputs, cx).await }
         });
-        Ok(body.with_stage(move |inputs: Inputs, _: &Context| {
+        Ok(with_broker_check(body, Arc::clone(&stage)).with_stage(move |inputs: Inputs, _: &Context| {
             let defaults = stage.defaults(&inputs)?;
             Ok(Box::new(PublishStage::new(Arc::clone(&stage), defaults)) as Box<dyn Stage>)
         }))
@@ -237,5 +242,14 @@ impl MessagePublisher for KafkaPublisher {
         let producer = self.producers.acquire(&self.config, cx).await?;
         publish(&producer, records, deadline).await?;
         Ok(Vec::new())
+    }
+
+    async fn check_peer(&self, cx: &Context) -> Result<()> {
+        let producer = self.producers.acquire(&self.config, cx).await?;
+        cx.blocking(move || match producer.inner() {
+            Some(inner) => check_cluster(inner.client()),
+            None => Ok(()),
+        })
+        .await
     }
 }

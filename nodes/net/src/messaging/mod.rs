@@ -21,6 +21,8 @@ pub use format::{PayloadEncoding, PayloadFormat};
 pub(crate) use invalid::log_skipped;
 #[doc(hidden)]
 pub use invalid::text_or_bytes;
-pub(crate) use publisher::{MessagePublisher, PublishStage, RejectedMessage, messages_from_inputs};
+pub(crate) use publisher::{
+    MessagePublisher, PublishStage, RejectedMessage, messages_from_inputs, with_broker_check,
+};
 #[cfg(feature = "site")]
 pub(crate) use publishing_body::publishing_body;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kailash_core::{
     Error, Result, Value,
-    node::{Context, Emit, Inputs, Item, Outputs, Stage},
+    node::{Body, Context, Emit, Inputs, Item, Outputs, Stage},
 };
 
 /// The index and the error of a rejected message. The other messages of its batch were published.
@@ -40,6 +40,20 @@ pub(crate) trait MessagePublisher: Send + Sync + 'static {
     /// # Errors
     /// Fails if the batch as a whole cannot be published.
     async fn publish(&self, messages: &[Self::Message], cx: &Context) -> Result<Vec<RejectedMessage>>;
+
+    /// Checks that the broker can be reached, without publishing anything.
+    ///
+    /// # Errors
+    /// Why it cannot.
+    async fn check_peer(&self, cx: &Context) -> Result<()>;
+}
+
+/// Lets a flow watch the broker of `publisher`.
+pub(crate) fn with_broker_check<P: MessagePublisher>(body: Body, publisher: Arc<P>) -> Body {
+    body.with_peer_check(move |cx| {
+        let publisher = Arc::clone(&publisher);
+        async move { publisher.check_peer(&cx).await }
+    })
 }
 
 /// Builds the messages of a node: one from the input `content`, or one for each item of the input `messages`.

@@ -8,7 +8,7 @@ use kailash_core::{
 };
 use kailash_nodes_kit::field::at_item;
 
-use super::{MessagePublisher, PublishStage};
+use super::{MessagePublisher, PublishStage, with_broker_check};
 
 pub(crate) fn publishing_body<P: MessagePublisher<Defaults: Clone>>(
     publisher: Arc<P>,
@@ -27,9 +27,11 @@ pub(crate) fn publishing_body<P: MessagePublisher<Defaults: Clone>>(
             }
         }
     };
-    Body::future(publish_list).with_stage(move |_: Inputs, _: &Context| {
-        Ok(Box::new(PublishStage::new(Arc::clone(&publisher), defaults.clone())) as Box<dyn Stage>)
-    })
+    with_broker_check(Body::future(publish_list), Arc::clone(&publisher)).with_stage(
+        move |_: Inputs, _: &Context| {
+            Ok(Box::new(PublishStage::new(Arc::clone(&publisher), defaults.clone())) as Box<dyn Stage>)
+        },
+    )
 }
 
 fn messages_of<P: MessagePublisher>(defaults: &P::Defaults, items: &[Value]) -> Result<Vec<P::Message>> {

@@ -138,6 +138,23 @@ impl MqttConnection {
         })
     }
 
+    /// Waits for the outcome of the first attempt to connect, and then returns whether the connection is usable now.
+    ///
+    /// # Errors
+    /// The error of the last attempt.
+    pub(super) async fn check(&self) -> Result<()> {
+        let mut status = self.status.clone();
+        let Ok(status) =
+            status.wait_for(|status| !matches!(status, ConnectionStatus::Connecting(None))).await
+        else {
+            return Err(self.closed_error());
+        };
+        match &*status {
+            ConnectionStatus::Connecting(Some(error)) | ConnectionStatus::Failed(error) => Err(error.clone()),
+            ConnectionStatus::Connecting(None) | ConnectionStatus::Ready(_) => Ok(()),
+        }
+    }
+
     /// Waits until the connection fails permanently.
     pub(super) async fn wait_for_failure(&self) -> Error {
         let mut status = self.status.clone();

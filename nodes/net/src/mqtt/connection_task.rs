@@ -141,6 +141,9 @@ impl ConnectionTask {
     }
 
     fn set_status(&self, status: ConnectionStatus) {
+        if let Some(subscription) = &self.subscription {
+            subscription.report(&status);
+        }
         self.status.send_replace(status);
         if let Some(subscription) = &self.subscription {
             subscription.wake();

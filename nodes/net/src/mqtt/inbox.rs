@@ -13,7 +13,7 @@ use kailash_core::{Error, ErrorKind, Result, exec::Timestamp, locks::MutexExt, n
 use rumqttc::{Publish, QoS, RetainForwardRule, SubscribeFilter, SubscribeReasonCode};
 use tokio::sync::Notify;
 
-use super::{error, socket::SocketControl};
+use super::{connection::ConnectionStatus, error, socket::SocketControl};
 
 /// How many messages a broker may leave unacknowledged, unless the node collects a longer list.
 pub(super) const RECEIVE_MAXIMUM: u16 = 256;
@@ -178,6 +178,15 @@ impl SubscriptionInbox {
     /// Returns how many messages were dropped because the queue was full.
     pub(super) fn dropped(&self) -> u64 {
         self.state.locked().dropped
+    }
+
+    /// Tells the flow about the connection, which the task restores without failing the source.
+    pub(super) fn report(&self, status: &ConnectionStatus) {
+        match status {
+            ConnectionStatus::Ready(_) => self.cx.report_connection(Ok(())),
+            ConnectionStatus::Connecting(Some(error)) => self.cx.report_connection(Err(error)),
+            ConnectionStatus::Connecting(None) | ConnectionStatus::Failed(_) => {}
+        }
     }
 
     /// Wakes the task that waits in [`SubscriptionInbox::changed`].

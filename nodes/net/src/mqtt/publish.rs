@@ -29,7 +29,9 @@ use super::{
     topic,
     version::ProtocolVersion,
 };
-use crate::messaging::{MessagePublisher, PublishStage, RejectedMessage, messages_from_inputs};
+use crate::messaging::{
+    MessagePublisher, PublishStage, RejectedMessage, messages_from_inputs, with_broker_check,
+};
 
 /// Publishes messages to an MQTT broker (MQTT 5 or 3.1.1).
 ///
@@ -146,6 +148,7 @@ impl NodeType for MqttPublish {
             ])
             .outputs([Output::new("published", Kind::Int, "The number of messages published.")])
             .effect(Effect::Effectful)
+            .with_peer()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -185,17 +188,18 @@ impl NodeType for MqttPublish {
         });
         if self.reply {
             // Only stream items carry a request, so there is no non-streaming body.
-            return Ok(Body::stage(move |_: Inputs, _: &Context| {
-                Ok(Box::new(PublishStage::new(Arc::clone(&publisher), publisher.defaults.clone()))
-                    as Box<dyn Stage>)
-            }));
+            let stage = Arc::clone(&publisher);
+            let body = Body::stage(move |_: Inputs, _: &Context| {
+                Ok(Box::new(PublishStage::new(Arc::clone(&stage), stage.defaults.clone())) as Box<dyn Stage>)
+            });
+            return Ok(with_broker_check(body, publisher));
         }
         let stage = Arc::clone(&publisher);
         let body = Body::future(move |inputs, cx| {
             let publisher = Arc::clone(&publisher);
             async move { publisher.run(inputs, cx).await }
         });
-        Ok(body.with_stage(move |inputs: Inputs, _: &Context| {
+        Ok(with_broker_check(body, Arc::clone(&stage)).with_stage(move |inputs: Inputs, _: &Context| {
             let defaults = stage.defaults(&inputs)?;
             Ok(Box::new(PublishStage::new(Arc::clone(&stage), defaults)) as Box<dyn Stage>)
         }))
@@ -263,5 +267,10 @@ impl MessagePublisher for MqttPublisher {
         let deadline = Instant::now() + self.timeout;
         let connection = self.clients.acquire(&self.settings, cx).await?;
         publish(&connection, messages, deadline).await
+    }
+
+    /// The checks keep the shared connection open, and its pings find a broker that has frozen.
+    async fn check_peer(&self, cx: &Context) -> Result<()> {
+        self.clients.acquire(&self.settings, cx).await?.check().await
     }
 }

@@ -180,6 +180,7 @@ impl NodeType for MqttSubscribe {
                 Output::new("skipped", Kind::Int, "The number of messages skipped because of an invalid payload."),
             ])
             .effect(Effect::Idempotent)
+            .with_peer()
     }
 
     fn syntax(parameter: &str) -> TextSyntax {
@@ -229,6 +230,10 @@ impl NodeType for MqttSubscribe {
             setup.effect = Effect::Effectful;
         }
         Ok(())
+    }
+
+    fn is_endless(&self) -> bool {
+        self.max_messages.is_none() && self.duration_s.is_none()
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

@@ -64,11 +64,16 @@ impl NodeType for RedisReader {
         Spec::new("RedisReader", "messaging", "Receives the entries of a Redis stream or list.")
             .outputs([Output::new("messages", Kind::List, doc).streaming()])
             .effect(Effect::Effectful)
+            .with_peer()
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
         self.claim_after.map(|time| time.positive("claim_after")).transpose()?;
         self.servers(&FileAccess::default()).map(drop)
+    }
+
+    fn is_endless(&self) -> bool {
+        self.max_messages.is_none()
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

@@ -44,6 +44,7 @@ impl NodeType for RedisWriter {
             .inputs([Input::required("data", Kind::List, doc).streaming()])
             .outputs([Output::new("written", Kind::Int, "The number of entries that were added.")])
             .effect(Effect::Effectful)
+            .with_peer()
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
@@ -120,12 +121,7 @@ impl MessagePublisher for QueueWriter {
         if entries.is_empty() {
             return Ok(Vec::new());
         }
-        // Taken out, so that a failure closes them.
-        let kept = self.connections.lock().await.take();
-        let mut redis = match kept {
-            Some(connections) => connections,
-            None => self.servers.connect(cx).await?,
-        };
+        let mut redis = self.take_connections(cx).await?;
         let additions = match &mut redis.frames {
             Some(server) => {
                 let (frames, references) = self.split_frames(entries, cx);
@@ -138,9 +134,27 @@ impl MessagePublisher for QueueWriter {
         *self.connections.lock().await = cx.flow_start().map(|_| redis);
         Ok(Vec::new())
     }
+
+    async fn check_peer(&self, cx: &Context) -> Result<()> {
+        let mut redis = self.take_connections(cx).await?;
+        for server in redis.frames.iter_mut().chain([&mut redis.queue]) {
+            server.query::<()>(pipe().cmd("PING")).await?;
+        }
+        self.connections.lock().await.get_or_insert(redis);
+        Ok(())
+    }
 }
 
 impl QueueWriter {
+    /// Returns the kept connections, or new ones. They are taken out, so that a failure closes them.
+    async fn take_connections(&self, cx: &Context) -> Result<RedisConnections> {
+        let kept = self.connections.lock().await.take();
+        match kept {
+            Some(connections) => Ok(connections),
+            None => self.servers.connect(cx).await,
+        }
+    }
+
     /// Returns the commands that store the frames on the second server, and the entries that name them.
     fn split_frames(&self, entries: &[NewEntry], cx: &Context) -> (Pipeline, Vec<NewEntry>) {
         let mut frames = pipe();

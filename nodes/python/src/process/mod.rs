@@ -17,7 +17,7 @@ use kailash_core::{
     Error, Kind, Result, Text,
     node::{
         Body, BuildContext, Context, Input, Inputs, Output, Setup, Source, SourceFactory, Spec, Stage,
-        StageFactory, TextSyntax,
+        StageFactory, StateSpec, TextSyntax,
     },
 };
 use kailash_nodes_kit::{
@@ -88,6 +88,8 @@ pub(crate) fn spec(name: &'static str, summary: &'static str) -> Spec {
         .inputs([input("data")])
         .outputs([Output::new("items", Kind::List, "The items that the code emits.").streaming()])
         .host_local()
+        .state(StateSpec::new(&[""]).by_key("key"))
+        .seconds(&["timeout"])
 }
 
 fn input(name: &str) -> Input {

@@ -47,7 +47,7 @@ impl KeyStates {
             if state.is_null() {
                 self.0.remove(&key);
             } else if self.get(&key) != Some(&state) {
-                if self.0.is_empty() {
+                if self.0.get(FORMAT_ENTRY).is_none() {
                     self.0.set(FORMAT_ENTRY, FORMAT.to_string());
                 }
                 self.0.set(key, state);

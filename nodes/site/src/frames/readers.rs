@@ -110,11 +110,15 @@ impl SerialReader {
 
 impl NodeType for SerialReader {
     fn spec() -> Spec {
-        reader_spec("SerialReader", "Receives messages from a serial port.")
+        reader_spec("SerialReader", "Receives messages from a serial port.").with_peer()
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
         self.source(NodePolicy::default()).map(drop)
+    }
+
+    fn is_endless(&self) -> bool {
+        self.max_messages.is_none() && self.duration.is_none()
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
@@ -165,11 +169,15 @@ impl SocketReader {
 
 impl NodeType for SocketReader {
     fn spec() -> Spec {
-        reader_spec("SocketReader", "Receives messages over TCP or UDP, such as syslog.")
+        reader_spec("SocketReader", "Receives messages over TCP or UDP, such as syslog.").with_peer()
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
         self.source(NodePolicy::default()).map(drop)
+    }
+
+    fn is_endless(&self) -> bool {
+        self.max_messages.is_none() && self.duration.is_none()
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

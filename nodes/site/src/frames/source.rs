@@ -38,8 +38,6 @@ use crate::{connection::Peer, serial_port::PortUse};
 /// The frames that wait for the flow take at most this much memory, and are at most this many.
 const QUEUE_BYTES: usize = 64 << 20;
 const QUEUE_FRAMES: usize = 1024;
-/// How much of a damaged frame is kept for the output `error`.
-const MAX_KEPT_BYTES: usize = 1024;
 
 /// How the content of a frame is decoded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -222,10 +220,7 @@ impl Source for FrameSource {
             let content = frame.content;
             match frame.damage.map_or_else(|| self.settings.decode(content.clone(), time), Err) {
                 Ok(payload) => items.push(message(payload, sender, time)),
-                Err(error) => {
-                    let kept = text_or_bytes(content.get(..MAX_KEPT_BYTES).unwrap_or(&content));
-                    out.leave_out(message(kept, sender, time), error).await?;
-                }
+                Err(error) => out.leave_out(message(text_or_bytes(&content), sender, time), error).await?,
             }
         }
         self.emitted += items.len() as u64;

@@ -93,7 +93,7 @@ impl SerialWriter {
 
 impl NodeType for SerialWriter {
     fn spec() -> Spec {
-        writer_spec("SerialWriter", "Sends a message over a serial port.")
+        writer_spec("SerialWriter", "Sends a message over a serial port.").with_peer()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -116,7 +116,7 @@ impl SocketWriter {
 
 impl NodeType for SocketWriter {
     fn spec() -> Spec {
-        writer_spec("SocketWriter", "Sends a message over TCP or UDP.")
+        writer_spec("SocketWriter", "Sends a message over TCP or UDP.").with_peer()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -148,7 +148,8 @@ impl FrameWriter {
     fn into_body(self) -> Body {
         let policy = self.policy;
         let writer = Arc::new(self);
-        policy.body(move |mut inputs: Inputs, cx: Context| {
+        let checked = Arc::clone(&writer);
+        let body = policy.body(move |mut inputs: Inputs, cx: Context| {
             let writer = Arc::clone(&writer);
             async move {
                 let frame = writer.frame(&inputs.value(0)?)?;
@@ -160,7 +161,35 @@ impl FrameWriter {
                 }
                 Ok(Outputs::one(frame.len()).into())
             }
+        });
+        // Nothing shows whether a datagram would arrive.
+        if checked.is_udp {
+            return body;
+        }
+        body.with_peer_check(move |_| {
+            let writer = Arc::clone(&checked);
+            async move { writer.check().await }
         })
+    }
+
+    /// Checks the kept connection, or opens the one that the next message will use. It sends nothing.
+    async fn check(&self) -> Result<()> {
+        // A write in progress finds out for itself.
+        let Ok(mut kept) = self.stream.try_lock() else { return Ok(()) };
+        if let Some(mut stream) = kept.take() {
+            let is_open = match &self.peer.address {
+                MachineAddress::Device(path) => path.exists(),
+                // An empty write finds a closed connection.
+                MachineAddress::Host(..) => stream.write(&[]).await.is_ok() && stream.flush().await.is_ok(),
+            };
+            if is_open {
+                *kept = Some(stream);
+                return Ok(());
+            }
+        }
+
+        *kept = Some(self.connect().await?);
+        Ok(())
     }
 
     fn frame(&self, message: &Value) -> Result<Vec<u8>> {

@@ -162,6 +162,20 @@ impl ModbusLine {
         }
     }
 
+    /// Checks that the line is open or can be opened. A line that another node uses counts as open.
+    pub(super) async fn check(&self) -> Result<(), Error> {
+        let Ok(mut shared) = self.state.try_lock() else { return Ok(()) };
+        let is_there = match &self.settings.peer.address {
+            // Opening a port toggles its control lines, which restarts some devices.
+            MachineAddress::Device(path) => path.exists(),
+            MachineAddress::Host(..) => shared.connection.is_some(),
+        };
+        if !is_there {
+            shared.connection = Some(self.connect().await?);
+        }
+        Ok(())
+    }
+
     async fn connect(&self) -> Result<Connection, Error> {
         let settings = &self.settings;
         let stream = RequestStream::new(settings.peer.connect(PortUse::Exclusive).await?, settings.has_echo);

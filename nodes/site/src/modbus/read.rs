@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, Kind, Result, Value,
+    Error, ErrorKind, Kind, Result, Value,
     node::{
         Backpressure, Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Output, Outputs,
         Progress, Setup, Source, Spec,
@@ -50,6 +50,7 @@ impl NodeType for ModbusRead {
             .requires::<ModbusLines>("ModbusLines")
             .effect(Effect::Idempotent)
             .host_local()
+            .with_peer()
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
@@ -63,6 +64,10 @@ impl NodeType for ModbusRead {
 
     fn always_emits(&self, _: &str) -> bool {
         true
+    }
+
+    fn is_endless(&self) -> bool {
+        self.every.is_some()
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
@@ -138,6 +143,13 @@ impl Source for PollSource {
         };
         if within_pull(out, ticks.tick()).await.is_some() {
             let result = poller.poll(cx.clock()).await;
+            // A machine that refuses a register has answered too.
+            let loss = result
+                .failure
+                .as_ref()
+                .filter(|error| !result.has_answers && error.kind() == ErrorKind::Unavailable);
+            cx.report_connection(loss.map_or(Ok(()), Err));
+
             out.emit(0, Item::all(result.readings)).await?;
             // Reported last, so that the node shows as failing until all registers are back.
             if let Some(error) = result.failure {

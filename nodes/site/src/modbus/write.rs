@@ -54,6 +54,7 @@ impl NodeType for ModbusWrite {
             .requires::<ModbusLines>("ModbusLines")
             .effect(Effect::Effectful)
             .host_local()
+            .with_peer()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -74,9 +75,14 @@ impl NodeType for ModbusWrite {
             is_always_multiple: self.always_multiple,
             policy: self.write_policy(),
         });
-        Ok(self.write_policy().body(move |mut inputs: Inputs, cx: Context| {
+        let checked = Arc::clone(&writer);
+        let body = self.write_policy().body(move |mut inputs: Inputs, cx: Context| {
             let writer = Arc::clone(&writer);
             async move { Ok(Outputs::one(writer.write(inputs.map(0)?, &cx).await?).into()) }
+        });
+        Ok(body.with_peer_check(move |cx| {
+            let writer = Arc::clone(&checked);
+            async move { writer.check(&cx).await }
         }))
     }
 }
@@ -96,6 +102,15 @@ struct RegisterWrite<'r> {
 }
 
 impl MachineWriter {
+    /// Checks that the machine accepts a connection, or that its serial port exists.
+    ///
+    /// It sends no request, because reading a register may have an effect. The connection is closed again, because a
+    /// machine may accept only one.
+    async fn check(&self, cx: &Context) -> Result<()> {
+        let (line, _) = self.machine.open(&self.lines, cx).await?;
+        line.check().await
+    }
+
     async fn write(&self, values: Map, cx: &Context) -> Result<usize> {
         let (line, registers) = self.machine.open(&self.lines, cx).await?;
         let values = named_values(values, registers.iter().any(|register| register.name == "value"));

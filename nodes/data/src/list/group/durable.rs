@@ -16,7 +16,10 @@ use kailash_core::{
 use kailash_nodes_kit::field::{UnseenFields, at_item};
 
 use super::{AggregatePlan, GroupState, GroupTable, encode_keys, new_accumulators};
-use crate::list::{metric::Accumulator, total_rows};
+use crate::list::{
+    metric::{Accumulator, MetricChange},
+    total_rows,
+};
 
 const SETTINGS_KEY: &str = "aggregate";
 const ITEMS_KEY: &str = "items";
@@ -67,6 +70,25 @@ impl DurableAggregate {
         groups.checked(cx, |groups| groups.add(plan, item))
     }
 
+    /// Converts the stored groups to `settings`, if these only add or remove metrics.
+    fn convert_groups(&mut self, settings: &Value) -> Option<()> {
+        let ([stored_fields, stored_metrics], [fields, metrics]) =
+            (self.state.get(SETTINGS_KEY)?.as_list()?, settings.as_list()?)
+        else {
+            return None;
+        };
+        let change = MetricChange::between(stored_metrics, metrics).filter(|_| stored_fields == fields)?;
+
+        for name in (0..).map(group_key) {
+            let Some(group) = self.state.get(&name) else { break };
+            let [keys, accumulators] = group.as_list()? else { return None };
+            let converted =
+                Value::list(vec![keys.clone(), change.convert(accumulators.as_list()?).collect()]);
+            self.state.set(name, converted);
+        }
+        Some(())
+    }
+
     fn decode_group(&self, stored: &Value) -> Option<GroupState> {
         let [keys, accumulators] = stored.as_list()? else { return None };
         let accumulators = new_accumulators(&self.plan).into_iter().zip(accumulators.as_list()?);
@@ -81,7 +103,7 @@ impl Stage for DurableAggregate {
     async fn resume(&mut self, _: &Context) -> Result<()> {
         let settings = self.settings();
         if self.state.get(SETTINGS_KEY) != Some(&settings) {
-            if self.state.get(&group_key(0)).is_some() {
+            if self.state.get(&group_key(0)).is_some() && self.convert_groups(&settings).is_none() {
                 let message = "the stored groups were computed with different `group_by` or `metrics`";
                 return Err(Error::invalid("flow.state", message)
                     .with_hint("finish the flow with its previous settings, or remove it to start again"));

@@ -14,6 +14,7 @@ use kailash_core::{
     Error, Kind, Result, Value,
     node::{
         Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec, Stage,
+        StateSetting, StateSpec,
     },
 };
 use schemars::JsonSchema;
@@ -141,6 +142,10 @@ impl NodeType for JoinNode {
                 Output::new("joined_data", Kind::List, "The joined rows.").streaming(),
                 Output::new("unmatched", Kind::Int, "The number of rows of `left` without a match."),
             ])
+            .state(
+                StateSpec::new(&["matched/"])
+                    .shaped_by(["right", "on", "left_on", "right_on"].map(StateSetting::Fixed)),
+            )
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {

@@ -45,6 +45,7 @@ impl Accumulator {
     /// a pairwise algorithm for computing sample variances", 1979.
     pub(in crate::list) fn merge(&mut self, field: Option<&Field>, later: Self) {
         match (self, later) {
+            (own, Self::Unknown) => *own = Self::Unknown,
             (Self::Count(n), Self::Count(more)) => *n += more,
             (own @ Self::Sum { .. }, Self::Sum { integer_sum: more, sum, correction }) => {
                 let exact =

@@ -4,6 +4,34 @@ use kailash_core::Value;
 
 use super::Accumulator;
 
+/// Converts stored accumulators after metrics were added, removed or reordered.
+pub(in crate::list) struct MetricChange {
+    /// For each new metric, the position of the stored one that computes the same.
+    sources: Vec<Option<usize>>,
+}
+
+impl MetricChange {
+    /// Compares two lists that each have the field and the empty accumulator of every metric. Returns `None` if a metric
+    /// was replaced, because its stored values would be lost without anyone asking for that.
+    pub(in crate::list) fn between(stored: &Value, new: &Value) -> Option<Self> {
+        let stored = stored.as_list()?;
+        let new = new.as_list()?;
+        let sources: Vec<_> =
+            new.iter().map(|metric| stored.iter().position(|other| other == metric)).collect();
+
+        let has_removed = stored.iter().any(|metric| !new.contains(metric));
+        if has_removed && sources.contains(&None) { None } else { Some(Self { sources }) }
+    }
+
+    /// Returns the encoded accumulators of the new metrics, from the `stored` ones.
+    pub(in crate::list) fn convert(&self, stored: &[Value]) -> impl Iterator<Item = Value> {
+        self.sources.iter().map(move |source| match source.and_then(|position| stored.get(position)) {
+            Some(accumulator) => accumulator.clone(),
+            None => Accumulator::Unknown.encode(),
+        })
+    }
+}
+
 impl Accumulator {
     /// Encodes the accumulator as its operation followed by its fields. Doubles are stored as bits to preserve infinities
     /// and NaN.
@@ -28,6 +56,7 @@ impl Accumulator {
                 vec![if *is_last { "latest" } else { "earliest" }.into(), value.clone(), (*at).into()]
             }
             Self::List(values) => vec!["list".into(), Value::list(values.clone())],
+            Self::Unknown => vec!["unknown".into()],
         })
     }
 
@@ -37,6 +66,7 @@ impl Accumulator {
         // Accumulators never hold null.
         let non_null = |value: &Value| (!value.is_null()).then(|| value.clone());
         Some(match (self, stored.as_list()?) {
+            (_, [_]) => Self::Unknown,
             (Self::Count(_), [_, n]) => Self::Count(n.as_u64()?),
             (Self::Sum { .. }, [_, integer_sum, sum, correction]) => {
                 let integer_sum = integer_sum.as_str().map(str::parse).transpose().ok()?;

@@ -1,8 +1,8 @@
 //! `Window` by count with a key or with metrics, such as the mean of each sensor's last ten values.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
-use kailash_core::{Map, Result, Value};
+use kailash_core::{Map, Result, Value, value};
 use kailash_nodes_kit::field::Field;
 
 use super::{WindowBuffer, WindowCount, metrics::WindowMetrics};
@@ -52,9 +52,24 @@ impl KeyedLogic for CountWindows {
 
     fn on_item(&self, slot: &mut Option<WindowBuffer>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         self.metrics.iter().try_for_each(|metrics| metrics.read(&event.item.value).map(drop))?;
-        let window = slot.get_or_insert_with(|| WindowBuffer::new(self.count)).push(event.item.value.clone());
-        window.into_iter().for_each(|window| self.emit(window, event.key, out));
+        let buffer = slot.get_or_insert_with(|| WindowBuffer::new(self.count));
+
+        // The buffer is this full only after a new version of the flow has made `size` smaller.
+        let surplus = if buffer.buffered.len() >= buffer.size {
+            std::mem::take(&mut buffer.buffered)
+        } else {
+            VecDeque::new()
+        };
+        for item in surplus.into_iter().chain([event.item.value.clone()]) {
+            if let Some(window) = buffer.push(item) {
+                self.emit(window, event.key, out);
+            }
+        }
         Ok(())
+    }
+
+    fn describe(&self, buffer: &WindowBuffer, _: &Emitted) -> Value {
+        value!({"index": (buffer.index), "count": (buffer.buffered.len()), "last": (buffer.buffered.back().cloned())})
     }
 
     fn on_end(&self, mut buffer: WindowBuffer, key: &Key, out: &mut Emitted) {

@@ -7,8 +7,8 @@ use kailash_nodes_kit::field::Field;
 
 use super::{metrics::WindowMetrics, spans::Spans};
 use crate::{
-    keyed::{Emitted, Event, Key, KeyReader, KeyedLogic, Micros},
-    list::metric::Accumulator,
+    keyed::{Emitted, Event, Key, KeyReader, KeyedLogic, Micros, StateConverter},
+    list::metric::{Accumulator, MetricChange},
 };
 
 const WINDOWS: usize = 0;
@@ -38,6 +38,10 @@ pub(super) struct OpenWindow {
 }
 
 impl TimeWindows {
+    fn shape_name(&self) -> &'static str {
+        if matches!(self.shape, WindowShape::Session(_)) { "sessions" } else { "spans" }
+    }
+
     fn closes_at(&self, window: &OpenWindow) -> Micros {
         if let WindowShape::Session(gap) = self.shape { window.end + gap + 1 } else { window.end }
     }
@@ -122,8 +126,32 @@ impl KeyedLogic for TimeWindows {
     type State = Vec<OpenWindow>;
 
     fn settings(&self) -> Value {
-        let shape = if matches!(self.shape, WindowShape::Session(_)) { "sessions" } else { "spans" };
-        Value::list(vec![shape.into(), self.metrics.settings()])
+        Value::list(vec![self.shape_name().into(), self.metrics.settings()])
+    }
+
+    fn converter(&self, stored: &Value) -> Option<StateConverter> {
+        let [shape, metrics] = stored.as_list()? else { return None };
+        if shape.as_str() != Some(self.shape_name()) {
+            return None;
+        }
+
+        let change = MetricChange::between(metrics, &self.metrics.settings())?;
+        let convert_window = move |window: &Value| {
+            let (bounds, accumulators) = window.as_list()?.split_at_checked(2)?;
+            Some(bounds.iter().cloned().chain(change.convert(accumulators)).collect::<Value>())
+        };
+        Some(Box::new(move |windows| windows.as_list()?.iter().map(&convert_window).collect()))
+    }
+
+    fn describe(&self, windows: &Vec<OpenWindow>, out: &Emitted) -> Value {
+        let describe = |window: &OpenWindow| {
+            let mut fields = Map::new();
+            fields.insert("start", out.time(window.start));
+            fields.insert("end", out.time(window.end));
+            fields.extend(self.metrics.results(window.accumulators.clone()));
+            Value::from(fields)
+        };
+        windows.iter().map(describe).collect()
     }
 
     fn needs_time(&self) -> bool {

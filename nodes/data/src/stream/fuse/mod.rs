@@ -9,7 +9,8 @@ use kailash_core::{
     Error, Kind, Result, Text,
     expr::Expr,
     node::{
-        Body, BuildContext, Context, Input, Inputs, NodeType, Output, Ports, Setup, Spec, Stage, TextSyntax,
+        Body, BuildContext, Context, Input, Inputs, NodeType, Output, Ports, Setup, Spec, Stage,
+        StateSetting, StateSpec, TextSyntax,
     },
 };
 use kailash_nodes_kit::seconds::{check_seconds, seconds};
@@ -32,13 +33,14 @@ pub struct Fuse {
     #[serde(default = "default_max_waiting")]
     max_waiting: usize,
     /// An expression for the key that the items of a group share, or a map with one for each stream. Each item joins
-    /// one group. It needs `within`, and adds the output `unmatched`: maps of one item under the name of its stream.
+    /// one group. It needs `within`.
     #[serde(default)]
     key: Option<KeyConfig>,
-    /// With `key`, the maximum time between the items of a group, such as `10m`. After it, an item is unmatched.
+    /// Instead of `slop`, the maximum time between the items of a group, such as `10m`. After it, an item leaves by the
+    /// output `unmatched`, in a map under the name of its stream.
     #[serde(default)]
     within: Option<Seconds>,
-    /// With `key`, an expression for the time of an item, or a map with one for each stream. If omitted, it is the time
+    /// With `within`, an expression for the time of an item, or a map with one for each stream. If omitted, it is the time
     /// at which the node takes the item.
     #[serde(default)]
     time: Option<KeyConfig>,
@@ -61,11 +63,23 @@ fn default_max_waiting() -> usize {
 impl NodeType for Fuse {
     fn spec() -> Spec {
         let summary = "Joins items of several streams that are close in time, with or without a common key.";
-        Spec::new("Fuse", "stream", summary).config_ports().outputs([
-            Output::new("groups", Kind::List, "Maps with one item from each stream, keyed by input name.")
+        // Each stream may have a key of its own, so the state cannot be divided by one `partition_by`.
+        let state = StateSpec::new(&["key/", "item/"])
+            .shaped_by(["streams", "key"].map(StateSetting::Fixed))
+            .shaped_by(["within", "time"].map(StateSetting::Mode));
+        Spec::new("Fuse", "stream", summary)
+            .config_ports()
+            .outputs([
+                Output::new(
+                    "groups",
+                    Kind::List,
+                    "Maps with one item from each stream, keyed by input name.",
+                )
                 .streaming(),
-            Output::new("alone", Kind::Int, "The number of unmatched items, if there is no `key`."),
-        ])
+                Output::new("alone", Kind::Int, "The number of unmatched items, if there is no `within`."),
+            ])
+            .state(state)
+            .seconds(&["slop"])
     }
 
     fn syntax(parameter: &str) -> TextSyntax {
@@ -108,18 +122,17 @@ impl NodeType for Fuse {
 }
 
 impl Fuse {
-    /// Returns the settings of a node with a `key`.
+    /// Returns the settings of a node with `within`.
     fn by_key(&self) -> Result<Option<(KeyedSettings, KeyedFuse)>> {
-        let (key, within) = match (&self.key, self.within) {
-            (Some(key), Some(within)) => (key, within.positive("within")?),
-            (None, None) if self.time.is_none() => return Ok(None),
-            _ => {
-                return Err(Error::invalid(
-                    "fuse.key",
-                    "`key` and `within` need each other, and `time` needs both",
-                ));
-            }
+        let within = match self.within {
+            Some(within) => within.positive("within")?,
+            None if self.key.is_none() && self.time.is_none() => return Ok(None),
+            None => return Err(Error::invalid("fuse.key", "`key` and `time` need `within`")),
         };
+        // A null key matches nothing, so streams without a key share a constant one.
+        let shared_key = KeyConfig::One("0".to_owned());
+        let key = self.key.as_ref().unwrap_or(&shared_key);
+
         let mut settings = KeyedSettings::new(None, None, None, None, self.max_keys)?;
         let keys = self.for_each_stream(key, "key")?.into_iter().map(|key| {
             KeyReader::new(Some(&key)).map(|mut reader| {

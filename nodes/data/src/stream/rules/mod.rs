@@ -9,7 +9,7 @@ use kailash_core::{
     Kind, Result, Text, Value,
     comparison::{as_number, not_a_number},
     expr::Expr,
-    node::{Body, BuildContext, Context, Input, NodeType, Output, Setup, Spec, TextSyntax},
+    node::{Body, BuildContext, Context, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
 };
 use kailash_nodes_kit::field::ITEM;
 use serde::{Deserialize, Serialize};
@@ -61,6 +61,7 @@ impl NodeType for Rules {
             .streaming(),
             Output::new("cleared", Kind::List, "The same, when the value is fine again.").streaming(),
         ])
+        .state(keyed::state_spec(["table", "value", "match", "columns"].map(StateSetting::Converted)))
     }
 
     fn syntax(parameter: &str) -> TextSyntax {
@@ -213,6 +214,18 @@ impl KeyedLogic for RuleLogic {
             index.get(id).map(|rule| out.push(RAISED, breach.report(rule, key, out))).is_some()
         });
         slot.take_if(|breaches| breaches.is_empty());
+    }
+
+    fn describe(&self, breaches: &Breaches, out: &Emitted) -> Value {
+        let describe = |breach: &Breach| {
+            let alarm = if breach.due.is_some() { "pending" } else { "raised" };
+            kailash_core::value!({"alarm": alarm, "since": (out.time(breach.since)), "value": (breach.value.clone())})
+        };
+        breaches
+            .iter()
+            .map(|(rule, breach)| (rule.clone(), describe(breach)))
+            .collect::<kailash_core::Map>()
+            .into()
     }
 
     fn encode(&self, breaches: &Breaches) -> Result<Value> {

@@ -34,6 +34,7 @@ impl NodeType for EdgeMigration {
             .effect(Effect::Effectful)
             .requires::<Orchestration>("orchestration")
             .host_local()
+            .seconds(&["checkpoint_interval"])
     }
 
     fn sdk(_: &str) -> SdkNode {

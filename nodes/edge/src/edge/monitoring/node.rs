@@ -144,6 +144,7 @@ impl NodeType for EdgeMonitoring {
             .effect(Effect::Idempotent)
             .requires::<Monitoring>("monitoring")
             .host_local()
+            .seconds(&["retention_period", "alert_cooldown", "health_check_interval"])
     }
 
     fn sdk(_: &str) -> SdkNode {

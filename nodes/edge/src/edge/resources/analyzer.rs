@@ -117,6 +117,7 @@ impl NodeType for ResourceAnalyzer {
             .effect(Effect::Idempotent)
             .requires::<Allocation>("allocation")
             .host_local()
+            .seconds(&["history_window", "analysis_interval"])
     }
 
     fn sdk(_: &str) -> SdkNode {

@@ -129,6 +129,7 @@ impl NodeType for ResourceOptimizer {
             .effect(Effect::Effectful)
             .requires::<Allocation>("allocation")
             .host_local()
+            .seconds(&["optimization_interval"])
     }
 
     fn sdk(_: &str) -> SdkNode {

@@ -129,6 +129,7 @@ impl NodeType for ResourceScaler {
             .effect(Effect::Idempotent)
             .requires::<Allocation>("allocation")
             .host_local()
+            .seconds(&["prediction_window", "update_interval"])
     }
 
     fn sdk(_: &str) -> SdkNode {

@@ -120,6 +120,7 @@ impl NodeType for EdgeWarming {
             .effect(Effect::Idempotent)
             .requires::<Warming>("warming")
             .host_local()
+            .seconds(&["history_window", "prediction_horizon", "response_time"])
     }
 
     fn sdk(_: &str) -> SdkNode {

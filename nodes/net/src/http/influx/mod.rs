@@ -88,6 +88,7 @@ impl NodeType for InfluxDbWriter {
             .inputs([Input::required("data", Kind::List, "The items: maps, each with a time.").streaming()])
             .outputs([Output::new("written", Kind::Int, "The number of points that the server has stored.")])
             .effect(Effect::Idempotent)
+            .with_peer()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -149,6 +150,21 @@ impl MessagePublisher for PointWriter {
             }
         }
         Ok(rejected)
+    }
+
+    /// Every version of the server has the route `/ping`. Any answer but a server error shows that it is there.
+    async fn check_peer(&self, cx: &Context) -> Result<()> {
+        let mut url = self.url.clone();
+        let base = url.path().trim_end_matches("/write").trim_end_matches("/api/v2").to_owned();
+        url.set_path(&format!("{base}/ping"));
+        url.set_query(None);
+
+        let response =
+            self.executor.send(PreparedRequest::new(Method::GET, url, HeaderMap::new(), None), cx).await?;
+        if response.status.is_server_error() {
+            return Err(unavailable(format!("InfluxDB returned {}", response.status)));
+        }
+        Ok(())
     }
 }
 

@@ -63,9 +63,10 @@ request_config! {
         /// The format in which a response body is decoded.
         #[serde(default)]
         response_format: ResponseFormat,
-        /// Whether a status other than 2xx fails the node. With pagination or over a stream, it always does.
+        /// Whether a status other than 2xx fails the node. If omitted, it fails an item unless a link takes the status.
+        /// With pagination or over a stream, it always does.
         #[serde(default)]
-        raise_for_status: bool,
+        raise_for_status: Option<bool>,
         #[serde(skip)]
         status_check: StatusCheck,
         /// The pagination of the service. Without it, the node sends a single request.
@@ -143,7 +144,7 @@ impl NodeType for RestClient {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.honours_key = self.idempotent;
-        self.status_check = StatusCheck::from_config(self.raise_for_status, setup);
+        self.status_check = StatusCheck::from_config(self.raise_for_status);
         self.send_options().validate(setup);
         if self.base_url.is_none() && self.outputs.is_sdk() {
             let input = Input::required(BASE_URL, Kind::Text, "The base URL of all resources.");

@@ -150,6 +150,7 @@ impl NodeType for WebSocket {
                 Output::new("reconnects", Kind::Int, "The number of times that a stream reconnected."),
             ])
             .effect(Effect::Effectful)
+            .with_peer()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -206,6 +207,10 @@ impl NodeType for WebSocket {
             "ping_interval",
             "ssl_verify",
         ])
+    }
+
+    fn is_endless(&self) -> bool {
+        self.max_messages.is_none() && self.duration_s.is_none()
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

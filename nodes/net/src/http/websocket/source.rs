@@ -128,6 +128,8 @@ impl WebSocketSource {
             Ok(socket) => socket,
             Err(error) => return self.wait_to_reconnect(error, cx).await,
         };
+        cx.report_connection(Ok(()));
+
         let messages = self.inputs.messages.clone();
         self.session =
             Some(WebSocketSession::new(socket, messages, self.settings.format, self.settings.heartbeat));
@@ -152,6 +154,7 @@ impl WebSocketSource {
             self.finished = true;
             return Ok(());
         }
+        cx.report_connection(Err(&error));
         self.reconnects = self.reconnects.saturating_add(1);
         tracing::debug!(
             target: "kailash_nodes::http::websocket::source",

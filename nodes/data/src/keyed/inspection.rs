@@ -1,0 +1,33 @@
+//! Shows the keys of a keyed stage to operators, and hands the stage to the next version of its flow.
+
+use kailash_core::{
+    Result, Value,
+    exec::Timestamp,
+    node::{Context, KeyState, KeyedState},
+};
+
+use super::{Key, KeyedLogic, stage::KeyedStage};
+
+impl<L: KeyedLogic> KeyedState for KeyedStage<L> {
+    fn for_each_key(&self, visit: &mut dyn FnMut(Value)) {
+        for key in self.table.keys() {
+            visit(key.to_value());
+        }
+    }
+
+    fn describe(&self, key: &Value) -> Option<KeyState> {
+        let (state, due) = self.table.get(&Key::new(key.clone()).ok()?)?;
+        let due = due.map(|due| Timestamp::from_unix_micros(due - self.emitted.skew));
+        Some(KeyState::new(key.clone(), self.table.logic.describe(state, &self.emitted), due))
+    }
+
+    fn forget(&mut self, key: &Value, cx: &Context) -> Result<bool> {
+        let had_state = self.table.remove(&Key::new(key.clone())?);
+        self.save(cx)?;
+        Ok(had_state)
+    }
+
+    fn take_over(&mut self, saves: bool, cx: &Context) -> Result<()> {
+        self.continue_after_pause(saves, cx)
+    }
+}
