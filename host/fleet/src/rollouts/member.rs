@@ -384,10 +384,12 @@ impl RolloutService {
         let sample = subject.as_ref().map(|subject| subject.observed(&key.name)).unwrap_or_default();
         let serves_own_version =
             subject.as_ref().is_some_and(|subject| subject.serves_own_version(&key.name));
-        let held = subject
-            .filter(|_| assignment.holds_failed_items && is_served(&VersionRole::Candidate))
+        let candidate = subject.as_ref().filter(|_| is_served(&VersionRole::Candidate));
+        let held = candidate
+            .filter(|_| assignment.holds_failed_items)
             .and_then(|subject| subject.held_failure(&key.name));
         let failure = state.error.clone().filter(|_| state.failed_rollout == Some(rollout.id()));
+        let previous = rollout.version(VersionRole::Previous).map(|version| &version.subject);
         let progress = HostReport {
             rollout: rollout.id(),
             // The assigned role comes first, because both versions are equal if only the selector changes.
@@ -404,6 +406,10 @@ impl RolloutService {
             }),
             sample,
             sampled_for: state.serving.as_ref().map(|(_, since)| since.elapsed()).unwrap_or_default(),
+            last_error: candidate.and_then(|subject| subject.last_error(&key.name)),
+            idle_node: candidate.and_then(|subject| subject.idle_node(&key.name)),
+            adds_flow: candidate
+                .is_some_and(|subject| subject.adds_flow(previous, &rollout.candidate().subject)),
         };
         MemberReport {
             progress,

@@ -4,7 +4,7 @@ use std::fmt;
 
 use async_trait::async_trait;
 use kailash_core::{Error, Result, Text, Value};
-use kailash_edge::desired::CallSample;
+use kailash_edge::desired::{CallSample, IdleNode};
 use serde::{Deserialize, Serialize};
 
 /// One version of a workflow, function, flow or pipeline.
@@ -117,6 +117,21 @@ pub trait RolloutSubject: Send + Sync {
 
     /// Returns the calls since the last switch to another version.
     fn observed(&self, name: &str) -> CallSample;
+
+    /// Returns the latest error since that switch, with its node.
+    fn last_error(&self, _name: &str) -> Option<Text> {
+        None
+    }
+
+    /// Returns a node that has done no work since that switch, although the previous version could. Only flows have one.
+    fn idle_node(&self, _name: &str) -> Option<IdleNode> {
+        None
+    }
+
+    /// Returns whether `candidate` has a flow that `previous` lacks. Only sets have several members.
+    fn adds_flow(&self, _previous: Option<&SubjectVersion>, _candidate: &SubjectVersion) -> bool {
+        false
+    }
 
     /// Sets whether failed items are kept for another version. Only flows have items.
     async fn hold_failed_items(&self, _name: &str, _holds: bool) -> Result<()> {

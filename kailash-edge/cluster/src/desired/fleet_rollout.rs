@@ -262,9 +262,10 @@ impl<V> FleetRollout<V> {
         HostAssignment { serving, stages_candidate, holds_failed_items }
     }
 
-    /// A held item blocks its flow and so fails the rollout. Only the user can accept the loss instead.
+    /// A held item blocks its flow and so fails the rollout. Only the user can accept a dead letter instead. After the
+    /// completion, one bad item is no reason to take a version back.
     fn holds_failed_items(&self, host: &str) -> bool {
-        let baseline = self.switched.get(host).copied().or(self.unproven.map(|pending| pending.baseline));
+        let baseline = self.switched.get(host).copied();
         let accepts_errors = self.options.max_error_increase.is_some_and(|increase| increase > 0.0);
         !accepts_errors && baseline.is_some_and(|baseline| self.has_fallback(baseline))
     }

@@ -28,6 +28,6 @@ pub use record::{DesiredRecord, DesiredState, DesiredTarget, RecordKey, Revised}
 pub use rollout::{MemberHealth, Rollout, RolloutMember, RolloutStep, RolloutStrategy};
 pub use rollout_gates::CallSample;
 pub use rollout_options::{DeploymentStrategy, RolloutOptions};
-pub use rollout_protocol::{HostAssignment, HostReport, VersionRole};
+pub use rollout_protocol::{HostAssignment, HostReport, IdleNode, VersionRole};
 pub use rollout_state::RolloutState;
 pub use store::{DesiredStore, RecordChange, is_stale_write, stale_write};

@@ -45,4 +45,22 @@ pub struct HostReport {
     pub sample: CallSample,
     /// The time that `sample` covers. A restart resets both, so that a crash cannot hide errors from the gates.
     pub sampled_for: Duration,
+    /// The latest error of the version that it serves, with the node at which it has occurred.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_error: Option<Text>,
+    /// A node that has done no work since the switch, although the previous version could.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle_node: Option<IdleNode>,
+    /// Whether the version has a flow that the previous one lacks, and that a rollback would therefore stop.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub adds_flow: bool,
+}
+
+/// A node of a flow that cannot reach its peer, or takes none of its waiting items.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdleNode {
+    /// Names the node and what keeps it from working.
+    pub reason: Text,
+    /// Whether an error shows that. Otherwise the node may only be slow.
+    pub has_error: bool,
 }

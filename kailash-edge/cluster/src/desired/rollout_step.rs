@@ -17,6 +17,9 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a step without `observe_s` waits for calls, and for the latency of a cold version to settle.
 const WARM_UP: Duration = Duration::from_secs(10);
 
+/// The least time for which a node must fail before that fails a step. A new connection may need a second attempt.
+const IDLE_PATIENCE: Duration = Duration::from_secs(5);
+
 /// How many observations and deadlines a step may take in total, so that a flapping host cannot prolong it forever.
 const MAX_STEP_ATTEMPTS: u32 = 3;
 
@@ -59,13 +62,26 @@ impl<V> FleetRollout<V> {
             RolloutPhase::Halted => Ok(false),
         };
         outcome.unwrap_or_else(|failure| {
-            self.reason = Some(failure.reason.into());
+            self.reason = Some(self.with_last_error(failure.reason, &reports).into());
             self.failed_hosts = failure.hosts;
             self.is_paused = false;
             let rolls_back = self.options.rollback_on_error();
             self.enter(if rolls_back { RolloutPhase::RollingBack } else { RolloutPhase::Halted }, now);
             true
         })
+    }
+
+    /// Adds the node and the error behind the numbers of a gate to its `reason`, unless that names one already.
+    fn with_last_error(&self, reason: String, reports: &CurrentReports<'_>) -> String {
+        let names_cause = reports.values().any(|report| {
+            let mut causes = report.failure.iter().chain(report.idle_node.iter().map(|node| &node.reason));
+            causes.any(|cause| reason.contains(cause.as_str()))
+        });
+        let serving = self.candidate_reports(reports);
+        match serving.iter().find_map(|(_, report)| report.last_error.as_ref()) {
+            Some(error) if !names_cause => format!("{reason}; the last error is in {error}"),
+            _ => reason,
+        }
     }
 
     fn advance(&mut self, reports: &CurrentReports<'_>, now: Timestamp) -> Result<bool, StepFailure> {
@@ -156,6 +172,10 @@ impl<V> FleetRollout<V> {
         let limit = observation + self.options.deadline();
         let is_observed =
             observed >= observation && serving.iter().all(|(_, report)| report.sampled_for >= observation);
+        if Self::has_idle_node(&serving, observed, observation, limit)? {
+            return Ok(false);
+        }
+
         let is_warming_up = self.options.observe_s.is_none() && observed < WARM_UP;
         // Otherwise the defaults would judge a version under traffic before any call has reached it.
         let lacks_calls =
@@ -178,6 +198,26 @@ impl<V> FleetRollout<V> {
         Ok(false)
     }
 
+    /// Returns whether the step must wait for a node that has done no work yet. It fails once that has lasted for the
+    /// `observation`, or up to its `limit` if no error explains it.
+    fn has_idle_node(
+        serving: &[(&Text, &HostReport)],
+        observed: Duration,
+        observation: Duration,
+        limit: Duration,
+    ) -> Result<bool, StepFailure> {
+        let mut has_idle_node = false;
+        for (host, report) in serving {
+            let Some(node) = &report.idle_node else { continue };
+            let patience = if node.has_error { observation.max(IDLE_PATIENCE).min(limit) } else { limit };
+            if observed >= patience {
+                return Err(StepFailure::new(vec![Text::clone(host)], &node.reason));
+            }
+            has_idle_node = true;
+        }
+        Ok(has_idle_node)
+    }
+
     /// Applies the gates to an unproven version. Returns whether the record has changed.
     fn judge_first_calls(
         &mut self,
@@ -197,15 +237,19 @@ impl<V> FleetRollout<V> {
             Some(failure) => Err(failure.to_string()),
             None => gates.pass(total, gates.representative_calls(), patience),
         };
+        let adds_flow = serving.iter().any(|(_, report)| report.adds_flow);
         match verdict {
             Ok(false) => return Ok(self.unproven.replace(pending) != Some(pending)),
             Ok(true) => {}
-            Err(problem) if self.has_fallback(pending.baseline) => {
+            Err(problem) if self.has_fallback(pending.baseline) && !adds_flow => {
                 self.reopen();
                 return Err(self.gate_failure(problem));
             }
             // A rollback would stop the only version.
-            Err(problem) => self.reason = Some(format!("{problem}; there is no version to return to").into()),
+            Err(problem) => {
+                let problem = self.with_last_error(problem, reports);
+                self.reason = Some(format!("{problem}; there is no version to return to").into());
+            }
         }
         self.unproven = None;
         Ok(true)
