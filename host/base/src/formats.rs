@@ -21,8 +21,8 @@ const RESUMED: FormatVersion = FormatVersion::new(1, 0);
 const CLOCK: FormatVersion = FormatVersion::new(1, 0);
 /// 1.1 adds the text of a workflow.
 const WORKFLOWS: FormatVersion = FormatVersion::new(1, 1);
-/// 1.1 marks a flow whose host has left its rollout.
-const FLOWS: FormatVersion = FormatVersion::new(1, 1);
+/// 1.1 marks a flow whose host has left its rollout; 1.2 one that was renamed.
+const FLOWS: FormatVersion = FormatVersion::new(1, 2);
 /// 1.1 lists in the map what a new member needs.
 const CLUSTER: FormatVersion = FormatVersion::new(1, 1);
 /// 1.1 stores the parameters of records verbatim.

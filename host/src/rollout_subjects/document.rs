@@ -74,7 +74,10 @@ impl DocumentVersions {
     pub fn check_name(&self, name: &str, set: Option<&str>) -> Result<()> {
         check_name(name)?;
         let is_same_set = self.workflows.set_of(name).as_deref() == set;
-        self.workflows.check_owner(name, is_same_set.then_some(self.kind.as_str()))?;
+        // Within one set, a workflow may become a flow.
+        if !is_same_set || set.is_none() {
+            self.workflows.check_owner(name, is_same_set.then_some(self.kind.as_str()))?;
+        }
         // The routes of a device would keep running its own copy.
         if self.device.as_ref().is_some_and(|device| device.pipeline(name).is_ok()) {
             let message = format!("this device has a pipeline `{name}` of its own or from its hub");

@@ -12,11 +12,11 @@ use std::{
 
 use async_trait::async_trait;
 use kailash_core::{Error, Map, Result, Text, Value, locks::MutexExt};
-use kailash_edge::desired::CallSample;
+use kailash_edge::desired::{CallSample, IdleNode};
 use kailash_host_fleet::rollouts::{DocumentKind, RolloutSubject, SubjectVersion};
-use kailash_host_runs::flows::{FlowCounts, Flows, SavedState};
+use kailash_host_runs::flows::{FlowCounts, FlowStatus, Flows, SavedState};
 
-use super::document::DocumentVersions;
+use super::{document::DocumentVersions, idle_nodes::IdleNodes};
 
 /// For how long a node may leave its queue untouched before that counts as latency. Some need many seconds for an item.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -33,6 +33,7 @@ struct VersionSampler {
     at_switch: FlowCounts,
     /// For each node with a queue, the number of items that it has received, and since when that is known.
     last_intake: HashMap<usize, (u64, Instant)>,
+    idle_nodes: IdleNodes,
 }
 
 impl VersionSampler {
@@ -89,19 +90,22 @@ impl FlowSubject {
 impl RolloutSubject for FlowSubject {
     async fn stage(&self, name: &str, version: &SubjectVersion) -> Result<()> {
         let workflow = self.versions.stage(name, version).await?;
-        self.flows.check_rollout(&workflow, parameters(version)).await
+        self.flows.check_rollout(&workflow, parameters(version)).await.map(drop)
     }
 
     async fn serve(&self, name: &str, version: Option<&SubjectVersion>) -> Result<()> {
         let Some(version) = version else { return self.release(name, SavedState::Keep).await };
         let registered = self.versions.serve(name, version).await?;
+        let before = self.flows.counts(name);
         let served = self.flows.serve_rollout(registered, parameters(version)).await;
         if served.is_err() {
             // The supervisor may still start the flow, which then counts from 0.
             self.samplers().remove(name);
         }
         if let Some(at_switch) = served? {
-            self.samplers().insert(name.into(), VersionSampler { at_switch, ..VersionSampler::default() });
+            let idle_nodes = IdleNodes::after(&before, &at_switch);
+            self.samplers()
+                .insert(name.into(), VersionSampler { at_switch, idle_nodes, ..VersionSampler::default() });
         }
         Ok(())
     }
@@ -128,6 +132,23 @@ impl RolloutSubject for FlowSubject {
         }
     }
 
+    fn last_error(&self, name: &str) -> Option<Text> {
+        let nodes = self.flows.counts(name).nodes;
+        let latest = nodes.iter().filter(|node| node.error.is_some()).max_by_key(|node| node.health.error_at);
+        match latest {
+            Some(node) => Some(format!("node `{}`: {}", node.node, node.error.as_ref()?.message()).into()),
+            None => {
+                let flow = self.flows.get(name).ok().filter(|flow| flow.standing == FlowStatus::Failed)?;
+                Some(format!("the flow, which has {}", flow.notes.last()?.what).into())
+            }
+        }
+    }
+
+    fn idle_node(&self, name: &str) -> Option<IdleNode> {
+        let counts = self.flows.counts(name);
+        self.samplers().get_mut(name)?.idle_nodes.find(&counts)
+    }
+
     async fn hold_failed_items(&self, name: &str, holds: bool) -> Result<()> {
         self.flows.hold_failed_items(name, holds).await
     }
@@ -150,8 +171,11 @@ mod tests {
         let mut sampler = VersionSampler::default();
         let start = Instant::now();
         let mut sample = |seconds, received, queued| {
-            let mut counts =
-                FlowCounts { items: received + queued, failures: 0, nodes: vec![Default::default()] };
+            let mut counts = FlowCounts {
+                items: received + queued,
+                nodes: vec![Default::default()],
+                ..FlowCounts::default()
+            };
             counts.nodes[0].received = received;
             counts.nodes[0].queued = queued;
             let sample = sampler.sample(&counts, start + Duration::from_secs(seconds));

@@ -6,6 +6,7 @@
 
 mod document;
 mod flow;
+mod idle_nodes;
 mod workflow;
 
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 //! A suspended run does not count as running.
 
 use async_trait::async_trait;
-use kailash_core::{Error, ErrorKind, Result};
+use kailash_core::{Error, ErrorKind, Result, Text};
 use kailash_edge::{call_samples::call_sample, desired::CallSample};
 use kailash_host_fleet::rollouts::{RolloutSubject, SubjectVersion};
 use kailash_host_runs::runs::{Runs, WeakRuns};
@@ -55,5 +55,10 @@ impl RolloutSubject for WorkflowSubject {
         };
         let running = self.runs.upgrade().map(|runs| runs.running_times(name, version)).unwrap_or_default();
         call_sample(stats, &running)
+    }
+
+    fn last_error(&self, name: &str) -> Option<Text> {
+        let error = self.versions.workflows.last_observed_error(name)?;
+        Some(format!("{}: {}", error.place().unwrap_or("the run"), error.message()).into())
     }
 }

@@ -76,6 +76,13 @@ pub(super) struct HubMark {
     pub(super) groups: BTreeSet<Text>,
 }
 
+/// Returns the members of `version` that each host runs as flows. It decodes no document, because each report asks.
+pub(super) fn flow_names(version: &SubjectVersion) -> BTreeSet<&Text> {
+    let is_flow = |member: &Value| member.get("kind").and_then(Value::as_str) == Some("flow");
+    let documents = version.payload.get("documents").and_then(Value::as_map).into_iter().flatten();
+    documents.filter(|(_, member)| is_flow(member)).map(|(name, _)| name).collect()
+}
+
 impl HubMark {
     pub(super) fn of(version: &SubjectVersion) -> Option<Self> {
         from_value(version.payload.get("hub")?).ok()

@@ -22,7 +22,19 @@ impl SetContent {
             if document.name.is_empty() {
                 document.name = name.clone();
             }
-            let kind = self.documents.get(name).map_or(MemberKind::Workflow, |member| member.kind);
+            let former = document.former_name().filter(|_| !self.documents.contains_key(name));
+            if let Some(former) = former.filter(|former| request.documents.contains_key(*former)) {
+                let error =
+                    Error::invalid("set.invalid", format!("the folder still has a document `{former}`"));
+                return Err(within(name, error.at("former_name").into()));
+            }
+
+            // A renamed flow takes the place of its former self, also without pruning.
+            let earlier = self.documents.get(former.unwrap_or(name));
+            let kind = earlier.map_or(MemberKind::Workflow, |member| member.kind);
+            if let Some(former) = former.filter(|_| kind == MemberKind::Flow) {
+                next.documents.remove(former);
+            }
             next.documents
                 .insert(name.clone(), SetDocument { kind, document: write(&document, Dialect::Own)? });
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kailash_core::{
-    Error, Map, Result, Text, Workflow,
+    Error, Map, Result, Text, Value, Workflow,
     format::write,
     validate::{Issue, Issues},
     workflow::{Dialect, Params},
@@ -18,7 +18,7 @@ use super::{
     ChangeAction, SetChange, SetRequest, Sets, conflict,
     content::{MemberKind, SetContent, SetDocument, SetStep},
     merge::within,
-    subject::{check_drained, stateful_node},
+    subject::stateful_node,
 };
 
 pub(super) struct SetPlan {
@@ -35,6 +35,8 @@ struct Planner<'p> {
     current: SetContent,
     next: SetContent,
     workflows: BTreeMap<Text, Workflow>,
+    /// The former names of the flows that continue under a new one.
+    renamed: Vec<Text>,
     changes: Vec<SetChange>,
 }
 
@@ -58,6 +60,7 @@ impl Sets {
             current,
             next,
             workflows: BTreeMap::new(),
+            renamed: Vec::new(),
             changes: Vec::new(),
         };
         planner.plan_members().await?;
@@ -103,9 +106,9 @@ impl Planner<'_> {
             }
         }
         let mut pruned = self.current.documents.clone();
-        pruned.retain(|name, _| !self.next.documents.contains_key(name));
+        pruned.retain(|name, _| !self.next.documents.contains_key(name) && !self.renamed.contains(name));
         for (name, member) in pruned {
-            issues.extend(self.prune_document(name, member.kind).await.err().as_ref().map(Issue::from_error));
+            self.prune_document(name, member.kind).await;
         }
         for name in self.current.schedules.keys().filter(|name| !self.next.schedules.contains_key(*name)) {
             let record = self.sets.shared.schedules.record(name).await?;
@@ -131,28 +134,31 @@ impl Planner<'_> {
         Ok(())
     }
 
-    async fn prune_document(&mut self, name: Text, kind: MemberKind) -> Result<()> {
+    async fn prune_document(&mut self, name: Text, kind: MemberKind) {
         let Sets { flows, shared, .. } = self.sets;
-        let stateful = match kind {
-            MemberKind::Workflow => None,
-            MemberKind::Flow => {
-                check_drained(flows, &name).await?;
-                flows.health(&name).ok().as_ref().and_then(stateful_node)
-            }
+        let health = match kind {
+            MemberKind::Workflow => BTreeMap::new(),
+            MemberKind::Flow => flows.health(&name).unwrap_or_default(),
             MemberKind::PlacedFlow => {
-                shared.check_drained(&name).await?;
-                shared.stateful_node(&name).await.ok().flatten()
+                shared.placement.flow(&name).await.map(|flow| flow.health).unwrap_or_default()
             }
         };
+        let stateful = stateful_node(&health);
+        let letters: u64 = health.values().map(|node| node.dead_letters).sum();
+
         let mut change = SetChange::new(ChangeAction::Remove, kind.name(), &name);
         change.details.extend(stateful.map(|node| {
             format!(
                 "it only stops, because `{node}` may hold items; `kailash flow remove {name}` deletes them"
             )
         }));
+        if letters > 0 {
+            change.details.push(format!(
+                "it only stops, and keeps its dead letters until `kailash flow remove {name}`"
+            ));
+        }
         self.changes.push(change);
         self.next.step.pruned.insert(name, kind);
-        Ok(())
     }
 
     async fn plan_document(&mut self, name: &Text, mut member: SetDocument) -> Result<(), Issues> {
@@ -165,7 +171,10 @@ impl Planner<'_> {
         self.check_free(name, member.kind)?;
 
         let document = self.next.with_vars(&member)?;
-        let own = self.current.documents.get(name).map(|own| self.current.with_vars(own)).transpose()?;
+        let former = self.former_name(name, &workflow, member.kind)?;
+        let earlier = self.current.documents.get(former.as_ref().unwrap_or(name));
+        let changes_kind = earlier.is_some_and(|earlier| earlier.kind != member.kind);
+        let own = earlier.map(|own| self.current.with_vars(own)).transpose()?;
         let mut outside = sets
             .workflows
             .newest(name)
@@ -180,31 +189,91 @@ impl Planner<'_> {
                 self.next.step.adopted_flows.insert(name.clone(), adopted);
             }
         }
-        let change = SetChange::between(member.kind.name(), name, own.as_ref(), outside.as_ref(), &document);
+
+        let mut change =
+            SetChange::between(member.kind.name(), name, own.as_ref(), outside.as_ref(), &document);
+        if changes_kind {
+            change.action = ChangeAction::Change;
+            change.details.push(format!("it becomes a {}", member.kind.name()));
+        }
         if change.action != ChangeAction::Unchanged {
             if member.kind == MemberKind::Flow {
-                check_no_parameters(name, &sets.flows.parameters(name).await?)?;
-                sets.flows.check_rollout(&workflow, Map::new()).await?;
+                check_no_parameters(name, &sets.flows.parameters(former.as_ref().unwrap_or(name)).await?)?;
+                let plan = sets.flows.check_rollout(&workflow, Map::new()).await?;
+                change.details.extend(
+                    plan.nodes.iter().filter(|_| plan.is_notable()).map(|node| format!("node {node}")),
+                );
             }
             self.next.step.changed.insert(name.clone());
         }
+        if let Some(source) =
+            self.unused_endless_source(name, &workflow).filter(|_| member.kind == MemberKind::Workflow)
+        {
+            change.details.push(format!(
+                "warning: nothing runs it, although `{source}` has no limit; list it under `flows` in kailash.yaml"
+            ));
+        }
+
+        self.renamed.extend(former);
         self.changes.push(change.kept_unless(self.request.documents.contains_key(name)));
         self.next.documents.insert(name.clone(), member);
         self.workflows.insert(name.clone(), workflow);
         Ok(())
     }
 
+    /// Returns the former name of a flow that continues under `name`, and checks that the set may have that flow.
+    fn former_name(&self, name: &Text, workflow: &Workflow, kind: MemberKind) -> Result<Option<Text>> {
+        let is_new = !self.current.documents.contains_key(name) && !self.sets.has_flow(name);
+        let Some(former) =
+            workflow.document().former_name().filter(|former| is_new && self.sets.has_flow(former))
+        else {
+            return Ok(None);
+        };
+        if kind == MemberKind::PlacedFlow {
+            let error = conflict("flow.changed", format!("the placed flow `{former}` cannot be renamed"));
+            return Err(error.with_hint("keep its name, or remove `former_name` to start without its state"));
+        }
+
+        self.check_free(former, kind)?;
+        Ok(Some(former.into()))
+    }
+
+    /// Returns a source without a limit, if `workflow` has one and nothing schedules or calls it.
+    fn unused_endless_source<'w>(&self, name: &Text, workflow: &'w Workflow) -> Option<&'w Text> {
+        let source = workflow.endless_source().filter(|_| !workflow.has_signature())?;
+        let is_scheduled =
+            self.next.schedules.values().any(|schedule| schedule.workflow.as_ref() == Some(name));
+        let is_called_in_set =
+            self.next.documents.values().any(|member| starts_runs_of(&member.document, name));
+
+        let mut stored = self
+            .sets
+            .workflows
+            .names()
+            .into_iter()
+            .filter_map(|other| self.sets.workflows.newest(&other).ok());
+        let is_called = stored.any(|other| {
+            write(other.workflow.document(), Dialect::Own)
+                .is_ok_and(|document| starts_runs_of(&document, name))
+        });
+        (!is_scheduled && !is_called_in_set && !is_called).then_some(source)
+    }
+
     fn kind_of(&self, name: &Text, workflow: &Workflow) -> Result<MemberKind> {
         let before = self.current.documents.get(name).map(|member| member.kind);
+        let is_new = before.is_none() && self.sets.workflows.newest(name).is_err();
+        let continues_flow =
+            || workflow.document().former_name().is_some_and(|former| self.sets.has_flow(former));
         let is_flow = self.request.flows.contains(name)
             || before.map_or_else(|| self.sets.has_flow(name), |kind| kind != MemberKind::Workflow)
-            || self.sets.runs.check_not_flow(workflow, &Params::default()).is_err();
+            || self.sets.runs.check_not_flow(workflow, &Params::default()).is_err()
+            || is_new && (continues_flow() || self.unused_endless_source(name, workflow).is_some());
         let kind = match (is_flow, workflow.document().place.is_some()) {
             (false, _) => MemberKind::Workflow,
             (true, false) => MemberKind::Flow,
             (true, true) => MemberKind::PlacedFlow,
         };
-        match before.filter(|before| *before != kind) {
+        match before.filter(|before| *before != kind && *before != MemberKind::Workflow) {
             None => Ok(kind),
             Some(before) => {
                 let message = format!("the {} `{name}` cannot become a {}", before.name(), kind.name());
@@ -228,9 +297,8 @@ impl Planner<'_> {
             return Err(conflict("set.taken", message)
                 .with_hint("give the document `place`, and list it under `flows`"));
         }
-        let owner = if kind == MemberKind::Flow { DocumentKind::Flow } else { DocumentKind::Workflow };
         let is_own = sets.workflows.set_of(name).is_some_and(|set| set == self.name);
-        sets.workflows.check_owner(name, is_own.then_some(owner.as_str()))
+        if is_own { Ok(()) } else { sets.workflows.check_owner(name, None) }
     }
 
     async fn plan_schedule(&mut self, name: &Text, definition: &ScheduleDefinition) -> Result<()> {
@@ -266,6 +334,22 @@ impl Planner<'_> {
         self.changes.push(change.kept_unless(self.request.schedules.contains_key(name)));
         self.next.step.former_schedules.extend(former.map(|record| (name.clone(), record)));
         Ok(())
+    }
+}
+
+/// Returns whether `document` has a `StartRun` for the workflow `name`, at any depth.
+fn starts_runs_of(document: &Value, name: &str) -> bool {
+    let text_at = |value: &Value, key| value.get(key).and_then(Value::as_str).map(str::to_owned);
+    match document {
+        Value::Map(fields) => {
+            let is_start =
+                text_at(document, "type").is_some_and(|type_name| type_name.starts_with("StartRun"));
+            let target = document.get("config").and_then(|config| text_at(config, "workflow"));
+            is_start && target.as_deref() == Some(name)
+                || fields.values().any(|value| starts_runs_of(value, name))
+        }
+        Value::List(values) => values.iter().any(|value| starts_runs_of(value, name)),
+        _ => false,
     }
 }
 

@@ -14,7 +14,7 @@ use kailash_host_runs::{flows::FlowStatus, workflows::Workflows};
 use super::{
     conflict,
     content::{PlacedDefinition, SetContent},
-    subject::{check_none_wait, stateful_node},
+    subject::stateful_node,
 };
 
 pub(super) struct SharedMembers {
@@ -97,10 +97,10 @@ impl SharedMembers {
         }
     }
 
-    /// Stops a flow. A pruned one is deleted too, unless it has state or items have arrived since it was checked.
+    /// Stops a flow. A pruned one is deleted too, unless it has state, items or dead letters.
     async fn retire(&self, name: &Text, is_pruned: bool) -> Result<()> {
         self.placement.stop(name).await?;
-        if is_pruned && self.stateful_node(name).await?.is_none() && self.check_drained(name).await.is_ok() {
+        if is_pruned && self.stateful_node(name).await?.is_none() && self.is_drained(name).await? {
             self.placement.remove(name).await?;
         }
         Ok(())
@@ -120,16 +120,14 @@ impl SharedMembers {
         Ok(stateful_node(&self.placement.flow(name).await?.health))
     }
 
-    pub(super) async fn check_drained(&self, name: &Text) -> Result<()> {
-        let placed = match self.placement.flow(name).await {
-            Err(error) if error.kind() == ErrorKind::Missing => return Ok(()),
-            placed => placed?,
-        };
+    /// Returns whether all nodes of the flow are known to have neither waiting items nor dead letters.
+    async fn is_drained(&self, name: &Text) -> Result<bool> {
+        let placed = self.placement.flow(name).await?;
         let nodes: usize = placed.parts.iter().map(|part| part.nodes.len()).sum();
         let is_known = placed.flow.nodes.len() == nodes && placed.health.len() == nodes;
         let waiting = placed.flow.nodes.iter().map(|node| node.waiting as u64);
         let letters = placed.health.values().map(|node| node.dead_letters);
-        check_none_wait(name, is_known.then(|| waiting.chain(letters).sum()))
+        Ok(is_known && waiting.chain(letters).all(|count| count == 0))
     }
 }
 

@@ -7,14 +7,13 @@ use std::{
 
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Result, Text, locks::MutexExt};
-use kailash_edge::desired::CallSample;
+use kailash_edge::desired::{CallSample, IdleNode};
 use kailash_host_fleet::rollouts::{DocumentKind, RolloutSubject, SubjectVersion};
 use kailash_host_runs::flows::{FlowStatus, Flows};
-use kailash_runtime::{NodeHealth, task};
+use kailash_runtime::NodeHealth;
 
 use super::{
-    conflict,
-    content::{MemberKind, SetContent},
+    content::{MemberKind, SetContent, flow_names},
     shared::SharedMembers,
 };
 use crate::rollout_subjects::DocumentSubjects;
@@ -31,7 +30,6 @@ pub(super) struct SetSubject {
 /// What this host has of a set.
 #[derive(Default)]
 struct LocalSet {
-    served_hash: Option<Text>,
     /// The changed documents of the version that was staged or served last.
     judged: Vec<(Text, MemberKind)>,
     judged_functions: BTreeSet<Text>,
@@ -90,14 +88,24 @@ impl SetSubject {
         Ok(())
     }
 
-    /// Releases the documents of `set` that `content` lacks. A flow with durable links only stops.
+    /// Releases the documents of `set` that `content` lacks, and its flows that are none there. A flow with durable links
+    /// only stops, and a pruned one first processes the items in them.
     async fn release_others(&self, set: &str, content: &SetContent) -> Result<()> {
         for (name, kind) in self.subjects.plain.workflows.members_of(set) {
-            if !content.documents.contains_key(&name) {
-                let is_flow = kind == DocumentKind::Flow.as_str();
-                let subject = if is_flow { &self.subjects.flow } else { &self.subjects.workflow };
-                subject.serve(&name, None).await.map_err(|error| within(&name, error))?;
+            let is_flow = kind == DocumentKind::Flow.as_str();
+            let stays = content
+                .documents
+                .get(&name)
+                .is_some_and(|member| !is_flow || member.kind == MemberKind::Flow);
+            if stays {
+                continue;
             }
+
+            if is_flow && content.step.pruned.contains_key(&name) {
+                self.flows.drain(&name).await.map_err(|error| within(&name, error))?;
+            }
+            let subject = if is_flow { &self.subjects.flow } else { &self.subjects.workflow };
+            subject.serve(&name, None).await.map_err(|error| within(&name, error))?;
         }
         Ok(())
     }
@@ -114,13 +122,6 @@ impl RolloutSubject for SetSubject {
                 None => self.subjects.plain.stage(name, &version).await.map(drop),
             };
             staged.map_err(|error| within(name, error))?;
-        }
-        // A restart or a return to this version stages it too, and must not depend on flows that it has pruned before.
-        let served = self.sets.locked().get(set).and_then(|local| local.served_hash.clone());
-        if served.is_some() && served == content.step.base {
-            for (name, _) in content.step.pruned.iter().filter(|(_, kind)| **kind == MemberKind::Flow) {
-                check_drained(&self.flows, name).await?;
-            }
         }
         for (name, version) in &content.functions {
             self.local(set, |local| local.functions.insert(name.clone()));
@@ -151,10 +152,8 @@ impl RolloutSubject for SetSubject {
         }
         self.release_other_functions(set, &content).await?;
         self.judge(set, &content);
-        let mut sets = self.sets.locked();
-        match version {
-            Some(version) => sets.entry(set.into()).or_default().served_hash = Some(version.hash.clone()),
-            None => drop(sets.remove(set)),
+        if version.is_none() {
+            self.sets.locked().remove(set);
         }
         Ok(())
     }
@@ -162,13 +161,9 @@ impl RolloutSubject for SetSubject {
     async fn complete(&self, set: &str, version: &SubjectVersion) -> Result<()> {
         let pruned = SetContent::decode(version)?.step.pruned;
         for (name, _) in self.subjects.plain.workflows.members_of(set) {
-            // A flow with state, or that has got items since it was checked, stays stopped.
+            // A flow with state, items or dead letters stays stopped.
             let is_idle = self.flows.get(&name).is_ok_and(|flow| flow.standing != FlowStatus::Running);
-            let is_pruned = pruned.contains_key(&name) && is_idle;
-            if is_pruned
-                && stateful_node(&self.flows.health(&name)?).is_none()
-                && check_drained(&self.flows, &name).await.is_ok()
-            {
+            if pruned.contains_key(&name) && is_idle && self.flows.is_empty(&name).await.unwrap_or(false) {
                 self.subjects.flow.delete_state(&name).await?;
             }
         }
@@ -200,6 +195,24 @@ impl RolloutSubject for SetSubject {
         CallSample::merge(self.judged(set).map(|(name, subject)| subject.observed(&name)).chain(functions))
     }
 
+    fn last_error(&self, set: &str) -> Option<Text> {
+        self.judged(set)
+            .find_map(|(name, subject)| Some(format!("`{name}`, {}", subject.last_error(&name)?).into()))
+    }
+
+    fn idle_node(&self, set: &str) -> Option<IdleNode> {
+        // Every member is asked, because each one follows its nodes from look to look.
+        let of_member = |(name, subject): (Text, &dyn RolloutSubject)| {
+            let node = subject.idle_node(&name)?;
+            Some(IdleNode { reason: format!("`{name}`: {}", node.reason).into(), ..node })
+        };
+        self.judged(set).filter_map(of_member).min_by_key(|node| !node.has_error)
+    }
+
+    fn adds_flow(&self, previous: Option<&SubjectVersion>, candidate: &SubjectVersion) -> bool {
+        !flow_names(candidate).is_subset(&previous.map(flow_names).unwrap_or_default())
+    }
+
     async fn hold_failed_items(&self, set: &str, holds: bool) -> Result<()> {
         let judged: Vec<Text> = self.judged(set).map(|(name, _)| name).collect();
         let members = self.subjects.plain.workflows.members_of(set).into_iter().map(|(name, _)| name);
@@ -219,34 +232,7 @@ fn within(member: &str, error: Error) -> Error {
     error.at(place)
 }
 
-/// Refuses to prune the flow `name` while it has items or dead letters on this host.
-pub(super) async fn check_drained(flows: &Flows, name: &str) -> Result<()> {
-    let Ok(flow) = flows.get(name) else { return Ok(()) };
-    let letters = flows.dead_letters(name)?;
-    let letters = task::blocking(move || letters.ids()).await?.len();
-    // A flow that has not run since the host started has not counted its links.
-    let is_known = !flow.nodes.is_empty() || flow.standing == FlowStatus::Ended;
-    let waiting: usize = flow.nodes.iter().map(|node| node.waiting).sum();
-    check_none_wait(name, is_known.then_some((waiting + letters) as u64))
-}
-
 /// Returns a node whose saved state may hold items.
 pub(super) fn stateful_node(health: &BTreeMap<Text, NodeHealth>) -> Option<Text> {
     health.iter().find(|(_, health)| health.holds_state).map(|(node, _)| node.clone())
-}
-
-/// Refuses a flow with `items`, or with an unknown number of them.
-pub(super) fn check_none_wait(name: &str, items: Option<u64>) -> Result<()> {
-    let (message, hint) = match items {
-        Some(0) => return Ok(()),
-        Some(items) => (
-            format!("the flow `{name}` has waiting items or dead letters: {items}"),
-            "let it process them, and send or remove its dead letters with `kailash dlq`".to_owned(),
-        ),
-        None => (
-            format!("the flow `{name}` does not run, and may have waiting items"),
-            format!("start it first: `kailash flow start {name}`"),
-        ),
-    };
-    Err(conflict("set.waiting", message).with_hint(hint))
 }

@@ -1,6 +1,8 @@
 //! Handlers for flows, the streaming workflows that the host or its cluster keeps running.
 
 mod dead_letters;
+mod inspection;
+mod plan;
 mod recording;
 mod response;
 mod tap;
@@ -29,8 +31,10 @@ use serde::Deserialize;
 use serde_json::json;
 
 pub use self::dead_letters::{FlowLetter, FlowLetterList};
+pub use self::inspection::{FlowKey, FlowKeyList, FlowReset};
+pub use self::plan::{FlowPlan, NodePlan};
+pub use self::response::{ConnectionResponse, FlowNote, LinkResponse, PartResponse};
 pub use self::response::{FlowHealth, FlowList, FlowOverview, FlowResponse};
-pub use self::response::{FlowNote, LinkResponse, PartResponse};
 pub use self::tap::FlowItem;
 use crate::{
     access::Visibility::ByWorkflow,
@@ -49,7 +53,15 @@ use crate::{
 pub(crate) const TOPIC: Topic = Topic {
     name: "flows",
     description: "Streaming workflows that the host keeps running.",
-    routes: &[routes, dead_letters::routes, recording::routes, tap::routes, video::routes],
+    routes: &[
+        routes,
+        dead_letters::routes,
+        inspection::routes,
+        plan::routes,
+        recording::routes,
+        tap::routes,
+        video::routes,
+    ],
 };
 
 fn routes() -> Vec<Route> {
@@ -106,15 +118,16 @@ fn routes() -> Vec<Route> {
 }
 
 const DEPLOY_DESCRIPTION: &str = "\
-A running flow is updated. If its links are unchanged, only the changed nodes restart; otherwise the whole flow does. \
-Items in durable links are preserved. The flow starts whenever the host starts.
+A running flow is changed: its nodes keep their state, and its durable links their items. If only settings change, only \
+those nodes restart. If the new version fails to start, the previous one runs again. The flow starts whenever the host \
+starts.
 
 With `place` in the request or in the document, the cluster places the nodes on its hosts, and every member serves the \
 flow. Such a flow is updated part by part, and its nodes and links cannot change.";
 
 const DEPLOY_CONFLICT: &str = "\
-The workflow cannot run as a flow with these parameters or hosts, other durable links still hold items, or a rollout \
-owns the name. A placed flow is refused without a cluster (`place.no_cluster`), if no host satisfies its rules, or if \
+The workflow cannot run as a flow with these parameters or hosts, the saved state of a node does not fit, or a \
+rollout owns the name. A placed flow is refused without a cluster (`place.no_cluster`), if no host satisfies its rules, or if \
 the name belongs to a flow of this host, and the reverse (`flow.placed`).";
 
 pub(crate) fn flow_in_path(api: Operation) -> Operation {
@@ -161,12 +174,25 @@ struct FlowReport {
     dead_letters: u64,
     links: Vec<LinkState>,
     videos: Vec<String>,
+    /// The nodes on this host whose keys can be listed.
+    stateful: Vec<Text>,
+    /// What a deployment has done with the items of links that it has closed.
+    outcome: Vec<String>,
 }
 
 impl FlowReport {
     fn new(flow: FlowState, parts: Option<Vec<PartState>>, health: BTreeMap<Text, NodeHealth>) -> Self {
         let dead_letters = health.values().map(|node| node.dead_letters).sum();
-        Self { flow, parts, health, dead_letters, links: Vec::new(), videos: Vec::new() }
+        Self {
+            flow,
+            parts,
+            health,
+            dead_letters,
+            links: Vec::new(),
+            videos: Vec::new(),
+            stateful: Vec::new(),
+            outcome: Vec::new(),
+        }
     }
 
     async fn local(host: &Host, flow: FlowState) -> Self {
@@ -182,6 +208,12 @@ impl FlowReport {
             report.dead_letters = ids.len() as u64;
         }
         report
+    }
+
+    /// Reports a flow of this host that has just been deployed.
+    async fn deployed(host: &Host, flow: FlowState) -> Self {
+        let outcome = host.flows.last_change(&flow.name).unwrap_or_default().outcome();
+        Self { outcome, ..Self::local(host, flow).await }
     }
 }
 
@@ -214,6 +246,12 @@ async fn get(
         false => FlowReport::local(host, host.flows.get(&name)?).await,
     };
     report.videos = video::names(host, &name);
+    for stats in &report.flow.nodes {
+        let control = tap::control_of(host, &name, &stats.node);
+        if control.is_ok_and(|control| control.lists_keys(&stats.node)) {
+            report.stateful.push(stats.node.clone());
+        }
+    }
     flow_response(&redact(report, &caller))
 }
 
@@ -236,7 +274,7 @@ async fn deploy(
         }
         let placement = NodePlacement { elsewhere: RemoteNodes { hosts, secret }, isolate };
         let flow = host.flows.deploy(&name, Some(version), parameters, placement).await?;
-        return flow_response(&FlowReport::local(host, flow).await);
+        return flow_response(&FlowReport::deployed(host, flow).await);
     }
     if !hosts.is_empty() || isolate.is_some() {
         let message = format!("the cluster places the flow `{name}`, so it cannot have `hosts` or `isolate`");
@@ -254,7 +292,7 @@ async fn update(State(app): State<App>, PathParams(name): PathParams<String>) ->
     host.workflows.check_owner(&name, None)?;
     flow_response(&match is_placed(host, &name) {
         true => host.placement.update(&host.workflows.newest(&name)?.workflow).await?.into(),
-        false => FlowReport::local(host, host.flows.update(&name).await?).await,
+        false => FlowReport::deployed(host, host.flows.update(&name).await?).await,
     })
 }
 
@@ -340,6 +378,9 @@ fn redact(mut report: FlowReport, caller: &Caller) -> FlowReport {
         (report.flow.results, report.flow.notes) = Default::default();
         report.flow.nodes.iter_mut().for_each(|node| node.error = None);
         report.parts.iter_mut().flatten().for_each(|part| part.error = None);
+        for connection in report.health.values_mut().filter_map(|health| health.connection.as_mut()) {
+            connection.reason = None;
+        }
     }
     report
 }

@@ -5,7 +5,7 @@ use std::{cell::Cell, collections::BTreeMap, time::Duration};
 use kailash_core::{Error, Text, exec::Timestamp, json::Lenient};
 use kailash_host_fleet::placement::PartState;
 use kailash_host_runs::flows::{FlowStatus, LinkState};
-use kailash_runtime::{NodeHealth, NodeStats};
+use kailash_runtime::{NodeHealth, NodeStats, PeerConnection};
 use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -29,7 +29,7 @@ pub enum FlowHealth {
     /// Nothing fails.
     #[default]
     Ok,
-    /// The latest attempt of a node has failed, or the whole flow has.
+    /// The latest attempt of a node has failed, it has lost its peer or makes no progress, or the whole flow has failed.
     Failing,
 }
 
@@ -83,10 +83,7 @@ pub struct FlowOverview {
 impl FlowOverview {
     pub(super) fn of(FlowReport { flow, parts, health, dead_letters, .. }: &FlowReport) -> Self {
         let failing = flow.nodes.iter().find(|node| health.get(&node.node).is_some_and(|node| !node.is_ok()));
-        let failure = failing.map(|NodeStats { node, error, .. }| match error {
-            Some(error) => format!("node `{node}` is failing: {error}"),
-            None => format!("node `{node}` is failing"),
-        });
+        let failure = failing.map(|node| describe_failure(node, &health[&node.node]));
         Self {
             name: flow.name.clone(),
             version: flow.version,
@@ -101,6 +98,21 @@ impl FlowOverview {
             hosts: parts.is_some().then(|| flow.hosts.clone()),
             parts: parts.as_ref().map(|parts| parts.iter().map(PartResponse::of).collect()),
         }
+    }
+}
+
+fn describe_failure(NodeStats { node, error, .. }: &NodeStats, health: &NodeHealth) -> String {
+    if let Some(connection) = health.connection.as_ref().filter(|connection| !connection.is_connected) {
+        let reason = connection.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+        return format!("node `{node}` is failing: not connected since {}{reason}", connection.since);
+    }
+    if let Some(stall) = health.stall.as_ref().filter(|_| !health.is_failing && !health.is_blocked) {
+        return format!("node `{node}` is failing: since {} it waits for {}", stall.since, stall.waits_for);
+    }
+
+    match error {
+        Some(error) => format!("node `{node}` is failing: {error}"),
+        None => format!("node `{node}` is failing"),
     }
 }
 
@@ -125,6 +137,12 @@ pub struct FlowResponse {
     /// The outputs on this host that `/flows/{name}/video` shows, as `NODE.OUTPUT`. Only `GET` lists them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     videos: Vec<String>,
+    /// The nodes on this host whose keys `/flows/{name}/nodes/{node}/keys` lists. Only `GET` names them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    stateful: Vec<Text>,
+    /// After a deployment: a sentence for each node that could not take the items of a link that went away.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outcome: Vec<String>,
 }
 
 impl FlowResponse {
@@ -138,6 +156,8 @@ impl FlowResponse {
             notes: flow.notes.iter().map(|note| FlowNote { at: note.at, what: note.what.clone() }).collect(),
             links: report.links.iter().map(LinkResponse::of).collect(),
             videos: report.videos.clone(),
+            stateful: report.stateful.clone(),
+            outcome: report.outcome.clone(),
         }
     }
 }
@@ -248,7 +268,17 @@ pub struct FlowNodeResponse {
     ended: bool,
     /// The last error of the node.
     pub error: Option<String>,
-    /// `failing` if its latest attempt has failed. An item that leaves by `error` is no failure.
+    /// When that error occurred.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error_at: Option<Timestamp>,
+    /// The connection of a node that has a peer, once it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connection: Option<ConnectionResponse>,
+    /// What it waits for, if it has long taken no item although some wait.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<String>,
+    /// `failing` if its latest attempt has failed, it does not reach its peer, or it makes no progress by its own fault.
+    /// An item that leaves by `error` is no failure.
     #[serde(default)]
     health: FlowHealth,
     /// The number of its dead letters.
@@ -259,11 +289,35 @@ pub struct FlowNodeResponse {
     blocked: bool,
 }
 
+/// The connection of a node to its server or machine.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "FlowConnection")]
+#[non_exhaustive]
+pub struct ConnectionResponse {
+    /// Whether the node reaches its peer.
+    pub connected: bool,
+    /// Since when that is so.
+    pub since: Timestamp,
+    /// Why it does not reach its peer.
+    pub reason: Option<String>,
+}
+
+impl From<&PeerConnection> for ConnectionResponse {
+    fn from(connection: &PeerConnection) -> Self {
+        Self {
+            connected: connection.is_connected,
+            since: connection.since,
+            reason: connection.reason.clone(),
+        }
+    }
+}
+
 impl FlowNodeResponse {
     fn of(stats: &NodeStats, health: Option<&NodeHealth>) -> Self {
         let NodeStats { node, taken, given, failed, missed, waiting, age, error, ended } = stats.clone();
         let [age_p50_ms, age_p99_ms] = age.map(|age| age.as_secs_f64() * 1e3);
         let error = error.as_ref().map(ToString::to_string);
+        let stall = health.and_then(|health| health.stall.as_ref()).filter(|stall| stall.is_lasting);
         Self {
             node,
             taken,
@@ -275,6 +329,9 @@ impl FlowNodeResponse {
             age_p99_ms,
             ended,
             error,
+            error_at: health.and_then(|health| health.error_at),
+            connection: health.and_then(|health| health.connection.as_ref()).map(ConnectionResponse::from),
+            waits_for: stall.map(|stall| stall.waits_for.clone()),
             health: FlowHealth::failing_if(health.is_some_and(|health| !health.is_ok())),
             dead_letters: health.map_or(0, |health| health.dead_letters),
             blocked: health.is_some_and(|health| health.is_blocked),

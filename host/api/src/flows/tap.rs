@@ -10,7 +10,7 @@ use futures_util::stream;
 use kailash_core::{Text, Value, exec::Timestamp};
 use kailash_host::lifecycle::Host;
 use kailash_host_base::keys::Scope::{Manage, Read};
-use kailash_runtime::TappedItem;
+use kailash_runtime::{FlowControl, TappedItem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -72,6 +72,9 @@ impl From<TappedItem> for FlowItem {
 struct TapQuery {
     /// `NODE` for all its outputs, or `NODE.OUTPUT`.
     from: String,
+    /// Whether to begin with the last few items that the node emitted before.
+    #[serde(default)]
+    recent: bool,
 }
 
 async fn tap(
@@ -80,22 +83,28 @@ async fn tap(
     PathParams(name): PathParams<String>,
     params: Result<Query<TapQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let TapQuery { from } = parse_query(params)?;
+    let TapQuery { from, recent } = parse_query(params)?;
     let (node, output) = from.split_once('.').map_or((&*from, None), |(node, output)| (node, Some(output)));
     let host = &app.0.host;
     check_may_tap(host, &caller, &name)?;
-    let control = if is_placed(host, &name) {
-        host.placement.control_of(&name, node)?
-    } else {
-        host.flows.control(&name)?
-    };
+    let control = control_of(host, &name, node)?;
+    let tap = if recent { control.tap_with_recent(node, output)? } else { control.tap(node, output)? };
+
     let permit = StreamPermit::acquire(&app, &caller)?;
-    let items = stream::unfold((control.tap(node, output)?, Duration::ZERO), async |(mut tap, pause)| {
+    let items = stream::unfold((tap, Duration::ZERO), async |(mut tap, pause)| {
         sleep(pause).await;
         let item = FlowItem::from(tap.next().await?);
         Some((SseEvent::default().event("item").json_data(item), (tap, ITEM_INTERVAL)))
     });
     Ok(event_stream(permit, items))
+}
+
+/// Returns the control of the flow `name`, or of its part that has `node`.
+pub(super) fn control_of(host: &Host, name: &str, node: &str) -> Result<FlowControl, Problem> {
+    if is_placed(host, name) {
+        return Ok(host.placement.control_of(name, node)?);
+    }
+    Ok(host.flows.control(name)?)
 }
 
 /// Checks that `caller` may see the items of the flow `name`.

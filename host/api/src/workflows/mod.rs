@@ -5,7 +5,7 @@ mod layout;
 mod response;
 mod source;
 mod trial;
-mod validate;
+pub(crate) mod validate;
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},

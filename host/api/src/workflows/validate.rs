@@ -7,8 +7,9 @@ use axum::{
 };
 use kailash_core::{
     Text,
+    expr::UNKNOWN_NAME,
     format::{Syntax, locate},
-    validate::{Issue, Issues},
+    validate::{Issue, Issues, Severity},
     workflow::Document,
 };
 use kailash_host_base::keys::Scope::Manage;
@@ -43,7 +44,8 @@ struct ValidationQuery {
     /// The name of a document without one. If a set holds it, the document gets the vars of that set.
     #[serde(default)]
     name: Text,
-    /// Whether to add what an editor needs: `lines`, `layout` and `name`.
+    /// Whether to add what an editor needs: `lines`, `layout` and `name`. An unknown name in an expression is then an
+    /// error.
     #[serde(default)]
     editor: bool,
 }
@@ -91,8 +93,15 @@ async fn validate(
         None => None,
     };
     let built = document.and_then(|document| app.0.host.workflows.build(document));
-    let valid = built.is_ok();
-    let issues = built.map_or_else(|issues| issues.0, |workflow| workflow.warnings().to_vec());
+    let mut valid = built.is_ok();
+    let mut issues = built.map_or_else(|issues| issues.0, |workflow| workflow.warnings().to_vec());
+
+    // The editor judges as `kailash validate` does. Only a run tolerates such a name, because it may never reach it.
+    for issue in issues.iter_mut().filter(|issue| editor && issue.code == UNKNOWN_NAME) {
+        issue.severity = Severity::Error;
+        valid = false;
+    }
+
     let line = |issue: &Issue| Some(locate(text, syntax, issue.place.as_deref()?)?.line);
     let lines = editor.then(|| issues.iter().take(MAX_LOCATED_ISSUES).map(line).collect());
     json_response(StatusCode::OK, &ValidationResponse { valid, issues, lines, layout, name })

@@ -19,7 +19,7 @@ use kailash_edge::{
     placement::Explanation,
 };
 use kailash_host_runs::flows::FlowStatus;
-use kailash_runtime::{FlowRuntime, task};
+use kailash_runtime::{FlowChange, FlowRuntime, task};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
@@ -66,6 +66,10 @@ impl Placement {
         }
         let has_ended =
             deployed.is_some() && placed_flow(cluster, name).await?.flow.standing == FlowStatus::Ended;
+        if let Some(current) = deployed.as_ref().filter(|_| !has_ended) {
+            self.compare(name, &current.value, &spec).await?;
+        }
+
         let ended = deployed.filter(|_| has_ended).map(|flow| flow.value.id);
         let decide = |view: &ClusterView| {
             let current = view.flows.get(name);
@@ -102,6 +106,36 @@ impl Placement {
         self.deploy(workflow, current.parameters.clone(), rules.collect()).await
     }
 
+    /// Returns what deploying `workflow` would do to each node of its placed flow. Changes nothing.
+    ///
+    /// # Errors
+    /// As [`Placement::deploy`]; kind `Missing`, code `flow.unknown`.
+    pub async fn plan(&self, workflow: &Workflow, parameters: Option<Map>) -> Result<FlowChange> {
+        let view = self.0.cluster()?.fresh_view().await?;
+        let current = &find_flow(&view, workflow.name())?.value;
+        let parameters = parameters.unwrap_or_else(|| current.parameters.clone());
+
+        let spec =
+            flow_spec(&self.0.agent()?.parts.builder, workflow, parameters, &PlaceSection::default()).await?;
+        self.compare(workflow.name(), current, &spec).await
+    }
+
+    /// Compares two versions of the placed flow `name`, so that a state that does not fit is refused before a part stops.
+    async fn compare(&self, name: &str, current: &FlowSpec, next: &FlowSpec) -> Result<FlowChange> {
+        let next = updated(current, next.clone())?;
+        let PlacedFlow { flow, health, .. } = placed_flow(self.0.cluster()?, name).await?;
+        let mut nodes = Vec::new();
+        for stats in flow.nodes {
+            if let Some(health) = health.get(&stats.node) {
+                nodes.push((stats, health.clone()));
+            }
+        }
+
+        let builder = Arc::clone(&self.0.agent()?.parts.builder);
+        let current = current.clone();
+        task::blocking(move || builder.compare(&nodes, &current, &next)).await
+    }
+
     /// Checks that [`Placement::deploy`] would accept `workflow`.
     #[doc(hidden)]
     pub async fn check_deployable(&self, workflow: &Workflow, parameters: Map) -> Result<()> {
@@ -110,7 +144,10 @@ impl Placement {
             flow_spec(&self.0.agent()?.parts.builder, workflow, parameters, &PlaceSection::default()).await?;
         let view = self.0.cluster()?.fresh_view().await?;
         let next = match view.flows.get(name) {
-            Some(current) => updated(&current.value, spec)?,
+            Some(current) => {
+                self.compare(name, &current.value, &spec).await?;
+                updated(&current.value, spec)?
+            }
             None => check_name_is_free(self.0.cluster()?, name).await.map(|()| spec)?,
         };
         place_flow(&view, name, &next)?.values().try_for_each(|decision| decision.require().map(drop))

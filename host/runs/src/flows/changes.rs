@@ -1,7 +1,9 @@
 //! The requests that change a flow: deploy, stop, restart and remove. They run one at a time.
 
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value, locks::MutexExt};
-use kailash_runtime::task;
+use kailash_core::{
+    Error, ErrorKind, Map, Result, Retry, Text, Value, Workflow, exec::Timestamp, locks::MutexExt,
+};
+use kailash_runtime::{FlowChange, task};
 
 use super::{
     FlowState, Flows, NodePlacement, STOP_TIMEOUT,
@@ -15,11 +17,12 @@ const MAX_FLOWS: usize = 1000;
 impl Flows {
     /// Deploys the newest version of workflow `name` as a flow, or version `number`.
     ///
-    /// A running flow is reloaded in place if its links are unchanged, and is restarted otherwise. Its durable links
-    /// keep their items. An ended part of a multi-host flow stays ended until it is [removed](Self::remove).
+    /// A running flow is reloaded in place if only settings change, and is restarted otherwise. Its nodes keep their
+    /// state and its links their items; see [`Flows::plan`]. If the new version fails to start, the previous one runs
+    /// again. An ended part of a multi-host flow stays ended until it is [removed](Self::remove).
     ///
     /// # Errors
-    /// Kind `Missing` for an unknown workflow; code `flow.unfit` if it cannot run as a flow; kind `Limit` for too many
+    /// Kind `Missing` for an unknown workflow; code `flow.unfit` if it cannot run as a flow or with the saved state; kind `Limit` for too many
     /// flows; code `workflow.rolled_out` if a rollout owns the name; kind `Unavailable` while the host stops; a storage
     /// failure.
     pub async fn deploy(
@@ -52,8 +55,15 @@ impl Flows {
             elsewhere.check(&nodes)?;
             let remote = elsewhere;
             let desired = DesiredState::Running;
-            let mut deployment =
-                Deployment { version: version.number, parameters, remote, isolate, desired, rollout: None };
+            let mut deployment = Deployment {
+                version: version.number,
+                parameters,
+                remote,
+                isolate,
+                desired,
+                rollout: None,
+                renaming: None,
+            };
             if let Ok(previous) = this.load_deployment(&name).await
                 && previous.desired == DesiredState::Ended
                 && previous.is_multi_host()
@@ -62,10 +72,31 @@ impl Flows {
                 // The other parts have not ended, and would receive all items again.
                 deployment.desired = DesiredState::Ended;
             }
-            this.switch(&name, deployment, version).await?;
+            this.switch(deployment, version).await?;
             this.get(&name)
         })
         .await
+    }
+
+    /// Returns what deploying `workflow` would do to each node of the flow that it continues. Changes nothing.
+    ///
+    /// Without `parameters`, those of that flow apply, as for an update.
+    ///
+    /// # Errors
+    /// Code `flow.unfit` if it cannot run as a flow, or if the saved state of a node does not fit.
+    pub async fn plan(&self, workflow: &Workflow, parameters: Option<Map>) -> Result<FlowChange> {
+        let version =
+            Version { number: 0, workflow: workflow.clone(), registered: Timestamp::from_unix_millis(0) };
+        let former = self.former_flow(&version).await?;
+        let mut deployment = match &former {
+            Some(former) => former.deployment.clone(),
+            None => Deployment::default(),
+        };
+        deployment.desired = DesiredState::Running;
+        if let Some(parameters) = parameters {
+            deployment.parameters = parameters;
+        }
+        self.plan_switch(former.as_ref(), &version, &deployment).await
     }
 
     /// Deploys the newest version of the flow `name`, with the parameters and the isolation that it has.
@@ -158,13 +189,8 @@ impl Flows {
         .await
     }
 
-    /// Replaces a flow with a new deployment. If the validation fails, the previous flow is unaffected.
-    pub(super) async fn replace(
-        &self,
-        name: Text,
-        deployment: Deployment,
-        version: Version,
-    ) -> Result<FlowState> {
+    /// Starts a flow again. If the validation fails, the running flow is unaffected.
+    async fn replace(&self, name: Text, deployment: Deployment, version: Version) -> Result<FlowState> {
         self.validate(&name, &version, &deployment)?;
         self.save_deployment(&name, &deployment).await?;
         let previous = self.0.flows.locked().get(&name).cloned();
@@ -173,7 +199,7 @@ impl Flows {
             // The previous flow may have stored its end in the meantime.
             self.save_deployment(&name, &deployment).await?;
         }
-        let flow = self.supervise(&name, &deployment, &version)?;
+        let flow = self.supervise(&name, &deployment, &version, None)?;
         flow.wait_for_start().await;
         Ok(flow.state())
     }

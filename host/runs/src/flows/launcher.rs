@@ -7,11 +7,12 @@ use std::{
 };
 
 use kailash_core::{
-    Error, ErrorKind, Map, Result, Retry, Workflow, node::BoxFuture, validate::Issues, workflow::Params,
+    Error, ErrorKind, Map, Registry, Result, Retry, Workflow, node::BoxFuture, validate::Issues,
+    workflow::Params,
 };
-use kailash_nodes_kit::policy::NodePolicy;
+use kailash_nodes_kit::{policy::NodePolicy, temporary::TemporaryFolder};
 use kailash_runtime::{
-    FlowControl, FlowRuntime, IsolatedControl, IsolatedRuntime, ItemAges, NodeHealth, NodeStats,
+    FlowChange, FlowControl, FlowRuntime, IsolatedControl, IsolatedRuntime, ItemAges, NodeHealth, NodeStats,
 };
 
 /// The settings for spawning node processes.
@@ -64,6 +65,46 @@ impl FlowLauncher {
         self.runtime.check(workflow, params)
     }
 
+    pub(super) fn runtime(&self) -> &FlowRuntime {
+        &self.runtime
+    }
+
+    /// Lets the next start take over what `flow` has in memory, if both run in this process.
+    pub(super) fn succeeding(mut self, flow: Option<&LaunchedFlow>) -> Self {
+        if let (Some(LaunchedFlow::InProcess(flow)), None) = (flow, &self.isolation) {
+            self.runtime = self.runtime.succeeding(flow);
+        }
+        self
+    }
+
+    /// Lets the stored version process the items of the links that `next` closes, or else those of all its links.
+    ///
+    /// # Errors
+    /// As [`FlowRuntime::drain_for`].
+    pub(super) async fn drain(
+        &self,
+        next: Option<&(Workflow, Params)>,
+        registry: &Registry,
+    ) -> Result<(), Issues> {
+        let Some(isolated) = self.isolated_runtime() else {
+            return match next {
+                Some((workflow, params)) => self.runtime.drain_for(workflow, params, registry).await,
+                None => self.runtime.drain_all(registry).await,
+            };
+        };
+
+        let sockets = TemporaryFolder::new_in(&std::env::temp_dir())?;
+        match next {
+            Some((workflow, params)) => isolated.drain_for(workflow, params, registry, sockets.path()).await,
+            None => isolated.drain_all(registry, sockets.path()).await,
+        }
+    }
+
+    fn isolated_runtime(&self) -> Option<IsolatedRuntime> {
+        let isolation = self.isolation.clone()?;
+        Some(IsolatedRuntime::new(self.runtime.clone(), move || isolation.build_command()))
+    }
+
     /// Starts a flow. Returns its control and a future of its results. Blocks.
     ///
     /// # Errors
@@ -73,13 +114,11 @@ impl FlowLauncher {
         workflow: &Workflow,
         params: &Params,
     ) -> Result<(LaunchedFlow, BoxFuture<'static, Result<Map>>), Issues> {
-        let Some(isolation) = &self.isolation else {
+        let Some(isolated) = self.isolated_runtime() else {
             let flow = self.runtime.start(workflow, params)?;
             return Ok((LaunchedFlow::InProcess(flow.control()), Box::pin(flow.wait())));
         };
-        let sockets = kailash_nodes_kit::temporary::TemporaryFolder::new_in(&std::env::temp_dir())?;
-        let isolation = isolation.clone();
-        let isolated = IsolatedRuntime::new(self.runtime.clone(), move || isolation.build_command());
+        let sockets = TemporaryFolder::new_in(&std::env::temp_dir())?;
         let flow = isolated.start(workflow, params, sockets.path())?;
         let control = LaunchedFlow::Isolated(flow.control());
         let completion = async move {
@@ -142,6 +181,29 @@ impl LaunchedFlow {
             Self::InProcess(flow) => flow.stop(),
             Self::Isolated(flow) => flow.stop(),
         }
+    }
+
+    /// Stops the flow for the version that `change` describes.
+    pub(super) fn stop_for(&self, change: &FlowChange) {
+        match self {
+            Self::InProcess(flow) => flow.stop_for(change),
+            Self::Isolated(flow) => flow.stop(),
+        }
+    }
+
+    /// Returns what the start has changed in the stored flow.
+    pub(super) fn change(&self) -> &FlowChange {
+        match self {
+            Self::InProcess(flow) => flow.change(),
+            Self::Isolated(flow) => flow.change(),
+        }
+    }
+
+    /// Returns whether all nodes are ready for items, or one keeps trying after an error, such as a setup step.
+    pub(super) fn has_started(&self) -> bool {
+        let health = self.health();
+        health.iter().all(|node| !node.is_starting)
+            || health.iter().any(|node| node.is_failing && !node.is_starting)
     }
 
     /// Cancels all work in flight.

@@ -23,6 +23,7 @@ mod state;
 mod stats;
 mod store;
 mod supervisor;
+mod switch;
 
 use std::{
     collections::BTreeMap,
@@ -36,7 +37,7 @@ use kailash_host_base::{
     config::{Config, DistributedSection},
     unusable_files::UnusableFiles,
 };
-use kailash_runtime::{DeadLetters, FlowControl, NodeHealth, task};
+use kailash_runtime::{DeadLetters, FlowChange, FlowControl, NodeHealth, task};
 
 pub(crate) use self::stats::{MAX_NODES, WeakFlows};
 use self::{
@@ -47,10 +48,10 @@ use self::{
 pub use self::{
     peers::{PROTOCOL, RemoteNodes, SECRET_HEADER},
     prepare::invalid_flow,
-    rollout::{FlowCounts, SavedState},
+    rollout::{FlowCounts, NodeIntake, SavedState},
     sampler::FlowSampler,
     state::{FlowLogEntry, FlowState, FlowStatus, LinkCarrier, LinkState},
-    stats::{FlowStats, accumulate, forget_past_blocks},
+    stats::{FlowStats, accumulate, unwell_nodes},
     store::Isolate,
 };
 use crate::workflows::{DeployedVersion, Version, Workflows};
@@ -118,10 +119,10 @@ impl Flows {
     /// Loads the flows of a host, and starts those that should run. Blocks.
     pub(crate) fn start_stored(&self, unusable: &UnusableFiles) {
         for (name, mut deployment) in self.0.store.load_all(unusable) {
-            let version = self.version(&name, Some(deployment.version));
+            let version = self.0.workflows.deployed(&name, deployment.version);
             let started = version.and_then(|version| {
                 self.stop_if_restored(&name, &mut deployment, &version.workflow)?;
-                self.supervise(&name, &deployment, &version)
+                self.supervise(&name, &deployment, &version, None)
             });
             if let Err(error) = started {
                 unusable.report(&self.0.store.file(&name), "the flow cannot start", error.clone());
@@ -169,6 +170,14 @@ impl Flows {
     /// As [`Flows::get`].
     pub fn health(&self, name: &str) -> Result<BTreeMap<Text, NodeHealth>> {
         Ok(self.find(name)?.health())
+    }
+
+    /// Returns what the last start of flow `name` has changed in its nodes and links.
+    ///
+    /// # Errors
+    /// As [`Flows::get`].
+    pub fn last_change(&self, name: &str) -> Result<FlowChange> {
+        Ok(self.find(name)?.launched().map(|flow| flow.change().clone()).unwrap_or_default())
     }
 
     /// Returns the links of flow `name` that end on this host. A flow that runs on one host has none.

@@ -8,7 +8,7 @@ use kailash_runtime::FlowRuntime;
 
 use super::{
     Flows,
-    launcher::FlowLauncher,
+    launcher::{FlowLauncher, LaunchedFlow},
     peers::HostPeers,
     store::{Deployment, DesiredState, Isolate},
     supervisor::{FlowDefinition, SupervisedFlow},
@@ -19,7 +19,7 @@ use crate::workflows::Version;
 type LauncherWithPeers = (FlowLauncher, Option<Arc<HostPeers>>);
 
 impl Flows {
-    /// Validates a deployment without starting it, and returns its launcher.
+    /// Validates a deployment without starting it, and returns its launcher for the folder of the flow `name`.
     pub(super) fn validate(
         &self,
         name: &str,
@@ -30,18 +30,6 @@ impl Flows {
         let checked = launcher.check(&version.workflow, &params_of(version, deployment)?);
         checked.map_err(|issues| invalid_flow(&issues.into()))?;
         Ok((launcher, peers))
-    }
-
-    /// Returns whether the ledgers of flow `name` belong to other durable links than those of `version`.
-    pub(super) fn has_other_links(
-        &self,
-        name: &str,
-        version: &Version,
-        deployment: &Deployment,
-    ) -> Result<bool> {
-        let (launcher, _) = self.build_launcher(name, version, deployment)?;
-        let checked = launcher.check(&version.workflow, &params_of(version, deployment)?);
-        Ok(checked.is_err_and(|issues| issues.errors().any(|issue| issue.code == "flow.changed")))
     }
 
     /// Compiles the WebAssembly modules of a flow, and fails if the compiler refuses one. Its node would wait for it
@@ -56,22 +44,26 @@ impl Flows {
         failures.find(is_refusal).map_or(Ok(()), Err)
     }
 
-    /// Puts a flow under supervision.
+    /// Puts a flow under supervision. Its first start takes over what `predecessor` has in memory.
     pub(super) fn supervise(
         &self,
         name: &Text,
         deployment: &Deployment,
         version: &Version,
+        predecessor: Option<&LaunchedFlow>,
     ) -> Result<Arc<SupervisedFlow>> {
-        let launcher = self.build_launcher(name, version, deployment)?;
+        let (launcher, peers) = self.build_launcher(name, version, deployment)?;
         let definition = definition_of(version, deployment.clone())?;
-        let flow = SupervisedFlow::spawn(name.clone(), launcher, definition, Arc::clone(&self.0.store));
+        let registry = self.0.workflows.registry().clone();
+        let launcher = (launcher.succeeding(predecessor), peers);
+        let flow =
+            SupervisedFlow::spawn(name.clone(), launcher, definition, Arc::clone(&self.0.store), registry);
         self.0.flows.locked().insert(name.clone(), Arc::clone(&flow));
         Ok(flow)
     }
 
     /// Builds the launcher of a flow, and the connector to its other hosts if it has remote nodes.
-    fn build_launcher(
+    pub(super) fn build_launcher(
         &self,
         name: &str,
         version: &Version,
@@ -122,7 +114,7 @@ pub(super) fn definition_of(version: &Version, deployment: Deployment) -> Result
     Ok(FlowDefinition { deployment, workflow: Some((version.workflow.clone(), params)) })
 }
 
-fn params_of(version: &Version, deployment: &Deployment) -> Result<Params> {
+pub(super) fn params_of(version: &Version, deployment: &Deployment) -> Result<Params> {
     let params = caller_params::params(&version.workflow, deployment.parameters.clone(), InputRights::All);
     params.map_err(|issues| invalid_flow(&issues.into()))
 }

@@ -2,11 +2,11 @@
 
 use kailash_core::{Error, Map, Result, Text, Workflow, exec::Timestamp, locks::MutexExt};
 use kailash_host_base::files::private_folder;
-use kailash_runtime::{ItemAges, ItemHold};
+use kailash_runtime::{FlowChange, FlowRuntime, ItemAges, ItemHold, NodeHealth, task};
 
 use super::{
     FlowStatus, Flows, RemoteNodes, STOP_TIMEOUT,
-    prepare::{definition_of, invalid_flow},
+    prepare::invalid_flow,
     store::{Deployment, DesiredState, RolloutOrigin},
     supervisor::SupervisedFlow,
 };
@@ -30,11 +30,19 @@ pub struct FlowCounts {
     pub failures: u64,
     /// The input of each node, in workflow order.
     pub nodes: Vec<NodeIntake>,
+    /// Whether the flow runs.
+    pub is_running: bool,
 }
 
 /// The items that a node has received, and those that are queued for it.
 #[derive(Clone, Debug, Default)]
 pub struct NodeIntake {
+    /// The id of the node.
+    pub node: Text,
+    /// Its health.
+    pub health: NodeHealth,
+    /// Its last error.
+    pub error: Option<Error>,
     /// The number of items that the node has received.
     pub received: u64,
     /// The number of items that wait for it.
@@ -44,27 +52,37 @@ pub struct NodeIntake {
 }
 
 impl FlowCounts {
-    fn of(flow: &SupervisedFlow) -> Self {
+    pub(super) fn of(flow: &SupervisedFlow) -> Self {
         let stats = flow.stats();
         let is_failed = flow.state().standing == FlowStatus::Failed;
         let failed_items: u64 = stats.nodes.iter().map(|node| node.failed).sum();
-        let nodes = stats.nodes.iter().zip(flow.ages());
-        let nodes =
-            nodes.map(|(node, ages)| NodeIntake { received: node.taken, queued: node.waiting as u64, ages });
+        let mut health = flow.health();
+        let nodes = stats.nodes.iter().zip(flow.ages()).map(|(node, ages)| NodeIntake {
+            node: node.node.clone(),
+            health: health.remove(&node.node).unwrap_or_default(),
+            error: node.error.clone(),
+            received: node.taken,
+            queued: node.waiting as u64,
+            ages,
+        });
         Self {
             items: stats.nodes.iter().map(|node| node.taken.max(node.given)).max().unwrap_or(0),
             failures: failed_items + u64::from(stats.restarts) + u64::from(is_failed),
             nodes: nodes.collect(),
+            is_running: stats.is_running,
         }
     }
 }
 
 impl Flows {
-    /// Checks that `workflow` can run as a flow, in place of the flow of its name.
+    /// Checks that `workflow` can run in place of the flow that it continues, and returns what it would do to that one.
     #[doc(hidden)]
-    pub async fn check_rollout(&self, workflow: &Workflow, parameters: Map) -> Result<()> {
+    pub async fn check_rollout(&self, workflow: &Workflow, parameters: Map) -> Result<FlowChange> {
         let name = workflow.name();
-        let current = self.current_deployment(name).await?;
+        let registered = Timestamp::from_unix_millis(0);
+        let version = Version { number: 0, workflow: workflow.clone(), registered };
+        let former = self.former_flow(&version).await?;
+        let current = former.as_ref().map(|former| former.deployment.clone());
         if workflow.document().place.is_some() || current.as_ref().is_some_and(Deployment::is_multi_host) {
             let message =
                 format!("the flow `{name}` spans several hosts, and a rollout runs a whole flow on each");
@@ -73,14 +91,11 @@ impl Flows {
             return Err(invalid_flow(&error));
         }
         self.check_capacity(name)?;
-        let registered = Timestamp::from_unix_millis(0);
-        let version = Version { number: 0, workflow: workflow.clone(), registered };
+
         let deployment = successor(current, 0, parameters);
-        if self.has_other_links(name, &version, &deployment)? {
-            return Err(other_links());
-        }
-        self.validate(name, &version, &deployment)?;
-        self.compile_modules(&version, &deployment).await
+        let change = self.plan_switch(former.as_ref(), &version, &deployment).await?;
+        self.compile_modules(&version, &deployment).await?;
+        Ok(change)
     }
 
     /// Returns the parameters with which the flow `name` was deployed; none if there is no such flow.
@@ -101,9 +116,15 @@ impl Flows {
                 .as_ref()
                 .is_none_or(|current| current.version != version.number || current.is_unassigned())
             {
-                counts =
-                    Some(this.switch(&name, successor(current, version.number, parameters), version).await?);
+                let former = this.former_flow(&version).await?.map(|former| former.deployment);
+                let mut deployment = successor(current, version.number, parameters);
+                deployment.isolate = former.and_then(|former| former.isolate);
+                counts = Some(this.switch(deployment, version).await?);
+                if let Some(failure) = this.find(&name)?.start_failure() {
+                    return Err(invalid_flow(&failure));
+                }
             }
+
             let state = this.get(&name)?;
             let has_never_run = state.standing == FlowStatus::Failed && state.nodes.is_empty();
             match state.notes.last().filter(|_| has_never_run) {
@@ -129,20 +150,22 @@ impl Flows {
                 .and_then(|replaced| Some((this.version(&name, Some(replaced.version)).ok()?, *replaced)));
             let stored = name.clone();
             if let Some((version, replaced)) = replaced {
-                if this.has_other_links(&name, &version, &replaced)? {
-                    if state == SavedState::Keep {
-                        return Err(other_links());
-                    }
+                let former = this.former_flow(&version).await?;
+                if state == SavedState::Delete
+                    && this.plan_switch(former.as_ref(), &version, &replaced).await.is_err()
+                {
                     this.find(&name)?.stop(STOP_TIMEOUT).await;
                     this.blocking(move |store| store.remove_links(&stored)).await?;
                 }
-                return this.switch(&name, replaced, version).await.map(|_| true);
+                return this.switch(replaced, version).await.map(|_| true);
             }
             this.find(&name)?.stop(STOP_TIMEOUT).await;
             if state == SavedState::Keep && this.blocking(move |store| store.has_ledgers(&stored)).await? {
                 current.desired = DesiredState::Stopped;
                 current.rollout = Some(RolloutOrigin { replaced: None, is_unassigned: true });
-                return this.save_deployment(&name, &current).await.map(|()| false);
+                this.save_deployment(&name, &current).await?;
+                this.find(&name)?.set_deployment(current);
+                return Ok(false);
             }
             this.0.flows.locked().remove(&name);
             this.blocking(move |store| store.remove(&name)).await.map(|()| true)
@@ -178,39 +201,37 @@ impl Flows {
         nodes.iter().find_map(|node| Some(ItemHold::cause(node)?.clone().at(format!("node `{}`", node.node))))
     }
 
-    /// Reloads a running flow with `deployment` if its links are unchanged, and replaces it otherwise. Returns the
-    /// counts from which it continues.
-    pub(super) async fn switch(
-        &self,
-        name: &Text,
-        deployment: Deployment,
-        version: Version,
-    ) -> Result<FlowCounts> {
-        let previous = self.0.flows.locked().get(name).cloned();
-        // Only a restart delivers a held item again.
-        let may_reload = deployment.desired == DesiredState::Running && self.held_failure(name).is_none();
-        if let Some(flow) = previous.filter(|_| may_reload) {
-            let (launcher, _) = self.validate(name, &version, &deployment)?;
-            // Save first: after the reload, the flow may end and store that at any time.
-            self.save_deployment(name, &deployment).await?;
-            if flow.reload(&launcher, definition_of(&version, deployment.clone())?).await {
-                return Ok(FlowCounts::of(&flow));
+    /// Stops the sources of the running flow `name`, and lets it process the items in its links.
+    #[doc(hidden)]
+    pub async fn drain(&self, name: &str) -> Result<()> {
+        self.change(name, move |this, name| async move {
+            let Some(deployment) = this.current_deployment(&name).await? else { return Ok(()) };
+            let flow = this.find(&name)?;
+            let returns_to_own = deployment.rollout.as_ref().is_some_and(|origin| origin.replaced.is_some());
+            if flow.launched_if_running().is_none() || returns_to_own {
+                return Ok(());
             }
-        }
-        self.replace(name.clone(), deployment, version).await.map(|_| FlowCounts::default())
+
+            flow.stop(STOP_TIMEOUT).await;
+            let version = this.version(&name, Some(deployment.version))?;
+            let (launcher, _) = this.build_launcher(&name, &version, &deployment)?;
+            Ok(launcher.drain(None, this.0.workflows.registry()).await?)
+        })
+        .await
+    }
+
+    /// Returns whether the stopped flow `name` has no waiting item, no dead letter, and no state that comes from items.
+    #[doc(hidden)]
+    pub async fn is_empty(&self, name: &str) -> Result<bool> {
+        let letters = self.dead_letters(name)?;
+        let runtime = FlowRuntime::new(self.0.services.clone()).in_folder(self.0.store.links(name));
+        task::blocking(move || Ok(letters.ids()?.is_empty() && runtime.is_stored_flow_empty()?)).await
     }
 
     async fn current_deployment(&self, name: &Text) -> Result<Option<Deployment>> {
         let exists = self.0.flows.locked().contains_key(name);
         if exists { self.load_deployment(name).await.map(Some) } else { Ok(None) }
     }
-}
-
-fn other_links() -> Error {
-    let error = Error::invalid("flow.unfit", "the flow has other durable links, which may hold items");
-    invalid_flow(&error.with_hint(
-        "keep these links, or give the new version another name and remove this flow once it is empty",
-    ))
 }
 
 /// Returns the deployment with which a rollout replaces `current`. Its nodes stay isolated as they were.
@@ -223,5 +244,5 @@ fn successor(current: Option<Deployment>, version: u32, parameters: Map) -> Depl
     let origin = RolloutOrigin { replaced, is_unassigned: false };
     let remote = RemoteNodes::default();
     let desired = DesiredState::Running;
-    Deployment { version, parameters, remote, isolate, desired, rollout: Some(origin) }
+    Deployment { version, parameters, remote, isolate, desired, rollout: Some(origin), renaming: None }
 }

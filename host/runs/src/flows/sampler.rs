@@ -3,8 +3,8 @@
 //! The error rate uses additive smoothing, with a prior of [`PRIOR_ITEMS`] items at the last reported rate. A single
 //! failure therefore raises no alert, but a few consecutive failures do, even if items are rare.
 //!
-//! An idle node is not reported. A node that receives none of its waiting items is. One that waits for room for a
-//! dead letter has the error rate 1.
+//! An idle node is not reported. A node that receives none of its waiting items is. One that has lost its peer,
+//! has stalled, or waits for room for a dead letter has the error rate 1, and is reported once more when that is over.
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +16,7 @@ use kailash_edge::monitor::{LOCAL, Measurement, MetricType, Monitoring};
 
 use super::{
     Flows,
-    stats::{FlowStats, MAX_NODES, is_blocked},
+    stats::{FlowStats, MAX_NODES},
 };
 
 /// The weight of the previous error rate, in items. One failure in this many is below the lowest threshold of
@@ -30,6 +30,7 @@ struct NodeSample {
     failed: u64,
     /// The last reported error rate.
     error_rate: f64,
+    is_unwell: bool,
 }
 
 /// Samples the flows of a host periodically.
@@ -62,15 +63,16 @@ impl FlowSampler {
                 last = NodeSample::default();
             }
             let received = (node.taken - last.received) as f64;
-            if received > 0.0 || is_blocked(node) || (flow.is_running && node.waiting > 0) {
+            let is_unwell = flow.unwell.contains(&node.node);
+            if received > 0.0 || is_unwell || last.is_unwell || (flow.is_running && node.waiting > 0) {
                 let failed = (node.failed - last.failed) as f64;
                 // Some failed items may have been received before the last sample.
                 let error_rate =
                     ((last.error_rate * PRIOR_ITEMS + failed) / (PRIOR_ITEMS + received)).min(1.0);
-                last = NodeSample { received: node.taken, failed: node.failed, error_rate };
+                last = NodeSample { received: node.taken, failed: node.failed, error_rate, is_unwell };
                 let values = [
                     (MetricType::Throughput.name(), received / elapsed.as_secs_f64()),
-                    (MetricType::ErrorRate.name(), if is_blocked(node) { 1.0 } else { error_rate }),
+                    (MetricType::ErrorRate.name(), if is_unwell { 1.0 } else { error_rate }),
                     ("flow_waiting", node.waiting as f64),
                 ];
                 record_node(
@@ -108,11 +110,12 @@ mod tests {
 
     use super::*;
 
-    struct SamplerHarness(FlowSampler, Monitoring);
+    /// The last field holds the nodes that count as unwell.
+    struct SamplerHarness(FlowSampler, Monitoring, Vec<Text>);
 
     impl SamplerHarness {
         fn new() -> Self {
-            Self(FlowSampler::start(), Monitoring::temporary(MonitorSettings::default(), None))
+            Self(FlowSampler::start(), Monitoring::temporary(MonitorSettings::default(), None), Vec::new())
         }
 
         /// Samples 10 s later. Returns the latest throughput and the highest alert severity.
@@ -137,11 +140,9 @@ mod tests {
                 error: None,
                 ended: false,
             };
-            self.sample_node(node)
-        }
-
-        fn sample_node(&mut self, node: NodeStats) -> (Option<f64>, Option<Severity>) {
-            let flow = FlowStats { name: "line".into(), is_running: true, restarts: 0, nodes: vec![node] };
+            let unwell = self.2.iter().cloned().collect();
+            let flow =
+                FlowStats { name: "line".into(), is_running: true, restarts: 0, nodes: vec![node], unwell };
             self.0.record(&[flow], Duration::from_secs(10), &self.1);
             let series = Selector { metric: Some("throughput"), ..Selector::default() };
             let response = self.1.query(&Query { series, from: 0, to: i64::MAX, step: None, limit: 100 });
@@ -163,19 +164,13 @@ mod tests {
     }
 
     #[test]
-    fn node_whose_dead_letters_are_full_raises_an_alert() {
-        let node = NodeStats {
-            node: "scale".into(),
-            taken: 0,
-            given: 0,
-            failed: 0,
-            missed: 0,
-            waiting: 0,
-            age: [Duration::ZERO; 2],
-            error: Some(kailash_core::Error::invalid("flow.dead_letters", "full")),
-            ended: false,
-        };
-        assert_eq!(SamplerHarness::new().sample_node(node).1, Some(Severity::Critical));
+    fn node_that_can_do_no_work_has_an_alert_until_it_recovers_although_no_item_passes() {
+        let mut harness = SamplerHarness::new();
+        harness.2.push("scale".into());
+        assert_eq!(harness.sample(0, 0).1, Some(Severity::Critical));
+
+        harness.2.clear();
+        assert_eq!(harness.sample(0, 0).1, None);
     }
 
     #[test]

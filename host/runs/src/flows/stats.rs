@@ -1,7 +1,7 @@
 //! Accumulates flow statistics across restarts, and gives the metrics and the monitor a weak handle to them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak},
 };
 
@@ -24,6 +24,8 @@ pub struct FlowStats {
     pub restarts: u32,
     /// The statistics of its nodes, accumulated across restarts.
     pub nodes: Vec<NodeStats>,
+    /// The nodes that can do no work now; see [`unwell_nodes`].
+    pub unwell: BTreeSet<Text>,
 }
 
 /// Adds the `previous` counters to `nodes`. Each start counts from 0, and exported counters must never decrease.
@@ -38,19 +40,12 @@ pub fn accumulate(mut nodes: Vec<NodeStats>, previous: &[NodeStats]) -> Vec<Node
     nodes
 }
 
-/// Returns whether a node of [`FlowStats`] waits for room for a dead letter.
-pub(super) fn is_blocked(node: &NodeStats) -> bool {
-    node.error.as_ref().is_some_and(|error| error.code() == "flow.dead_letters")
-}
-
-/// Removes the error of each node that no longer waits for room for a dead letter, so that its alert ends.
+/// Returns the nodes that have lost their peer, have stalled, or wait for room for a dead letter.
 #[doc(hidden)]
-pub fn forget_past_blocks(nodes: &mut [NodeStats], health: &BTreeMap<Text, NodeHealth>) {
-    for node in nodes {
-        if is_blocked(node) && !health.get(&node.node).is_some_and(|health| health.is_blocked) {
-            node.error = None;
-        }
-    }
+pub fn unwell_nodes(health: &BTreeMap<Text, NodeHealth>) -> impl Iterator<Item = Text> {
+    let is_unwell =
+        |health: &NodeHealth| health.is_blocked || health.is_disconnected() || health.is_stalled();
+    health.iter().filter(move |(_, health)| is_unwell(health)).map(|(node, _)| node.clone())
 }
 
 impl Flows {

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, Map, Result, Text, log::RESTORED_MARK};
+use kailash_core::{Error, Map, Result, Text, folders::rename_durably, log::RESTORED_MARK};
 use kailash_host_base::{
     files::{private_folder, write_atomically},
     unusable_files::UnusableFiles,
@@ -18,10 +18,11 @@ use super::peers::RemoteNodes;
 const DEAD_LETTERS: &str = "dead-letters";
 
 /// The state to which the host restores a flow at startup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum DesiredState {
     /// The flow should run.
+    #[default]
     Running,
     /// The flow was stopped on request.
     Stopped,
@@ -38,7 +39,7 @@ pub enum Isolate {
 }
 
 /// The stored deployment of a flow.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Deployment {
     /// The version of its workflow.
     pub(super) version: u32,
@@ -56,6 +57,16 @@ pub(super) struct Deployment {
     /// Set if a rollout has deployed the flow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rollout: Option<RolloutOrigin>,
+    /// Set if the flow has taken over the folder of one with another name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) renaming: Option<Renaming>,
+}
+
+/// The last change of a flow's name. It is stored before the folder is renamed, which a start then completes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Renaming {
+    pub(super) from: Text,
+    pub(super) to: Text,
 }
 
 /// What a host ran before a rollout took over a flow.
@@ -100,7 +111,16 @@ impl FlowStore {
 
     /// Loads every readable deployment, and deletes the leftover links of ended single-host flows.
     pub(super) fn load_all(&self, unusable: &UnusableFiles) -> Vec<(Text, Deployment)> {
-        let deployments = self.read_all(unusable);
+        let mut deployments = self.read_all(unusable);
+        deployments.retain_mut(|(name, deployment)| {
+            let Some(renaming) = deployment.renaming.as_ref().filter(|renaming| renaming.from == *name)
+            else {
+                return true;
+            };
+            let renamed = self.rename(renaming).inspect(|()| *name = renaming.to.clone());
+            renamed.map_err(|error| unusable.report(&self.file(name), "the flow is skipped", error)).is_ok()
+        });
+
         for (name, _) in deployments.iter().filter(|(_, deployment)| {
             deployment.desired == DesiredState::Ended && !deployment.is_multi_host()
         }) {
@@ -148,6 +168,23 @@ impl FlowStore {
         private_folder(&folder)?;
         let text = serde_json::to_vec(deployment).map_err(|error| Error::internal(error.to_string()))?;
         write_atomically(&self.file(name), &text)
+    }
+
+    /// Stores `deployment` as the successor of the flow `former`, whose folder it takes over. After a crash, exactly one
+    /// of both exists.
+    pub(super) fn save_over(&self, former: &Text, name: &Text, deployment: &mut Deployment) -> Result<()> {
+        if former == name {
+            return self.save(name, deployment);
+        }
+
+        let renaming = Renaming { from: former.clone(), to: name.clone() };
+        deployment.renaming = Some(renaming.clone());
+        self.save(former, deployment)?;
+        self.rename(&renaming)
+    }
+
+    fn rename(&self, Renaming { from, to }: &Renaming) -> Result<()> {
+        rename_durably(&self.0.join(from.as_str()), &self.0.join(to.as_str()))
     }
 
     /// Stores that a flow has ended, and deletes its durable links unless other hosts may still need them.

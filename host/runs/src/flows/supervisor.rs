@@ -2,19 +2,20 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    convert::Infallible,
     sync::{Arc, Mutex},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use kailash_core::{
-    Error, ErrorKind, Map, Result, Text, Workflow,
+    Error, ErrorKind, Map, Registry, Result, Text, Workflow,
     exec::{Clock, SystemClock, Timestamp},
     locks::MutexExt,
     validate::Issue,
     workflow::{ConnectionField, Edge, Params},
 };
 use kailash_host_base::supervisor::RestartBackoff;
-use kailash_runtime::{FlowControl, ItemAges, NodeHealth, NodeStats, task};
+use kailash_runtime::{FlowChange, FlowControl, HealthLog, ItemAges, NodeHealth, NodeStats, task};
 use tokio::{sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -22,12 +23,19 @@ use super::{
     launcher::{FlowLauncher, LaunchedFlow},
     peers::HostPeers,
     state::{FlowLogEntry, FlowState, FlowStatus, LinkCarrier, LinkState},
-    stats::{FlowStats, accumulate, forget_past_blocks},
+    stats::{FlowStats, accumulate, unwell_nodes},
     store::{Deployment, DesiredState, FlowStore},
 };
 
 /// The maximum number of log entries per flow.
 const MAX_LOG_ENTRIES: usize = 100;
+
+/// How often the log of a flow looks at the health of its nodes.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How long a change waits for nodes that are slow to start, such as one that loads a model, and how often it looks.
+const START_TIMEOUT: Duration = Duration::from_secs(15);
+const START_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A flow and the state of its supervisor task.
 pub(super) struct SupervisedFlow {
@@ -69,6 +77,8 @@ struct FlowProgress {
     /// The node counters accumulated before the last restart.
     previous_stats: Vec<NodeStats>,
     log: VecDeque<FlowLogEntry>,
+    /// The error that has failed the flow before all its nodes were ready, until they have been ready once.
+    start_failure: Option<Error>,
 }
 
 impl FlowProgress {
@@ -93,6 +103,9 @@ impl FlowProgress {
     fn record_start(&mut self, control: LaunchedFlow, serving: JoinSet<()>) {
         self.serving = serving;
         self.previous_stats = accumulate(self.nodes(), &self.previous_stats);
+        for sentence in control.change().outcome() {
+            self.append_log(sentence);
+        }
         self.control = Some(control);
     }
 }
@@ -122,6 +135,7 @@ impl SupervisedFlow {
             serving,
             previous_stats,
             log,
+            start_failure: None,
         });
         let stop = CancellationToken::new();
         let phase = watch::Sender::new(phase);
@@ -134,6 +148,7 @@ impl SupervisedFlow {
         (launcher, peers): (FlowLauncher, Option<Arc<HostPeers>>),
         definition: FlowDefinition,
         store: Arc<FlowStore>,
+        registry: Registry,
     ) -> Arc<Self> {
         let (status, phase) = match definition.deployment.desired {
             DesiredState::Running => (FlowStatus::Running, SupervisorPhase::Starting),
@@ -148,7 +163,7 @@ impl SupervisedFlow {
         if phase == SupervisorPhase::Starting {
             let flow = Arc::clone(&this);
             task::spawn(async move {
-                flow.supervise(&launcher, flow.peers.as_deref()).await;
+                flow.supervise(&launcher, &registry).await;
                 if flow.progress.locked().status == FlowStatus::Ended {
                     let name = flow.name.clone();
                     let deployment = flow.definition().deployment.clone();
@@ -196,15 +211,20 @@ impl SupervisedFlow {
         if is_reloaded {
             let version = definition.deployment.version;
             *self.definition.locked() = Arc::new(definition);
-            self.progress.locked().append_log(format!("reloaded as version {version}"));
+            let mut progress = self.progress.locked();
+            progress.append_log(format!("reloaded as version {version}"));
+            // The failure of an earlier start says nothing about this version.
+            if progress.status == FlowStatus::Running {
+                progress.start_failure = None;
+            }
         }
         is_reloaded
     }
 
-    async fn supervise(&self, launcher: &FlowLauncher, peers: Option<&HostPeers>) {
+    async fn supervise(&self, launcher: &FlowLauncher, registry: &Registry) {
         let mut backoff = RestartBackoff::start();
         loop {
-            let result = self.run(launcher, peers).await;
+            let result = self.run(launcher, registry).await;
             let FlowFailure { error, is_transient } = match result {
                 Ok((results, true)) => {
                     let definition = self.definition();
@@ -219,7 +239,7 @@ impl SupervisedFlow {
                 Err(_) if self.stop.is_cancelled() => return self.set_status(FlowStatus::Stopped, ""),
                 Err(failure) => failure,
             };
-            self.set_status(FlowStatus::Failed, &error.to_string());
+            self.record_failure(&error);
             if !is_transient {
                 return;
             }
@@ -231,14 +251,30 @@ impl SupervisedFlow {
         }
     }
 
+    fn record_failure(&self, error: &Error) {
+        let mut progress = self.progress.locked();
+        let has_started = progress.status == FlowStatus::Running
+            && progress
+                .control
+                .as_ref()
+                .is_some_and(|flow| flow.health().iter().all(|node| !node.is_starting));
+        progress.start_failure = if has_started { None } else { Some(error.clone()) };
+        drop(progress);
+        self.set_status(FlowStatus::Failed, &error.to_string());
+    }
+
     /// Runs the flow once. Returns its results, and whether it ran to its end.
-    async fn run(
-        &self,
-        launcher: &FlowLauncher,
-        peers: Option<&HostPeers>,
-    ) -> Result<(Map, bool), FlowFailure> {
-        let launcher = launcher.clone();
+    async fn run(&self, launcher: &FlowLauncher, registry: &Registry) -> Result<(Map, bool), FlowFailure> {
         let definition = self.definition();
+        if let Some(next) = &definition.workflow {
+            tokio::select! {
+                // The start meets the same error, and reports it.
+                drained = launcher.drain(Some(next), registry) => drop(drained),
+                () = self.stop.cancelled() => return Ok((Map::new(), false)),
+            }
+        }
+
+        let launcher = launcher.clone();
         // Starting reads the durable links from disk.
         let started = task::spawn_blocking(move || match &definition.workflow {
             Some((workflow, params)) => launcher.start(workflow, params),
@@ -254,7 +290,7 @@ impl SupervisedFlow {
             let is_transient = !issues.errors().any(is_permanent);
             FlowFailure { is_transient, error: issues.into() }
         })?;
-        let serving = match (&control, peers) {
+        let serving = match (&control, &self.peers) {
             (LaunchedFlow::InProcess(control), Some(peers)) => peers.serve(control),
             _ => JoinSet::new(),
         };
@@ -262,6 +298,7 @@ impl SupervisedFlow {
         self.set_status(FlowStatus::Running, "");
         let result = tokio::select! {
             result = &mut completion => result,
+            never = self.log_health(&control) => match never {},
             () = self.stop.cancelled() => {
                 control.stop();
                 completion.await
@@ -275,6 +312,17 @@ impl SupervisedFlow {
             |error: &Error| error.kind() == ErrorKind::Unavailable || !error.code().starts_with("flow.");
         let failure = |error: Error| FlowFailure { is_transient: is_transient(&error), error };
         result.map(|results| (results, control.has_ended())).map_err(failure)
+    }
+
+    /// Writes the losses and recoveries of the nodes to the flow's log.
+    async fn log_health(&self, control: &LaunchedFlow) -> Infallible {
+        let mut log = HealthLog::default();
+        loop {
+            task::next_tick(HEALTH_INTERVAL).await;
+            for sentence in log.changes(&control.stats(), &control.health()) {
+                self.progress.locked().append_log(sentence);
+            }
+        }
     }
 
     fn set_status(&self, status: FlowStatus, reason: &str) {
@@ -297,9 +345,50 @@ impl SupervisedFlow {
         self.phase.send_modify(|phase| *phase = (*phase).max(SupervisorPhase::Attempted));
     }
 
-    /// Waits until the first start has succeeded or failed.
+    /// Waits until the nodes are ready for items, or the start has failed.
     pub(super) async fn wait_for_start(&self) {
         self.wait_for_phase(SupervisorPhase::Attempted).await;
+        let deadline = Instant::now() + START_TIMEOUT;
+        while self.launched_if_running().is_some_and(|flow| !flow.has_started()) && Instant::now() < deadline
+        {
+            tokio::time::sleep(START_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns the error that has failed the flow before all its nodes were ready.
+    pub(super) fn start_failure(&self) -> Option<Error> {
+        self.progress.locked().start_failure.clone()
+    }
+
+    /// Returns the last start of the flow, if there was one.
+    pub(super) fn launched(&self) -> Option<LaunchedFlow> {
+        self.progress.locked().control.clone()
+    }
+
+    pub(super) fn launched_if_running(&self) -> Option<LaunchedFlow> {
+        let progress = self.progress.locked();
+        progress.control.clone().filter(|_| progress.status == FlowStatus::Running)
+    }
+
+    /// Records a change of the deployment that leaves the version as it is.
+    pub(super) fn set_deployment(&self, deployment: Deployment) {
+        let mut definition = self.definition.locked();
+        *definition = Arc::new(FlowDefinition { deployment, workflow: definition.workflow.clone() });
+    }
+
+    /// Returns whether a rollout has released this flow, which was called `name` before.
+    pub(super) fn may_return_to(&self, name: &Text) -> bool {
+        let deployment = &self.definition().deployment;
+        deployment.is_unassigned()
+            && deployment.renaming.as_ref().is_some_and(|renaming| renaming.from == *name)
+    }
+
+    /// Like [`Self::stop`], for the version that `change` describes.
+    pub(super) async fn stop_for(&self, change: &FlowChange, stop_timeout: Duration) {
+        if let Some(flow) = self.launched_if_running() {
+            flow.stop_for(change);
+        }
+        self.stop(stop_timeout).await;
     }
 
     /// Stops the flow and waits for it. Cancels the work that is still in flight after `stop_timeout`.
@@ -400,9 +489,9 @@ impl SupervisedFlow {
     pub(super) fn stats(&self) -> FlowStats {
         let progress = self.progress.locked();
         let is_running = progress.status == FlowStatus::Running;
-        let mut nodes = accumulate(progress.nodes(), &progress.previous_stats);
-        forget_past_blocks(&mut nodes, &progress.health());
-        FlowStats { name: self.name.clone(), is_running, restarts: progress.restarts, nodes }
+        let nodes = accumulate(progress.nodes(), &progress.previous_stats);
+        let unwell = unwell_nodes(&progress.health()).collect();
+        FlowStats { name: self.name.clone(), is_running, restarts: progress.restarts, nodes, unwell }
     }
 
     /// Returns the ages of the items that each node has received since the last start.

@@ -42,7 +42,8 @@ impl RunOutcome {
             && !self.error.as_ref().is_some_and(is_rejected_input)
         {
             let duration = self.at.saturating_since(self.began);
-            workflows.record_run(&self.workflow, self.version, duration, self.status == RunStatus::Completed);
+            let has_completed = self.status == RunStatus::Completed;
+            workflows.record_run(&self.workflow, self.version, duration, has_completed, self.error.as_ref());
         }
     }
 

@@ -59,6 +59,8 @@ struct Inner {
     deployed_version: DeployedVersion,
     /// Versions by name, the oldest first; never empty.
     names: RwLock<BTreeMap<Text, Vec<Version>>>,
+    /// Why a stored version did not build at startup, by its name and number.
+    skipped: HashMap<(Text, u32), Error>,
     /// The highest version of each name since startup, so that no number is reused.
     highest: Mutex<HashMap<Text, u32>>,
     /// Serializes registrations and removals.
@@ -77,7 +79,8 @@ impl Workflows {
     ) -> Self {
         let store = store_of(config);
         store.create(unusable);
-        let names = RwLock::new(stored_versions(&store, &registry, unusable));
+        let StoredVersions { usable, skipped } = stored_versions(&store, &registry, unusable);
+        let names = RwLock::new(usable);
         let highest = Mutex::default();
         let registering = Arc::default();
         let observed = ObservedRuns::default();
@@ -86,6 +89,7 @@ impl Workflows {
             store,
             deployed_version,
             names,
+            skipped,
             highest,
             registering,
             observed,
@@ -269,6 +273,17 @@ impl Workflows {
         })
     }
 
+    /// Returns the stored version that is deployed as a flow.
+    ///
+    /// # Errors
+    /// As [`Workflows::version`]; the problems of a stored version that no longer builds, as under a stricter policy.
+    pub(crate) fn deployed(&self, name: &str, number: u32) -> Result<Version> {
+        match self.0.skipped.get(&(name.into(), number)) {
+            Some(error) => Err(error.clone()),
+            None => self.version(name, number),
+        }
+    }
+
     /// Deletes workflow `name`, or only its version `number`. Runs that have started are not affected.
     ///
     /// # Errors
@@ -334,7 +349,7 @@ pub fn check(registry: &Registry, config: &Config, unusable: &UnusableFiles) {
 /// Returns the newest version of each workflow that a host with `config` would have. Changes nothing. Blocks.
 pub fn newest_stored(registry: &Registry, config: &Config) -> Vec<Workflow> {
     let unusable = UnusableFiles::new(Keys::open_unchecked(&config.host.data));
-    let stored = stored_versions(&store_of(config), registry, &unusable).into_values();
+    let stored = stored_versions(&store_of(config), registry, &unusable).usable.into_values();
     let stored = stored.filter_map(|mut versions| Some(versions.pop()?.workflow));
     let of_folder =
         config.workflows.folder.iter().flat_map(|folder| folder::workflows(folder, registry, &unusable));
@@ -349,23 +364,30 @@ fn store_of(config: &Config) -> WorkflowStore {
     WorkflowStore::new(config.host.data.join("workflows"))
 }
 
-fn stored_versions(
-    store: &WorkflowStore,
-    registry: &Registry,
-    unusable: &UnusableFiles,
-) -> BTreeMap<Text, Vec<Version>> {
+/// The versions in the store of a host.
+struct StoredVersions {
+    usable: BTreeMap<Text, Vec<Version>>,
+    skipped: HashMap<(Text, u32), Error>,
+}
+
+fn stored_versions(store: &WorkflowStore, registry: &Registry, unusable: &UnusableFiles) -> StoredVersions {
     let mut names: BTreeMap<Text, Vec<Version>> = BTreeMap::new();
+    let mut skipped = HashMap::new();
     for stored in store.load_all(unusable) {
         match WorkflowBuilder::from(stored.document).build(registry) {
             Ok(workflow) => {
                 let version = Version { number: stored.number, workflow, registered: stored.registered };
                 names.entry(stored.name).or_default().push(version);
             }
-            Err(issues) => unusable.report(&stored.file, "this version is skipped", issues.into()),
+            Err(issues) => {
+                let error = Error::from(issues);
+                unusable.report(&stored.file, "this version is skipped", error.clone());
+                skipped.insert((stored.name, stored.number), error);
+            }
         }
     }
     names.values_mut().for_each(|versions| versions.sort_by_key(|version| version.number));
-    names
+    StoredVersions { usable: names, skipped }
 }
 
 /// Logs a storage failure, and returns an error that names no files.

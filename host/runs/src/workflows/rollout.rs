@@ -16,7 +16,14 @@ const MARK: &str = "kailash_rollout";
 
 /// For each name that a rollout observes, a version number and the runs of that version.
 #[derive(Default)]
-pub(super) struct ObservedRuns(Mutex<HashMap<Text, (u32, CallStats)>>);
+pub(super) struct ObservedRuns(Mutex<HashMap<Text, ObservedVersion>>);
+
+/// The runs of one version that have ended.
+struct ObservedVersion {
+    number: u32,
+    stats: CallStats,
+    last_error: Option<Error>,
+}
 
 /// Marks `document` as `version` of a rollout of `kind`, which may be that of a whole `set`.
 pub fn mark(document: &mut Document, kind: &str, version: &str, hash: &str, set: Option<&str>) {
@@ -118,7 +125,11 @@ impl Workflows {
     #[doc(hidden)]
     pub async fn serve_rollout(&self, workflow: Workflow) -> Result<Version> {
         let version = self.change(move |this| {
-            this.check_owner(workflow.name(), rollout_kind(&workflow))?;
+            // Within one set, a workflow may become a flow, and return with an undo.
+            let set = set_in(&workflow);
+            if set.is_none() || this.set_of(workflow.name()).as_deref() != set {
+                this.check_owner(workflow.name(), rollout_kind(&workflow))?;
+            }
             match this.newest(workflow.name()) {
                 Ok(newest) if mark_of(newest.workflow.document()) == mark_of(workflow.document()) => {
                     Ok(newest)
@@ -153,23 +164,42 @@ impl Workflows {
     pub fn observe(&self, name: &str) {
         let Ok(Version { number, .. }) = self.newest(name) else { return };
         let mut observed = self.0.observed.0.locked();
-        if observed.get(name).is_none_or(|(counted, _)| *counted != number) {
-            observed.insert(name.into(), (number, CallStats::default()));
+        if observed.get(name).is_none_or(|counted| counted.number != number) {
+            observed.insert(
+                name.into(),
+                ObservedVersion { number, stats: CallStats::default(), last_error: None },
+            );
         }
     }
 
     /// Returns the observed version of `name`, and its runs that have ended.
     #[doc(hidden)]
     pub fn observed(&self, name: &str) -> Option<(u32, CallStats)> {
-        self.0.observed.0.locked().get(name).cloned()
+        self.0.observed.0.locked().get(name).map(|observed| (observed.number, observed.stats.clone()))
     }
 
-    /// Counts a run of `version` of `name`, if that version is observed.
-    pub(crate) fn record_run(&self, name: &str, version: u32, duration: Duration, has_completed: bool) {
-        if let Some((observed, stats)) = self.0.observed.0.locked().get_mut(name)
-            && *observed == version
+    /// Returns the error of the last of those runs that has failed.
+    #[doc(hidden)]
+    pub fn last_observed_error(&self, name: &str) -> Option<Error> {
+        self.0.observed.0.locked().get(name)?.last_error.clone()
+    }
+
+    /// Counts a run of `version` of `name`, if that version is observed. A run that has failed has an `error`.
+    pub(crate) fn record_run(
+        &self,
+        name: &str,
+        version: u32,
+        duration: Duration,
+        has_completed: bool,
+        error: Option<&Error>,
+    ) {
+        if let Some(observed) = self.0.observed.0.locked().get_mut(name)
+            && observed.number == version
         {
-            stats.record(duration, has_completed);
+            observed.stats.record(duration, has_completed);
+            if let Some(error) = error {
+                observed.last_error = Some(error.clone());
+            }
         }
     }
 }

@@ -2,9 +2,9 @@
 
 import { api, Problem, pathOf, post, send, sendYaml } from "./api.js";
 import { differenceView } from "./difference.js";
-import { fill, h, link } from "./dom.js";
+import { fill, h, link, rich } from "./dom.js";
 import { mark } from "./format.js";
-import { actions } from "./view.js";
+import { actions, table } from "./view.js";
 
 const ROLLOUT_POLL_MS = 300;
 
@@ -25,6 +25,7 @@ export function deployView(draft, signal) {
       throw refuse(masked.message, "replace it with a reference such as `env:NAME`");
     const current = await currentSource(name, signal);
     const isFlow = (await api("/flows", { signal })).flows.some((flow) => flow.name === name);
+    const plan = isFlow && (await send(pathOf("flows", name, "plan"), JSON.stringify({ document: text })));
     const asFlow = h("input#as-flow", { type: "checkbox" });
     const deployText = () => deploy({ name, text, version: current?.version, isFlow, startsFlow: asFlow.checked });
     const warning =
@@ -35,6 +36,7 @@ export function deployView(draft, signal) {
       review,
       warning && h("div.notice", warning),
       differenceView(current?.text ?? "", text),
+      plan?.notable && planView(plan),
       current?.set &&
         h(
           "p.quiet",
@@ -62,6 +64,12 @@ export function deployView(draft, signal) {
 
   const head = h("div.head", h("h2", "Deployment"), h("span.end", button("Review", "the changes", prepare)));
   return h("section.sheet", head, refusal, review);
+}
+
+/** Shows what the deployment will do to each node of the flow. */
+function planView({ nodes }) {
+  const row = ({ node, fate, waiting, details }) => [h("code", node), fate, waiting, rich(details.join("; "))];
+  return h("div#plan", table("nodes of the plan", ["Node", "Change", "Waiting items", "Details"], nodes.map(row)));
 }
 
 /** Returns what the host has under `name`, or null. */

@@ -6,6 +6,7 @@ import { readEvents } from "./events.js";
 import { shownStatus } from "./flows.js";
 import { ago, badge, clock, moment, perSecond, plural, span } from "./format.js";
 import { graphView } from "./graph.js";
+import { injectView, keysView } from "./inspection.js";
 import { lettersView } from "./letters.js";
 import { placementView } from "./placement.js";
 import { lastHour } from "./plot.js";
@@ -30,7 +31,11 @@ function flowView(main, name, signal, query) {
   const graph = graphView(query.get("node"), signal, (node, selection) => {
     selected = node;
     showSelected();
-    return [counts, tapView(`${path}/tap?${new URLSearchParams({ from: node })}`, selection)];
+    const nodePath = pathOf("flows", name, "nodes", node);
+    keys = keysView(nodePath, node, selection);
+    refreshKeys();
+    const tap = tapView(`${path}/tap?${new URLSearchParams({ from: node })}`, selection);
+    return [counts, keys.element, tap, injectView(nodePath, node, selection)];
   });
   const placement = placementView(name, signal);
   const letters = lettersView(name, signal);
@@ -45,6 +50,8 @@ function flowView(main, name, signal, query) {
   const polls = [];
   let nodes = [];
   let selected = null;
+  let stateful = [];
+  let keys = null;
   let drawnVersion = null;
   const change = (action) => () => post(`${path}/${action}`).then(refresh);
   const showHead = redraw(head, ({ status, isRunning, version, since }) => [
@@ -62,12 +69,14 @@ function flowView(main, name, signal, query) {
   );
   const showCounts = redraw(counts, (node) => node && countsOf(node));
   const showSelected = () => showCounts(nodes.find(({ node }) => node === selected));
+  const refreshKeys = () => stateful.includes(selected) && keys.refresh();
 
   async function refresh() {
     const flow = await api(path, { signal });
     polls.push({ at: performance.now(), nodes: new Map(flow.nodes.map((node) => [node.node, node])) });
     if (polls.length > RATE_POLLS) polls.shift();
     nodes = flow.nodes.map((node) => ({ ...node, ...ratesOf(node, polls) }));
+    stateful = flow.stateful ?? [];
     showHead({
       status: shownStatus(flow),
       isRunning: flow.status === "running",
@@ -87,7 +96,7 @@ function flowView(main, name, signal, query) {
       graph.suggest(nodes.find(({ health }) => health === "failing")?.node);
       await graph.load(`${path}/layout`);
     }
-    await Promise.all([placement.refresh(flow), letters.refresh(flow.dead_letters)]);
+    await Promise.all([placement.refresh(flow), letters.refresh(flow.dead_letters), refreshKeys()]);
   }
   return refresh;
 }
@@ -108,15 +117,29 @@ function stateOf({ health, failed, waiting, ended, rateIn, rateOut }, status) {
   return { style: "good", text, isEmitting: rateOut > 0 };
 }
 
-function countsOf({ taken, given, waiting, failed, missed, age_p99_ms, error, health, rateIn, rateOut }) {
+function troubleOf({ connection, error, error_at, health, waits_for }) {
+  if (connection && !connection.connected) {
+    return h("p.fault", `Not connected since ${moment(connection.since)}. `, rich(connection.reason ?? ""));
+  }
+
+  const lastError = error_at ? `Its last error, ${moment(error_at)}: ` : "Its last error: ";
   return [
-    error && h("p.fault", health === "failing" ? "It fails: " : "Its last error: ", rich(error)),
+    waits_for && h("p.fault", rich(`It waits for ${waits_for}.`)),
+    error && h("p.fault", health === "failing" && !waits_for ? "It fails: " : lastError, rich(error)),
+  ];
+}
+
+function countsOf(node) {
+  const { taken, given, waiting, failed, missed, age_p99_ms, connection, rateIn, rateOut } = node;
+  return [
+    troubleOf(node),
     h(
       "dl.facts.counts",
       fact("In", `${taken} · ${perSecond(rateIn)}`),
       fact("Out", `${given} · ${perSecond(rateOut)}`),
       fact("Waiting", waiting),
       fact("Failed", failed),
+      connection?.connected && fact("Connected since", moment(connection.since)),
       missed > 0 && fact("Dropped", missed),
       taken > 0 && fact("Age of items, p99", span(age_p99_ms)),
     ),
@@ -126,7 +149,7 @@ function countsOf({ taken, given, waiting, failed, missed, age_p99_ms, error, he
 /** Shows the latest items of a node until `signal` aborts. */
 function tapView(path, signal) {
   const items = h("ol.lines#items", { "aria-live": "off" });
-  const note = h("p.quiet", "None since this node was selected.");
+  const note = h("p.quiet", "None since the flow started.");
   const onItem = (_, { at, output, value, skipped }) => {
     note.hidden = true;
     const rest = skipped > 0 && h("span.quiet", ` after ${plural(skipped, "skipped item")}`);
@@ -142,8 +165,10 @@ function tapView(path, signal) {
   async function follow() {
     const shown = whileShown(signal);
     try {
-      const response = await request(path, { signal: shown });
+      const response = await request(`${path}&recent=true`, { signal: shown });
       if (!response.ok) throw await problemOf(response);
+      // The stream begins with the last items, which an earlier stream may have shown.
+      fill(items);
       await readEvents(response.body, onItem);
     } catch ({ body }) {
       if (body) fill(note, rich(`Not available: ${body.detail}.`));

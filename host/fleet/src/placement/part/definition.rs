@@ -9,7 +9,7 @@ use kailash_edge::orchestration::FlowSpec;
 use kailash_host_base::caller_params::{self, InputRights};
 use kailash_host_runs::{flows::invalid_flow, workflows::Workflows};
 use kailash_nodes_kit::artifacts::NodeArtifacts;
-use kailash_runtime::{DeadLetters, FlowRuntime, standby::MovablePart};
+use kailash_runtime::{DeadLetters, FlowChange, FlowRuntime, NodeHealth, NodeStats, standby::MovablePart};
 
 /// A part in one version of its flow.
 pub(super) struct PartDefinition {
@@ -77,6 +77,23 @@ impl FlowBuilder {
     /// Returns the folder in which `flow` has its dead letters on this host.
     pub(in super::super) fn letters_folder(&self, flow: &str) -> PathBuf {
         self.letters.join(&blake3::hash(flow.as_bytes()).to_hex()[..16])
+    }
+
+    /// Returns what replacing `current` with `next` does to the `nodes`, whose statistics are given as far as known.
+    pub(in super::super) fn compare(
+        &self,
+        nodes: &[(NodeStats, NodeHealth)],
+        current: &FlowSpec,
+        next: &FlowSpec,
+    ) -> Result<FlowChange> {
+        // A version that no longer builds must stay replaceable. Each node still checks its state when it starts.
+        let Ok(current) = self.build(&current.document, current.parameters.clone()) else {
+            return Ok(FlowChange::default());
+        };
+        let next = self.build(&next.document, next.parameters.clone())?;
+
+        let compared = self.runtime.compare_versions(nodes, (&current.0, &current.1), (&next.0, &next.1));
+        compared.map_err(|issues| invalid_flow(&issues.into()))
     }
 
     /// Builds a stored document and its parameters on this host.

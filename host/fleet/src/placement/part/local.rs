@@ -1,11 +1,16 @@
 //! [`LocalParts`]: the parts on this host, and what their workers share.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use kailash_core::{Error, ErrorKind, Result, SyncBox};
 use kailash_edge::orchestration::{ClusterView, PartId};
-use kailash_host_runs::flows::{FlowStats, forget_past_blocks};
+use kailash_host_runs::flows::{FlowStats, unwell_nodes};
 use tokio::{sync::watch, time::timeout};
 
 use super::{
@@ -102,13 +107,12 @@ impl LocalParts {
                 is_running: false,
                 restarts: 0,
                 nodes: Vec::new(),
+                unwell: BTreeSet::new(),
             });
             flow.is_running |= report.activity == PartActivity::Running;
             flow.restarts += report.restarts;
-            let mut nodes: Vec<kailash_runtime::NodeStats> =
-                report.nodes.into_iter().map(Into::into).collect();
-            forget_past_blocks(&mut nodes, &report.health);
-            flow.nodes.extend(nodes);
+            flow.unwell.extend(unwell_nodes(&report.health));
+            flow.nodes.extend(report.nodes.into_iter().map(Into::into));
         }
         flows.into_values().collect()
     }
