@@ -39,7 +39,7 @@ Examples:
 A document is valid if `kailash run` or `kailash flow run` accepts it, and its expressions call no unknown name.
 All problems are reported together, with line, column and hint. Warnings do not make a document invalid.
 A variable that an Expression or Template always needs and no --param sets is a warning. If the document
-declares inputs or outputs it is an error, except with --flow.
+declares inputs or outputs it is an error, except with --flow. A declared input needs no value.
 Free variables in Python code can only be checked at run time.
 Exit status: 0 valid, 2 invalid.";
 
@@ -116,14 +116,16 @@ fn check(args: &Args) -> Result<ValidDocument, Refusal> {
     let services = kailash_nodes::default_services()?;
     // No folder has an empty path, so the result does not depend on the stored state of an earlier start.
     let flows = FlowRuntime::new(services.clone()).in_folder("");
-    let as_flow = || flows.check(&workflow, &params).map(|()| true).map_err(RunError::Refused);
+    let as_flow =
+        || without_caller_inputs(flows.check(&workflow, &params).map_err(RunError::Refused)).map(|()| true);
     let needs_flow = |edge: &Edge| edge.stream.is_some_and(|link| link.qos != Qos::Reliable);
     let checked = if args.flow || workflow.edges().iter().any(needs_flow) {
         as_flow()
     } else {
-        let as_run = LocalRuntime::new(services).check(&workflow, &params);
+        let as_run = without_caller_inputs(LocalRuntime::new(services).check(&workflow, &params));
         match as_run {
-            Ok(()) => Ok(false),
+            // A run of an endless source would never deliver a result.
+            Ok(()) => Ok(workflow.endless_source().is_some() && as_flow().is_ok()),
             // A flow would start without the variable, and then fail on every item.
             Err(RunError::Refused(issues))
                 if workflow.has_signature() && issues.errors().any(|issue| issue.code == "input.missing") =>
@@ -137,7 +139,10 @@ fn check(args: &Args) -> Result<ValidDocument, Refusal> {
         Ok(is_flow) => {
             let nodes = workflow.nodes().len();
             let connections = workflow.edges().len();
-            let warnings = [workflow.warnings(), &workflow.variable_warnings(&params)].concat();
+            let mut warnings = [workflow.warnings(), &workflow.variable_warnings(&params)].concat();
+            if is_flow {
+                warnings.extend(FlowRuntime::warnings(&workflow));
+            }
             Ok(ValidDocument { source, nodes, connections, is_flow, warnings })
         }
         Err(RunError::Refused(Issues(mut issues))) => {
@@ -150,6 +155,15 @@ fn check(args: &Args) -> Result<ValidDocument, Refusal> {
             Err(Refusal::from_issue(Issue::error("internal", suspended.to_string())))
         }
     }
+}
+
+/// Removes the issues about declared inputs that have no value. Those come from the caller of each run.
+fn without_caller_inputs(checked: Result<(), RunError>) -> Result<(), RunError> {
+    let Err(RunError::Refused(mut issues)) = checked else { return checked };
+    let is_declared = |issue: &Issue| issue.place.as_ref().is_some_and(|place| place.starts_with("inputs."));
+    issues.0.retain(|issue| issue.code != "input.missing" || !is_declared(issue));
+
+    if issues.errors().next().is_none() { Ok(()) } else { Err(RunError::Refused(issues)) }
 }
 
 #[derive(Serialize)]

@@ -9,6 +9,7 @@ use kailash_core::{
     validate::Issue,
     workflow::{Dialect, Document, Params, VAR_MISSING},
 };
+use kailash_host_api::flows::FlowPlan;
 use kailash_host_api::rollouts::sets::StartedRollout;
 use kailash_host_fleet::functions::FunctionsSetup;
 use kailash_nodes::{
@@ -133,6 +134,17 @@ impl HostDocument {
         let text =
             text.filter(|_| !pipeline::is_translated(&workflow) && !workflow.document().is_translated());
         Ok(Self { workflow, document, parameters, code, text })
+    }
+
+    /// Asks a host what deploying the document as a flow would do.
+    pub(crate) async fn plan(&self, client: &HostClient) -> Result<FlowPlan, ClientError> {
+        // The host builds the nodes, which needs their code.
+        self.code.upload(client).await?;
+
+        let path = format!("flows/{}/plan", encode_segment(self.workflow.name()));
+        let document = self.text.clone().unwrap_or_else(|| self.document.to_string());
+        let request = serde_json::json!({ "document": document, "parameters": self.parameters });
+        client.send_json(Method::POST, &path, &request).await
     }
 
     /// Sends the document to a host, with its comments if it can.

@@ -53,7 +53,16 @@ impl HostOptions {
         &self,
         timeout: std::time::Duration,
     ) -> Result<HostClient, Refusal> {
-        Ok(HostClient::with_read_timeout(&self.url, self.key.as_deref(), timeout)?)
+        self.client_at_with_read_timeout(&self.url, timeout)
+    }
+
+    /// Like [`client_with_read_timeout`](Self::client_with_read_timeout), for another host with the same key.
+    pub(crate) fn client_at_with_read_timeout(
+        &self,
+        url: &str,
+        timeout: std::time::Duration,
+    ) -> Result<HostClient, Refusal> {
+        Ok(HostClient::with_read_timeout(url, self.key.as_deref(), timeout)?)
     }
 
     /// Returns the arguments with which another command in the same shell selects this host and key.

@@ -15,6 +15,10 @@ pub(super) fn print(out: &mut impl Write, types: &[&RegisteredType]) -> io::Resu
         "A *static* parameter is read when a workflow is built; an *input* gets its value at each run, from a"
     )?;
     writeln!(out, "connection, a run parameter, the config or its default, in this order.")?;
+    writeln!(
+        out,
+        "In the name of a nested key, `[]` stands for each entry of a list, and `NAME` for a name that you choose."
+    )?;
     writeln!(out, "`kailash nodes NAME --example` prints the example of a type, ready to be saved and run.")?;
     let mut category = "";
     for registered in types {

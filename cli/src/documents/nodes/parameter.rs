@@ -22,6 +22,18 @@ pub(super) struct ParameterInfo {
 }
 
 impl ParameterInfo {
+    fn of_property(name: String, property: &Json, required: bool) -> Self {
+        Self {
+            name,
+            kind: kind(property),
+            required,
+            default: property.get("default").filter(|default| !default.is_null()).map(Json::to_string),
+            is_static: true,
+            streams: false,
+            doc: property["description"].as_str().unwrap_or_default().replace('\n', " "),
+        }
+    }
+
     /// Returns `required`, `default X` or `optional`.
     pub(super) fn requirement(&self) -> String {
         match (&self.default, self.required) {
@@ -41,7 +53,8 @@ impl ParameterInfo {
     }
 }
 
-/// Returns the parameters of `registered`: inputs in declaration order, then static parameters.
+/// Returns the parameters of `registered`: inputs in declaration order, then static parameters, each followed by
+/// the keys within it.
 pub(super) fn parameters(registered: &RegisteredType) -> Vec<ParameterInfo> {
     let ports = &registered.spec().ports;
     let inputs = ports.inputs.iter().map(|input| ParameterInfo {
@@ -53,21 +66,56 @@ pub(super) fn parameters(registered: &RegisteredType) -> Vec<ParameterInfo> {
         streams: input.streams,
         doc: input.doc.to_string(),
     });
+    let mut parameters: Vec<ParameterInfo> = inputs.collect();
+
     let schema = registered.schema();
-    let required: Vec<&str> =
-        schema["required"].as_array().into_iter().flatten().filter_map(Json::as_str).collect();
-    let properties = schema["properties"].as_object().into_iter().flatten();
-    let statics =
-        properties.filter(|(name, _)| ports.input(name).is_none()).map(|(name, property)| ParameterInfo {
-            name: name.clone(),
-            kind: kind(property),
-            required: required.contains(&name.as_str()),
-            default: property.get("default").filter(|default| !default.is_null()).map(Json::to_string),
-            is_static: true,
-            streams: false,
-            doc: property["description"].as_str().unwrap_or_default().replace('\n', " "),
-        });
-    inputs.chain(statics).collect()
+    for (name, property) in schema["properties"].as_object().into_iter().flatten() {
+        if ports.input(name).is_none() {
+            parameters.push(ParameterInfo::of_property(name.clone(), property, is_required(schema, name)));
+            add_nested_keys(&mut parameters, name, property);
+        }
+    }
+    parameters
+}
+
+/// Adds the keys within the setting `path`, such as `registers.NAME.address` or `rules[].when`.
+fn add_nested_keys(parameters: &mut Vec<ParameterInfo>, path: &str, schema: &Json) {
+    for (name, property) in schema["properties"].as_object().into_iter().flatten() {
+        let nested_path = format!("{path}.{name}");
+        let nested = ParameterInfo::of_property(nested_path.clone(), property, is_required(schema, name));
+        // The forms of a setting may share a key, such as the one that selects the form.
+        match parameters.iter_mut().find(|listed| listed.name == nested_path) {
+            Some(listed) if listed.kind.split(" | ").any(|kind| kind == nested.kind) => {}
+            Some(listed) if property["const"].is_string() => {
+                listed.kind = format!("{} | {}", listed.kind, nested.kind);
+            }
+            Some(_) => {}
+            None => parameters.push(nested),
+        }
+        add_nested_keys(parameters, &nested_path, property);
+    }
+
+    if schema["items"].is_object() {
+        add_nested_keys(parameters, &format!("{path}[]"), &schema["items"]);
+    }
+    if schema["additionalProperties"].is_object() {
+        add_nested_keys(parameters, &format!("{path}.NAME"), &schema["additionalProperties"]);
+    }
+
+    let forms: Vec<&Json> =
+        ["anyOf", "oneOf"].iter().filter_map(|key| schema[key].as_array()).flatten().collect();
+    let first_new = parameters.len();
+    for form in &forms {
+        add_nested_keys(parameters, path, form);
+    }
+    // A key that one of several maps requires is not required of the setting.
+    if forms.iter().filter(|form| form["properties"].is_object()).count() > 1 {
+        parameters[first_new..].iter_mut().for_each(|parameter| parameter.required = false);
+    }
+}
+
+fn is_required(schema: &Json, name: &str) -> bool {
+    schema["required"].as_array().is_some_and(|names| names.iter().any(|required| required == name))
 }
 
 /// Returns the type of a schema property, using Kailash's kind names.
@@ -129,6 +177,19 @@ mod tests {
                 assert!(!is_enum || is_documented, "{} of {}", name, registered.spec().name);
             }
         }
+    }
+
+    #[test]
+    fn keys_within_a_setting_are_listed_with_their_choices() {
+        let registry = load::registry();
+        let window =
+            registry.types().into_iter().find(|registered| registered.spec().name == "Window").unwrap();
+
+        let listed = super::parameters(window);
+
+        let op = listed.iter().find(|parameter| parameter.name == "metrics.NAME.op").unwrap();
+        assert_eq!(op.kind, "count | sum | mean | min | max | first | last | std | list");
+        assert!(op.required);
     }
 
     #[test]

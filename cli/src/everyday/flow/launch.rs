@@ -7,9 +7,9 @@ use std::{
 
 use kailash_core::{Error, Map, Result, Text, Workflow, node::BoxFuture, validate::Issues, workflow::Params};
 use kailash_nodes::{TemporaryFolder, policy::NodePolicy};
-use kailash_runtime::{FlowPart, FlowRuntime, IsolatedRuntime, NodeHealth, NodeStats};
+use kailash_runtime::{FlowChange, FlowPart, FlowRuntime, IsolatedRuntime, NodeHealth, NodeStats};
 
-use crate::local::load::confined_nodes;
+use crate::local::load::{confined_nodes, registry};
 
 /// Waits for the end of a flow, and returns its results.
 pub(super) type FlowEnd = BoxFuture<'static, Result<Map>>;
@@ -28,6 +28,8 @@ pub(super) struct RunningFlow {
     pub(super) has_ended: Box<dyn Fn() -> bool>,
     /// The nodes whose items a cancellation loses.
     pub(super) memory_linked: Vec<Text>,
+    /// What this start has changed in the flow that its folder held.
+    pub(super) change: FlowChange,
 }
 
 /// Collects the handles of `$flow`. The two kinds of flows have the same methods, but no common trait.
@@ -41,17 +43,20 @@ macro_rules! handles {
             cancel: Box::new(move || cancel.cancel()),
             has_ended: Box::new(move || ended.has_ended()),
             memory_linked: $memory_linked,
+            change: $flow.control().change().clone(),
         }
     }};
 }
 
 impl RunningFlow {
     /// Starts a flow in this process.
-    pub(super) fn in_process(
+    pub(super) async fn in_process(
         runtime: &FlowRuntime,
         workflow: &Workflow,
         params: &Params,
     ) -> Result<(Self, FlowEnd), Issues> {
+        runtime.drain_for(workflow, params, &registry()).await?;
+
         let flow = runtime.start(workflow, params)?;
         let handles = handles!(flow, runtime.nodes_with_memory_links(workflow, params)?);
         let end: FlowEnd = Box::pin(flow.wait());
@@ -59,7 +64,7 @@ impl RunningFlow {
     }
 
     /// Starts a flow with one process per node. The processes inherit the verbosity of this one.
-    pub(super) fn isolated(
+    pub(super) async fn isolated(
         runtime: FlowRuntime,
         workflow: &Workflow,
         params: &Params,
@@ -75,7 +80,10 @@ impl RunningFlow {
             command
         };
         let memory_linked = runtime.nodes_with_memory_links(workflow, params);
-        let flow = IsolatedRuntime::new(runtime, command).start(workflow, params, sockets.path())?;
+        let isolated = IsolatedRuntime::new(runtime, command);
+        isolated.drain_for(workflow, params, &registry(), sockets.path()).await?;
+
+        let flow = isolated.start(workflow, params, sockets.path())?;
         let handles = handles!(flow, memory_linked?);
         let end: FlowEnd = Box::pin(async move {
             let result = flow.wait().await;

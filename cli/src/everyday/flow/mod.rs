@@ -8,6 +8,7 @@
 mod host;
 mod launch;
 mod live;
+mod plan;
 mod record;
 mod replay;
 mod run;
@@ -49,6 +50,9 @@ enum FlowCommand {
     Wait(host::WaitArgs),
     Logs(host::LogsArgs),
     Tap(host::tap::Args),
+    Keys(host::inspection::KeysArgs),
+    Reset(host::inspection::ResetArgs),
+    Inject(host::inspection::InjectArgs),
     Record(record::Args),
     Replay(replay::Args),
     /// Show live statistics for the nodes of a flow on a host
@@ -77,6 +81,9 @@ pub(crate) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         FlowCommand::Remove(args) => host::change(args, "remove"),
         FlowCommand::Logs(args) => host::logs(args),
         FlowCommand::Tap(args) => host::tap::main(args),
+        FlowCommand::Keys(args) => host::inspection::keys(args),
+        FlowCommand::Reset(args) => host::inspection::reset(args),
+        FlowCommand::Inject(args) => host::inspection::inject(args),
         FlowCommand::Record(args) => record::main(args),
         FlowCommand::Replay(args) => replay::main(args),
         FlowCommand::Top(args) => host::top(args, true),

@@ -17,9 +17,12 @@ use kailash_core::json::Lenient;
 use kailash_core::{
     Error, Value, Workflow,
     expr::UNKNOWN_NAME,
+    folders::rename_durably,
+    log::Folder,
     validate::Issues,
     workflow::{Document, Params},
 };
+use kailash_host_api::flows::FlowPlan;
 use kailash_nodes::{code::WatchCode, policy::NodePolicy};
 use kailash_runtime::{FlowCompletion, FlowRuntime, NodeHealth, NodeStats};
 use serde_json::json;
@@ -28,7 +31,7 @@ use super::{
     IsolationMode,
     launch::RunningFlow,
     live::REFRESH_INTERVAL,
-    table,
+    plan, table,
     watch::{FlowOutcome, watch, write_error},
 };
 use crate::{
@@ -47,6 +50,8 @@ Examples:
   kailash flow run camera.yaml
   kailash flow run readings.yaml --param read.file_path=today.jsonl --json
   kailash flow run camera.yaml --isolate process     restart a crashed node without affecting the others
+
+A document that has changed since the last start continues with the state and the waiting items of that start.
 
 `stream` sets the delivery of a connection: `durable` (every item, stored on disk until processed), `true`
 (every item), `balanced` (the newest items), `realtime` (only the newest item).
@@ -71,6 +76,9 @@ pub(super) struct Args {
     /// Reload the code of `Python` and `Program` nodes whenever it changes; their state stays
     #[arg(long)]
     watch: bool,
+    /// Show what would happen to each node of the stored flow, and run nothing
+    #[arg(long, conflicts_with = "json")]
+    dry_run: bool,
     /// Print one JSON object at the end
     #[arg(long)]
     json: bool,
@@ -98,6 +106,7 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
             }
             if !args.quiet {
                 print_warnings(workflow.warnings().iter().filter(|warning| warning.code == UNKNOWN_NAME))?;
+                print_warnings(FlowRuntime::warnings(&workflow).iter())?;
             }
             match execute(args, verbose, source, (&workflow, &params), &state_dir, &start_dir)? {
                 Ok(code) => return Ok(code),
@@ -117,6 +126,20 @@ fn execute(
     state_dir: &Path,
     start_dir: &Path,
 ) -> Result<Result<ExitCode, Refusal>> {
+    let executor = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
+    let planned = {
+        let _guard = executor.enter();
+        plan_start(args, workflow, params, state_dir)
+    };
+    let (runtime, plan) = match planned {
+        Ok(planned) => planned,
+        Err(issues) => return Ok(Err(Refusal::in_source(source, issues))),
+    };
+    if args.dry_run {
+        plan::print_dry_run(&plan)?;
+        return Ok(Ok(ExitCode::SUCCESS));
+    }
+
     match FlowCompletion::find(state_dir, workflow, params) {
         Ok(None) => {}
         Ok(Some(completion)) => {
@@ -132,25 +155,24 @@ fn execute(
         }
         Err(error) => return Ok(Err(Refusal::in_source(source, error.into()))),
     }
-    let executor = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
+
+    if !args.quiet {
+        plan::print_if_notable(&plan)?;
+    }
     let signals = signals::install().context("cannot listen for signals")?;
     let started = Instant::now();
-    let flow = {
-        let _guard = executor.enter();
-        let services = crate::local::load::services(NodePolicy::default()).map_err(Issues::from);
-        services.and_then(|services| {
-            let services = if args.watch { services.overlaid(WatchCode) } else { services };
-            let runtime = FlowRuntime::new(services).in_folder(state_dir).retain_ledgers();
-            match args.isolate {
-                None => RunningFlow::in_process(&runtime, workflow, params),
-                Some(IsolationMode::Process) => RunningFlow::isolated(runtime, workflow, params, verbose),
-            }
-        })
+    let flow = match args.isolate {
+        None => executor.block_on(RunningFlow::in_process(&runtime, workflow, params)),
+        Some(IsolationMode::Process) => {
+            executor.block_on(RunningFlow::isolated(runtime, workflow, params, verbose))
+        }
     };
     let (flow, finished) = match flow {
         Ok(flow) => flow,
         Err(issues) => return Ok(Err(Refusal::in_source(source, issues))),
     };
+    plan::print_outcome(&flow.change.outcome())?;
+
     let is_stopping = Arc::new(AtomicBool::new(false));
     let stop = Arc::clone(&flow.stop);
     let signalled = Arc::clone(&is_stopping);
@@ -183,6 +205,33 @@ fn execute(
         Some(completion) => exit_after(&completion, printed, status).map(Ok),
         None => exit_with(printed, ExitCode::from(status)).map(Ok),
     }
+}
+
+/// Returns the runtime for the flow in `state_dir`, and what the start does to it. A renamed flow gets its folder first.
+fn plan_start(
+    args: &Args,
+    workflow: &Workflow,
+    params: &Params,
+    state_dir: &Path,
+) -> Result<(FlowRuntime, FlowPlan), Issues> {
+    let services = crate::local::load::services(NodePolicy::default())?;
+    let services = if args.watch { services.overlaid(WatchCode) } else { services };
+    let runtime_in = |folder: &Path| FlowRuntime::new(services.clone()).in_folder(folder).retain_ledgers();
+
+    let former_dir = former_state_dir(workflow.document(), state_dir).filter(|_| args.keep.is_none());
+    let change = runtime_in(former_dir.as_deref().unwrap_or(state_dir)).plan_change(workflow, params)?;
+    if let Some(former_dir) = former_dir.filter(|_| !args.dry_run) {
+        // The lock shows that no process still runs the flow under its former name.
+        drop(Folder::open(&former_dir)?);
+        rename_durably(&former_dir, state_dir)?;
+    }
+    Ok((runtime_in(state_dir), FlowPlan::from(&change)))
+}
+
+/// Returns the default folder of the document's `former_name`, if only that name has one.
+fn former_state_dir(document: &Document, state_dir: &Path) -> Option<PathBuf> {
+    let former_dir = state_dir.with_file_name(state_dir_of(document.former_name()?).file_name()?);
+    (former_dir.is_dir() && !state_dir.exists()).then_some(former_dir)
 }
 
 /// Acknowledges the end of a flow whose results were `printed`, and exits with `status`. Returns only errors.

@@ -1,4 +1,4 @@
-//! Watches a flow of `kailash flow run`: reports the first failure of each node, and ends a stop that is stuck.
+//! Watches a flow of `kailash flow run`: reports failures and recoveries of its nodes, and ends a stop that is stuck.
 
 use std::{
     collections::HashSet,
@@ -8,7 +8,7 @@ use std::{
 };
 
 use kailash_core::{Error, ErrorKind, Map, Text, Value};
-use kailash_runtime::{NodeHealth, NodeStats};
+use kailash_runtime::{HealthLog, NodeHealth, NodeStats};
 
 use super::{
     launch::{FlowEnd, RunningFlow},
@@ -20,6 +20,8 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the health of the nodes is compared. A failure that two looks in a row see is a lasting one.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a stop may take before the command says what it waits for.
 const NOTICE_DELAY: Duration = Duration::from_millis(500);
 /// How long a stop may last without any progress.
@@ -66,6 +68,8 @@ pub(super) async fn watch(
     let mut shown_at = Instant::now();
     let mut reported = HashSet::new();
     let mut drain = None;
+    let mut health_log = HealthLog::default();
+    let mut logged_at = Instant::now();
     let result = loop {
         if let Ok(result) = tokio::time::timeout(POLL_INTERVAL, &mut finished).await {
             break Some(result);
@@ -75,6 +79,12 @@ pub(super) async fn watch(
         let health = (flow.health)();
         let mut text = Vec::new();
         write_first_failures(&mut text, &stats, &mut reported, None)?;
+        if now - logged_at >= HEALTH_INTERVAL {
+            logged_at = now;
+            for sentence in health_log.changes(&stats, &health) {
+                writeln!(text, "{}: {}", TermPainter::stderr().yellow("note"), sanitize(&sentence))?;
+            }
+        }
         if is_stopping.load(Ordering::Relaxed) {
             match drain.get_or_insert_with(|| Drain::new(now)).step(&stats, now) {
                 DrainStep::Wait => {}

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use kailash_core::{
     Error, ErrorKind, Retry, Text, Workflow,
     validate::Issue,
@@ -22,26 +22,39 @@ use reqwest::Method;
 use serde::de::IgnoredAny;
 use serde_json::{Value as Json, json};
 
-use super::{super::IsolationMode, engines::EngineOptions, print_status};
+use super::{
+    super::{IsolationMode, plan},
+    engines::EngineOptions,
+    print_status,
+};
 use crate::{
     client::remote::{ClientError, HostClient, encode_segment},
     clusters::{place::parse_rules, rollout::wait_for_set},
+    everyday::run::print_warnings,
     local::{
         executor::block_on,
         load::{HostDocument, Registration},
     },
-    terminal::{exit::report_error, params, refusal::Refusal, term::err, warning::warn},
+    terminal::{
+        exit::report_error,
+        params,
+        refusal::Refusal,
+        term::{err, sanitize},
+        warning::warn,
+    },
 };
 
 const EXAMPLES: &str = "\
 Examples:
   kailash flow deploy camera.yaml
+  kailash flow deploy camera.yaml --dry-run            show what would happen to each node
   kailash flow deploy camera.yaml --watch              redeploy whenever the file changes
   kailash flow deploy camera.yaml --engines edge-1:8470,edge-2:8470 --at detect=edge-2:8470
   kailash flow deploy camera.yaml --place              let the cluster choose the hosts
   kailash flow deploy camera.yaml --place detect=edge-2 store.zones=gdpr '*.labels.site=berlin'
 
-If the flow is already running and its links are unchanged, only the changed nodes restart.
+A flow that is already deployed is changed: its nodes keep their state, and its durable links their items. If
+the state of a node does not fit its new settings, the command is refused, and the flow runs on as it is.
 
 Engines connect to each other at the given addresses, or else through the Redis in their configs. Durable links
 keep their items while an engine is down.
@@ -77,6 +90,9 @@ pub(in crate::everyday::flow) struct DeployArgs {
     /// Redeploy whenever the file changes, until Ctrl-C
     #[arg(long)]
     watch: bool,
+    /// Show what would happen to each node, and change nothing
+    #[arg(long, conflicts_with = "watch")]
+    dry_run: bool,
 }
 
 impl DeployArgs {
@@ -152,7 +168,18 @@ fn modified_time(file: &Path) -> Option<SystemTime> {
 
 fn deploy(args: &DeployArgs, file: &Path, rules: Option<&[String]>) -> Result<()> {
     let loaded = HostDocument::load(file, &args.params)?;
-    if deploy_to_set(args, &loaded, rules.is_some())? {
+    print_warnings(FlowRuntime::warnings(&loaded.workflow).iter())?;
+
+    for client in args.engines.clients()? {
+        let planned = block_on(loaded.plan(&client))?;
+        if args.dry_run {
+            plan::print_dry_run(&planned.map_err(Refusal::from)?)?;
+        } else if let Ok(planned) = planned {
+            // The deployment reports any error again, and an earlier release has no plans.
+            plan::print_if_notable(&planned)?;
+        }
+    }
+    if args.dry_run || deploy_to_set(args, &loaded, rules.is_some())? {
         return Ok(());
     }
     match rules {
@@ -199,7 +226,7 @@ fn deploy_to_cluster(args: &DeployArgs, loaded: &HostDocument, rules: &[String])
     }
     let place = parse_rules(workflow, rules).map_err(Refusal::from)?;
     warn_of_unpinned_files(workflow, &place)?;
-    let clients = args.engines.clients()?;
+    let clients = args.engines.deploying_clients()?;
     let name = encode_segment(workflow.name());
     let deployed = async {
         let client = &clients[0];
@@ -208,7 +235,21 @@ fn deploy_to_cluster(args: &DeployArgs, loaded: &HostDocument, rules: &[String])
         let request = json!({ "parameters": parameters, "place": place });
         client.send_json::<FlowResponse>(Method::PUT, &path, &request).await
     };
-    Ok(print_status(&block_on(deployed)?.map_err(Refusal::from)?.overview)?)
+    report(&[block_on(deployed)?.map_err(Refusal::from)?])
+}
+
+/// Prints the status of the flow on each host, and fails unless it has started on all.
+fn report(flows: &[FlowResponse]) -> Result<()> {
+    for flow in flows {
+        plan::print_outcome(&flow.outcome)?;
+        print_status(&flow.overview)?;
+    }
+
+    if let Some(FlowResponse { overview, .. }) = flows.iter().find(|flow| flow.overview.status == "failed") {
+        let cause = overview.note.as_deref().unwrap_or("see `kailash flow logs`");
+        bail!("the flow is deployed, but does not run; the host keeps trying: {}", sanitize(cause));
+    }
+    Ok(())
 }
 
 /// Warns of each node that uses local files and has no rule `hosts`, in the document or in `overrides`.
@@ -237,7 +278,7 @@ fn deploy_to_engines(args: &DeployArgs, loaded: &HostDocument) -> Result<()> {
         .engines
         .assign_nodes(&nodes, &FlowRuntime::cycle_groups(workflow), &args.at)
         .map_err(Refusal::from)?;
-    let clients = args.engines.clients()?;
+    let clients = args.engines.deploying_clients()?;
     let secret = random_hex::<32>().map_err(Refusal::from)?;
     let name = encode_segment(workflow.name());
     let deployed = async {
@@ -271,10 +312,7 @@ fn deploy_to_engines(args: &DeployArgs, loaded: &HostDocument) -> Result<()> {
         }
         Ok::<_, ClientError>(flows)
     };
-    for flow in block_on(deployed)?.map_err(Refusal::from)? {
-        print_status(&flow.overview)?;
-    }
-    Ok(())
+    report(&block_on(deployed)?.map_err(Refusal::from)?)
 }
 
 /// Removes the flow if it has ended on all engines, so that it restarts from scratch. Otherwise keeps it, so that no

@@ -1,6 +1,6 @@
 //! Selects the hosts of a flow, and assigns its nodes to them.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use kailash_core::{Error, Result, Text, nearest};
 
@@ -8,6 +8,9 @@ use crate::{
     client::remote::{HostClient, HostOptions},
     terminal::refusal::Refusal,
 };
+
+/// A host may drain links for a minute, and do so again if it must return to the previous version.
+const DEPLOY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The options that select one host or several.
 #[derive(Debug, clap::Args)]
@@ -26,6 +29,14 @@ impl EngineOptions {
             return Ok(vec![self.host.client()?]);
         }
         self.urls().map(|url| self.host.client_at(&url)).collect()
+    }
+
+    /// Like [`clients`](Self::clients), for a deployment.
+    pub(super) fn deploying_clients(&self) -> Result<Vec<HostClient>, Refusal> {
+        if self.engines.is_empty() {
+            return Ok(vec![self.host.client_with_read_timeout(DEPLOY_TIMEOUT)?]);
+        }
+        self.urls().map(|url| self.host.client_at_with_read_timeout(&url, DEPLOY_TIMEOUT)).collect()
     }
 
     /// Returns whether `--engines` was given.

@@ -3,6 +3,7 @@
 mod deploy;
 mod engines;
 mod follow;
+pub(super) mod inspection;
 mod parts;
 pub(super) mod tap;
 
@@ -127,6 +128,29 @@ fn health_lines(flow: &FlowOverview) -> impl Iterator<Item = String> + use<> {
     flow.failure.clone().into_iter().chain(letters).map(|line| format!("  {}", sanitize(&line)))
 }
 
+/// Returns indented lines about the connection of each node, what it waits for, and the time of its last error.
+fn node_lines(flow: &FlowResponse) -> Vec<String> {
+    let mut lines = Vec::new();
+    for node in &flow.nodes {
+        let id = &node.node;
+        let is_named =
+            flow.overview.failure.as_ref().is_some_and(|line| line.starts_with(&format!("node `{id}` ")));
+        if let Some(connection) =
+            node.connection.as_ref().filter(|connection| connection.connected || !is_named)
+        {
+            let state = if connection.connected { "connected" } else { "not connected" };
+            lines.push(format!("  `{id}` is {state} since {}", connection.since));
+        }
+        if let Some(awaited) = &node.waits_for {
+            lines.push(format!("  `{id}` waits for {awaited}"));
+        }
+        if let Some(at) = node.error_at.filter(|_| node.error.is_some()) {
+            lines.push(format!("  `{id}` had its last error at {at}"));
+        }
+    }
+    lines
+}
+
 /// Runs `kailash flow list`.
 pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
     let client = args.host.client()?;
@@ -192,11 +216,14 @@ pub(super) fn top(TopArgs { flow: args, json }: &TopArgs, is_live: bool) -> Resu
             let mut heading = vec![format!("{}: {}", sanitize(&args.name), statuses.join(", "))];
             // Every member of a cluster reports the same parts.
             let hosts = flows.iter().flatten().take(1).flat_map(|flow| parts::lines(&flow.overview));
-            let health = flows.iter().flatten().flat_map(|flow| health_lines(&flow.overview));
+            let health =
+                flows.iter().flatten().flat_map(|flow| health_lines(&flow.overview).chain(node_lines(flow)));
             let links = flows.iter().flatten().flat_map(|flow| &flow.links);
             let links =
                 aligned(links.map(|link| [format!("  {} -> {}", link.from, link.to), link.carrier.clone()]));
-            heading.extend(health.chain(hosts).chain(links).map(|line| one_line(&line, width())));
+            // Only a table that is redrawn needs lines that fit. Otherwise the cause of a failure would be cut.
+            let line_width = if live.is_some() { width() } else { usize::MAX };
+            heading.extend(health.chain(hosts).chain(links).map(|line| one_line(&line, line_width)));
             let heading = heading.join("\n");
             let nodes: Vec<_> =
                 flows.into_iter().flatten().flat_map(|flow| flow.nodes).map(NodeStats::from).collect();

@@ -26,6 +26,9 @@ pub(in crate::everyday::flow) struct Args {
     /// Stop after this many items
     #[arg(long, short = 'n', value_name = "ITEMS", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
+    /// Begin with the last few items that the node emitted before
+    #[arg(long)]
+    recent: bool,
     #[command(flatten)]
     host: HostOptions,
     /// Print each item as JSON, with its output, its time and the number of items skipped before it
@@ -47,7 +50,12 @@ pub(in crate::everyday::flow) fn main(args: &Args) -> Result<ExitCode> {
 
 async fn print_items(args: &Args, client: &HostClient) -> Result<()> {
     let path = format!("flows/{}/tap", encode_segment(&args.name));
-    let mut items = client.stream(&path, &[("from", args.from.clone())]).await.map_err(Refusal::from)?;
+    let mut query = vec![("from", args.from.clone())];
+    if args.recent {
+        query.push(("recent", true.to_string()));
+    }
+
+    let mut items = client.stream(&path, &query).await.map_err(Refusal::from)?;
     let mut parser = SseParser::default();
     let mut printed = 0;
     while let Some(bytes) = items.chunk().await.context("the connection to the host broke")? {

@@ -131,7 +131,6 @@ fn record_document(
     let executor = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
     let recorder = Arc::new(Mutex::new(None));
     let (flow, finished) = {
-        let _guard = executor.enter();
         let started = Arc::clone(&recorder);
         let outputs = args.from.clone();
         let is_from_start = !has_ledgers(&state_dir);
@@ -141,7 +140,8 @@ fn record_document(
                 *started.locked() = Some(Recorder::start(control.clone(), &outputs, is_from_start)?);
                 Ok(())
             });
-        RunningFlow::in_process(&runtime, &workflow, &params)
+        executor
+            .block_on(RunningFlow::in_process(&runtime, &workflow, &params))
             .map_err(|issues| Refusal::in_source(source, issues))?
     };
     let recorder = recorder.locked().take().context("the flow has started without its recorder")?;
