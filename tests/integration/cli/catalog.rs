@@ -108,3 +108,54 @@ fn completions_exist_for_each_shell() {
     }
     assert_eq!(Folder::new().kailash(&["completions", "cmd"]).code, 2);
 }
+
+/// Collects the path and the schema of each key in `schema`, at any depth.
+fn collect_keys<'s>(path: &str, schema: &'s Value, keys: &mut Vec<(String, &'s Value)>) {
+    for (name, property) in schema["properties"].as_object().into_iter().flatten() {
+        let nested = format!("{path}.{name}");
+        collect_keys(&nested, property, keys);
+        keys.push((nested, property));
+    }
+
+    let forms = ["anyOf", "oneOf"].iter().filter_map(|key| schema[key].as_array()).flatten();
+    for inner in forms.chain(schema.get("items")).chain(schema.get("additionalProperties")) {
+        collect_keys(path, inner, keys);
+    }
+}
+
+#[test]
+fn every_duration_takes_text() {
+    const NAMES: [&str; 12] = [
+        "_s", "_ms", "_seconds", "_minutes", "_hours", "_days", "timeout", "interval", "delay", "ttl",
+        "every", "_time",
+    ];
+    const PHRASES: [&str; 4] = ["in seconds", "in milliseconds", "seconds between", "how long"];
+    let all = Folder::new().kailash(&["nodes", "--json"]).json();
+    let mut keys = Vec::new();
+    for node in all.as_array().unwrap() {
+        collect_keys(node["name"].as_str().unwrap(), &node["schema"], &mut keys);
+    }
+
+    keys.retain(|(path, schema)| {
+        let description = schema["description"].as_str().unwrap_or_default().to_lowercase();
+        NAMES.iter().any(|name| path.ends_with(name))
+            || PHRASES.iter().any(|phrase| description.contains(phrase))
+    });
+    assert!(keys.len() > 100, "only {} durations were found", keys.len());
+
+    let is_only_numeric =
+        |types: String| (types.contains("number") || types.contains("integer")) && !types.contains("string");
+    keys.retain(|(_, schema)| is_only_numeric(schema["type"].to_string()));
+    assert_eq!(keys.iter().map(|(path, _)| path.as_str()).collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+fn duration_as_text_counts_as_its_number() {
+    let timer = "{format: '2.0', nodes: {clock: {type: Timer, config: {every: 1ms, count: 3}},
+        log: {type: JSONLinesLog, from: clock, config: {folder: ticks}}}}";
+    let folder = Folder::with("timer.yaml", timer);
+
+    let output = folder.kailash(&["flow", "run", "timer.yaml"]);
+
+    assert_eq!(folder.logged("ticks").len(), 3, "{output:?}");
+}

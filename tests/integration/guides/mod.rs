@@ -177,6 +177,7 @@ guides! {
         architecture_works_as_written: "architecture.md";
         artifacts_works_as_written: "artifacts.md";
         capacity_works_as_written: "capacity.md";
+        changing_a_flow_works_as_written: "changing-a-flow.md";
         cli_works_as_written: "cli.md";
         cluster_guarantees_works_as_written: "cluster-guarantees.md";
         cluster_state_works_as_written: "cluster-state.md";
@@ -204,7 +205,9 @@ guides! {
         failover_works_as_written: "failover.md";
         files_works_as_written: "files.md";
         fleets_works_as_written: "fleets.md";
+        flow_health_works_as_written: "flow-health.md";
         flows_works_as_written: "flows.md";
+        inspecting_flows_works_as_written: "inspecting-flows.md";
         following_works_as_written: "following.md";
         forecasts_works_as_written: "forecasts.md";
         formats_works_as_written: "formats.md";

@@ -164,3 +164,35 @@ fn view_is_loaded_on_demand_and_shows_a_flow_of_one_host() {
     assert_eq!(browser.text("h1"), "<img src=x>");
     assert_eq!(browser.js("document.images.length"), 0);
 }
+
+const ALARM: &str = r#"
+format: "2.0"
+name: ovens
+nodes:
+  read: { type: JSONLinesReader, config: { file_path: in.jsonl, follow: true } }
+  hot: { type: Alarm, from: read, config: { key: oven, when: celsius > 200 } }
+"#;
+
+#[test]
+fn selected_node_shows_its_keys_and_earlier_items_and_takes_a_test_item() {
+    let host = start_host(&[], &[]);
+    host.folder.write("in.jsonl", "{\"oven\": \"north\", \"celsius\": 210}\n");
+    host.folder.write("ovens.yaml", ALARM);
+    host.ok("flow deploy ovens.yaml");
+    host.wait_for("flow keys ovens hot", "north");
+    let mut browser = Browser::start();
+
+    browser.open(&host.url_of("#/flows/ovens?node=hot"));
+    browser.wait_until("document.querySelector('#keys').innerText.includes('north')");
+    browser.wait_until("document.querySelector('#items').innerText.includes('north')");
+
+    browser.click("#inject summary");
+    browser.enter("#test-item", r#"{"oven": "south", "celsius": 230}"#);
+    browser.click("#inject button");
+    browser.wait_until("document.querySelector('#keys').innerText.includes('south')");
+    assert_readable(&mut browser, "flow-keys");
+
+    browser.confirm("#keys button");
+    browser.wait_until("!document.querySelector('#keys').innerText.includes('north')");
+    assert_eq!(browser.take_errors(), [""; 0]);
+}

@@ -3,6 +3,7 @@
 mod files;
 #[cfg(feature = "opcua")]
 mod needs_asyncua;
+mod needs_peers;
 mod notifying;
 mod probe;
 mod sources;

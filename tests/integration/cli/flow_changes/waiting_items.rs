@@ -1,0 +1,71 @@
+//! What becomes of the items in a link that a change closes.
+
+use std::process::Stdio;
+
+use kailash_test_support::{process::ChildProcess, wait::Wait};
+use serde_json::json;
+
+use super::{send, written};
+use crate::cli::{sink::EffectSink, support::Folder};
+
+/// `store` has no server, and `seen` shows that the source has emitted the items.
+const BLOCKED: &str = r#"
+format: "2.0"
+name: orders
+nodes:
+  read: {type: JSONLinesReader, config: {file_path: in.jsonl, follow: true}}
+  seen: {type: JSONLinesWriter, from: read, config: {file_path: seen.jsonl, append: true}}
+  store: {type: HTTPRequest, from: read, config: {url: "http://ADDRESS/{{ n }}"}}
+"#;
+
+fn start(folder: &Folder) -> ChildProcess {
+    ChildProcess::start(folder.command(&["flow", "run", "flow.yaml"]).stdout(Stdio::null()))
+}
+
+fn wait_for_log(flow: &ChildProcess, text: &str) {
+    Wait::new(text).logs(|| flow.log()).blocking(|| flow.log().contains(text).then_some(()));
+}
+
+/// Returns the folder of a killed flow in which three items wait for `store`.
+fn folder_with_waiting_items() -> Folder {
+    let folder = Folder::with("flow.yaml", BLOCKED.replace("ADDRESS", &kailash_test_support::free_address()));
+    send(&folder, (0..3).map(|n| json!({"n": n})));
+
+    let flow = start(&folder);
+    let is_read = || (written(&folder, "seen.jsonl").len() == 3).then_some(());
+    Wait::new("the items are read").logs(|| flow.log()).blocking(is_read);
+    folder
+}
+
+#[test]
+fn items_of_a_removed_node_that_cannot_take_them_become_dead_letters() {
+    let folder = folder_with_waiting_items();
+    let document = folder.read("flow.yaml");
+    folder.write("flow.yaml", document.split_once("  store:").unwrap().0);
+
+    let plan = folder.kailash(&["flow", "run", "flow.yaml", "--dry-run"]).out;
+    assert!(plan.contains("store: removed; 3 items waiting"), "{plan}");
+    wait_for_log(&start(&folder), "3 items that `store` could not take became dead letters");
+
+    let letters = folder.kailash(&["dlq", "list", "--flow", "orders"]).out;
+    assert_eq!(letters.lines().filter(|line| line.ends_with("store")).count(), 3, "{letters}");
+}
+
+#[test]
+fn items_stay_with_a_node_that_cannot_take_them_and_come_before_those_of_its_new_link() {
+    let folder = folder_with_waiting_items();
+    let document = folder.read("flow.yaml");
+    let unchanged = document.split_once("  store:").unwrap().0;
+    let filtered = "  big: {type: Filter, from: read, config: {condition: n > 10}}
+  store: {type: HTTPRequest, from: big, config: {url: 'http://ADDRESS/{{ n }}'}}";
+    let (server, requests) = EffectSink::default().open();
+    folder.write("flow.yaml", format!("{unchanged}{}", filtered.replace("http://ADDRESS", &server)));
+    send(&folder, [json!({"n": 3}), json!({"n": 11})]);
+
+    let flow = start(&folder);
+
+    wait_for_log(&flow, "3 items of a former link stay with `store`");
+    let paths =
+        [(); 4].map(|()| Wait::new("a request").logs(|| flow.log()).blocking(|| requests.try_recv().ok()));
+    assert_eq!(paths, ["/0", "/1", "/2", "/11"]);
+}

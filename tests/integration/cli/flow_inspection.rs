@@ -1,0 +1,102 @@
+//! `kailash flow keys`, `reset` and `inject`.
+
+use std::io::Write;
+
+use kailash_test_support::host::{HostProcess, SERVE};
+use serde_json::{Value, json};
+
+use crate::cli::support::Folder;
+
+const TOTALS: &str = r#"
+format: "2.0"
+name: totals
+nodes:
+  read: {type: JSONLinesReader, config: {file_path: in.jsonl, follow: true}}
+  total:
+    type: State
+    from: read
+    config: {key: press, initial: 0, update: state + 1}
+    flow: {replicas: 2, partition_by: press}
+"#;
+
+/// Starts a host whose flow has counted one part for each of the presses `a1`, `a2` and `b1`.
+fn host_with_three_keys() -> (Folder, HostProcess) {
+    let folder = Folder::with("flow.yaml", TOTALS);
+    folder
+        .write("in.jsonl", ["a1", "a2", "b1"].map(|press| format!("{}\n", json!({"press": press}))).concat());
+    let host = HostProcess::serve(&folder, &folder.command(&SERVE));
+
+    host.ok("flow deploy flow.yaml");
+    host.wait_for("flow keys totals total --json", r#""total":3"#);
+    (folder, host)
+}
+
+fn keys(host: &HostProcess, options: &str) -> Vec<Value> {
+    let page = host.json(format!("flow keys totals total {options}").trim_end());
+    page["keys"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|key| serde_json::from_str(key["key"].as_str().unwrap()).unwrap())
+        .collect()
+}
+
+#[test]
+fn keys_of_all_replicas_are_paged_and_filtered() {
+    let (_folder, host) = host_with_three_keys();
+
+    assert_eq!(keys(&host, "--limit 2"), ["a1", "a2"]);
+    assert_eq!(keys(&host, r#"--after "a2""#), ["b1"]);
+    assert_eq!(keys(&host, "--contains 1"), ["a1", "b1"]);
+}
+
+#[test]
+fn items_for_another_replica_do_not_count_as_waiting() {
+    let (folder, host) = host_with_three_keys();
+    let mut file = std::fs::File::options().append(true).open(folder.path("in.jsonl")).unwrap();
+    writeln!(file, "{}", json!({"press": "c1"})).unwrap();
+    host.wait_for("flow keys totals total", "c1");
+
+    let is_idle = || (host.json("flow status totals")["nodes"][1]["waiting"] == 0).then_some(());
+    host.wait("no item waits").blocking(is_idle);
+}
+
+#[test]
+fn reset_survives_a_kill_and_is_audited() {
+    let (folder, mut host) = host_with_three_keys();
+
+    host.ok("flow reset totals total a2");
+    host.kill_and_wait();
+    host.restart();
+
+    host.wait_for("flow keys totals total", "b1");
+    assert_eq!(keys(&host, ""), ["a1", "b1"]);
+    let audit = folder.kailash(&["audit", "--data", "data", "--changes"]).out;
+    assert!(audit.contains(r#"/flows/totals/nodes/total/keys/\"a2\""#), "{audit}");
+
+    host.expect(2, "flow reset totals total a2");
+    host.ok("flow reset totals total --all");
+    assert_eq!(keys(&host, ""), [""; 0]);
+}
+
+#[test]
+fn test_item_reaches_the_replica_of_its_key() {
+    let (_folder, host) = host_with_three_keys();
+
+    for press in ["a1", "a2", "b1"] {
+        host.ok(&format!("flow inject totals total {}", json!({"press": press})));
+        host.wait_for("flow keys totals total", &format!("\"{press}\"  2"));
+    }
+}
+
+#[test]
+fn key_that_hides_outputs_sees_no_state() {
+    let (folder, host) = host_with_three_keys();
+    let key =
+        folder.kailash(&["keys", "--data", "data", "add", "wall", "--scopes", "read", "--hide-outputs"]);
+    folder.write("key", key.out.trim());
+
+    let refusal = host.expect(2, "flow keys totals total --key file:key").err;
+
+    assert!(refusal.contains("key.outputs"), "{refusal}");
+}
