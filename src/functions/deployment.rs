@@ -92,6 +92,7 @@ impl DeploymentPlan {
             failure: staged.err().map(|error| error.message().into()),
             sample: sample.unwrap_or_default(),
             sampled_for: switch.map_or(Duration::ZERO, |switch| now.saturating_since(switch.time)),
+            ..HostReport::default()
         }
     }
 
