@@ -7,6 +7,7 @@ use kailash_core::{
     Map, Result, Value,
     node::{Context, Emit, Item, Progress, Source, StageState},
 };
+use kailash_nodes_kit::pull::within_pull;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -81,7 +82,8 @@ impl<R: RowReader> Source for FollowingSource<R> {
             }
             None if poll.is_behind => {}
             None => {
-                sleep(self.wait).await;
+                // A stop or a change of the flow would otherwise wait for the end of this pause.
+                within_pull(out, sleep(self.wait)).await;
                 self.wait = MAX_WAIT.min(self.wait * 2);
             }
         }
