@@ -10,6 +10,9 @@ use crate::{Map, Value, duration, node::Spec, validate::Issue};
 /// The key that marks such a parameter in the schema of its type. Its value is the unit of a number.
 const UNIT_KEY: &str = "x-unit";
 
+/// Lets an editor mark text that cannot be a duration, because it has neither a digit nor a tag.
+const TEXT_PATTERN: &str = r"[0-9]|\{\{";
+
 /// The unit in which a parameter is counted.
 #[derive(Clone, Copy)]
 struct TimeUnit {
@@ -75,6 +78,7 @@ fn mark_if_numeric(property: &mut Json, unit: TimeUnit) {
     if is_numeric && !types.contains(&json!("string")) {
         types.insert(1, json!("string"));
         property["type"] = Json::Array(types);
+        property["pattern"] = json!(TEXT_PATTERN);
         property[UNIT_KEY] = json!(unit.name);
     }
 }

@@ -73,7 +73,8 @@ fn relocate(root: &mut Json, location: &str) {
 }
 
 fn allow_numeric_text(property: &mut Json) {
-    if property.get("type").is_some() {
+    // A duration has a pattern of its own, which also allows a unit.
+    if property.get("type").is_some() && property.get("pattern").is_none() {
         allow_type(property, "string");
         property["pattern"] = json!(NUMERIC_TEXT);
         property["patternErrorMessage"] = json!("Expected a number.");
