@@ -25,6 +25,7 @@ pub mod data;
 pub mod device;
 #[cfg(feature = "sql")]
 mod device_gate;
+mod draft;
 mod events;
 mod execute;
 pub mod flows;

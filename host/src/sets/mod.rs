@@ -109,8 +109,7 @@ impl Sets {
     /// Starts the rollout that makes the set `name` hold what `request` has.
     ///
     /// # Errors
-    /// The issues of every member; code `set.taken` for a name that has another owner; `set.waiting` for a flow that
-    /// cannot be pruned; those of [`Rollouts::start`].
+    /// The issues of every member; code `set.taken` for a name that has another owner; those of [`Rollouts::start`].
     pub async fn apply(&self, name: &str, request: SetRequest) -> Result<AppliedSet, Issues> {
         self.apply_marked(name, request, None).await
     }

@@ -163,8 +163,18 @@ impl RolloutSubject for SetSubject {
         for (name, _) in self.subjects.plain.workflows.members_of(set) {
             // A flow with state, items or dead letters stays stopped.
             let is_idle = self.flows.get(&name).is_ok_and(|flow| flow.standing != FlowStatus::Running);
-            if pruned.contains_key(&name) && is_idle && self.flows.is_empty(&name).await.unwrap_or(false) {
+            if !pruned.contains_key(&name) || !is_idle {
+                continue;
+            }
+
+            if self.flows.is_empty(&name).await.unwrap_or(false) {
                 self.subjects.flow.delete_state(&name).await?;
+            } else {
+                let message = format!(
+                    "the pruned flow `{name}` only stops, because it has state, items or dead letters"
+                );
+                let error = super::conflict("set.waiting", message);
+                tracing::info!(target: "kailash::host::sets::subject", set, code = error.code(), "{error}; `kailash flow remove` deletes it");
             }
         }
         Ok(())

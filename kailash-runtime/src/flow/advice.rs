@@ -21,11 +21,10 @@ impl FlowRuntime {
     }
 }
 
-/// A nested workflow runs anew for each item, so a node in it remembers nothing from one item to the next.
+/// A nested workflow runs from its start for each item, so a node in it remembers nothing from one item to the next.
 fn nested_state(node: &Node) -> Option<Issue> {
     let inner = stateful_node_within(node)?;
-    let message =
-        format!("the state of the nested node `{}` starts anew for each item of the flow", inner.id);
+    let message = format!("the state of the nested node `{}` is lost after each item of the flow", inner.id);
     Some(Issue::warning("flow.nested_state", message).hint("move that node out of the nested workflow"))
 }
 

@@ -103,6 +103,8 @@ impl NodeTask {
             if let Some((port, items)) = self.next_resent().await? {
                 self.outbox.emit(port, items).await?;
                 self.checkpoint().await?;
+                // A source that is idle would otherwise stay failing after the repair of its last message.
+                self.errors.counters.record_success();
                 continue;
             }
 

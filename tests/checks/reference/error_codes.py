@@ -44,7 +44,7 @@ NOT_CODES = {
     "renamed settings": """flows.node_command flows.part http.allowed_hosts http.names journal.place journal.storage
         monitor.deep monitor.detailed monitor.every_s monitor.interval_s""",
     "paths in documents": """signature.secret auth.api_key.* auth.basic.* auth.bearer auth.digest.* auth.oauth2.* config.item config.output
-        config.steps config.workflow config.workflow_file meta.next nodes.*.config.* pagination.allowed_origins
+        config.steps config.workflow config.workflow_file item.topic meta.next nodes.*.config.* pagination.allowed_origins
         grants.* tcp.idle_timeout_s tcp.listen settings.url response.status_code services.url spec.environment targets.*""",
     "events": """cycle.turned disk.full disk.has_room entry.deleted entry.put event.ordered leader.changed lease.freed
         lease.granted member.stopped members.changed node.failed node.finished node.progress node.retrying

@@ -134,13 +134,31 @@ fn only_prune_deletes_and_never_a_flow_with_items() {
         kept.contains("? flow ticks is not in the folder") && kept.contains("? schedule yearly"),
         "{kept}"
     );
-    assert!(site.expect(2, "apply plant --prune").err.contains("waiting items or dead letters: 1"));
+
+    let plan = site.ok("apply plant --prune --dry-run");
+    assert!(plan.contains("it only stops, and keeps its dead letters"), "{plan}");
 
     let letters = site.json("dlq list --flow ticks");
     site.ok(&format!("dlq remove {} --flow ticks", letters[0]["id"].as_str().unwrap()));
+    Wait::new("the letter is gone")
+        .blocking(|| (!site.ok("flow list").contains("dead letters")).then_some(()));
     assert!(site.ok("apply plant --prune").ends_with("- flow ticks\n- schedule yearly\n"));
     Wait::new("the flow is gone").blocking(|| site.ok("flow list").is_empty().then_some(()));
     assert_eq!((site.ok("schedule list").as_str(), euros(&site).as_str()), ("", "10"));
+}
+
+#[test]
+fn pruned_flow_keeps_its_dead_letters() {
+    let site = plant();
+    site.folder.write("plant/ticks.yaml", TICKS.replace("item.tick", "(item.tick - 1)"));
+    site.ok("apply plant --max-error-increase 1");
+    site.wait_for("flow list", "dead letters: 1");
+    std::fs::remove_file(site.folder.path("plant/ticks.yaml")).unwrap();
+
+    site.ok("apply plant --prune");
+
+    site.wait_for("flow list", "stopped");
+    assert_eq!(site.json("dlq list --flow ticks").as_array().unwrap().len(), 1);
 }
 
 #[test]

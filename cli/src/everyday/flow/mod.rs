@@ -10,6 +10,7 @@ mod launch;
 mod live;
 mod plan;
 mod record;
+mod renaming;
 mod replay;
 mod run;
 mod table;

@@ -31,7 +31,10 @@ pub(super) fn print_outcome(sentences: &[String]) -> io::Result<()> {
 }
 
 fn write_nodes(out: &mut impl Write, plan: &FlowPlan) -> io::Result<()> {
-    writeln!(out, "plan:")?;
+    match &plan.former_name {
+        Some(name) => writeln!(out, "plan, which takes over the flow `{}`:", sanitize(name))?,
+        None => writeln!(out, "plan:")?,
+    }
     for node in &plan.nodes {
         writeln!(out, "  {}", sanitize(&node.summary))?;
     }

@@ -17,8 +17,6 @@ use kailash_core::json::Lenient;
 use kailash_core::{
     Error, Value, Workflow,
     expr::UNKNOWN_NAME,
-    folders::rename_durably,
-    log::Folder,
     validate::Issues,
     workflow::{Document, Params},
 };
@@ -31,7 +29,7 @@ use super::{
     IsolationMode,
     launch::RunningFlow,
     live::REFRESH_INTERVAL,
-    plan, table,
+    plan, renaming, table,
     watch::{FlowOutcome, watch, write_error},
 };
 use crate::{
@@ -218,20 +216,15 @@ fn plan_start(
     let services = if args.watch { services.overlaid(WatchCode) } else { services };
     let runtime_in = |folder: &Path| FlowRuntime::new(services.clone()).in_folder(folder).retain_ledgers();
 
-    let former_dir = former_state_dir(workflow.document(), state_dir).filter(|_| args.keep.is_none());
-    let change = runtime_in(former_dir.as_deref().unwrap_or(state_dir)).plan_change(workflow, params)?;
-    if let Some(former_dir) = former_dir.filter(|_| !args.dry_run) {
-        // The lock shows that no process still runs the flow under its former name.
-        drop(Folder::open(&former_dir)?);
-        rename_durably(&former_dir, state_dir)?;
+    let former_dir = renaming::former_folder(workflow.document(), state_dir).filter(|_| args.keep.is_none());
+    let mut change = runtime_in(former_dir.as_deref().unwrap_or(state_dir)).plan_change(workflow, params)?;
+    change.former_name =
+        former_dir.as_deref().and_then(Path::file_name).map(|name| name.to_string_lossy().as_ref().into());
+
+    if args.keep.is_none() && !args.dry_run {
+        renaming::take_over(workflow.document(), former_dir.as_deref(), state_dir)?;
     }
     Ok((runtime_in(state_dir), FlowPlan::from(&change)))
-}
-
-/// Returns the default folder of the document's `former_name`, if only that name has one.
-fn former_state_dir(document: &Document, state_dir: &Path) -> Option<PathBuf> {
-    let former_dir = state_dir.with_file_name(state_dir_of(document.former_name()?).file_name()?);
-    (former_dir.is_dir() && !state_dir.exists()).then_some(former_dir)
 }
 
 /// Acknowledges the end of a flow whose results were `printed`, and exits with `status`. Returns only errors.

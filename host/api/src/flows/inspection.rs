@@ -39,7 +39,7 @@ pub(super) fn routes() -> Vec<Route> {
             api.named("listFlowKeys", "List the keys of a stateful node, with their states and timers")
                 .description("It is refused for the API keys that may not tap the flow.")
                 .with(node_in_path)
-                .query::<ListQuery>()
+                .query::<KeyListQuery>()
                 .returns::<FlowKeyList>(200, "A page of keys.")
         }),
         Route::delete("/flows/{name}/nodes/{node}/keys", reset_node).access(Manage, ByWorkflow).describe(
@@ -76,7 +76,7 @@ fn node_in_path(api: Operation) -> Operation {
 /// The query parameters of a listing.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct ListQuery {
+struct KeyListQuery {
     /// Only keys whose JSON contains this text.
     contains: Option<String>,
     /// `next` of the previous page.
@@ -141,9 +141,9 @@ async fn list(
     caller: Caller,
     State(app): State<App>,
     PathParams((name, node)): PathParams<(String, String)>,
-    params: Result<Query<ListQuery>, QueryRejection>,
+    params: Result<Query<KeyListQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let ListQuery { contains, after, limit } = parse_query(params)?;
+    let KeyListQuery { contains, after, limit } = parse_query(params)?;
     let mut query = KeyQuery::default();
     query.contains = contains;
     query.after = after;

@@ -10,9 +10,9 @@ use serde_json::json;
 
 use super::is_placed;
 use crate::{
-    access::Visibility::ByWorkflow, audit::Audit, body::RequestBody, openapi::workflow_in_path,
-    path::PathParams, problem::Problem, route::Route, run_response::json_response, state::App,
-    workflows::validate::read_draft,
+    access::Visibility::ByWorkflow, audit::Audit, body::RequestBody, draft::read_draft,
+    openapi::workflow_in_path, path::PathParams, problem::Problem, route::Route, run_response::json_response,
+    state::App,
 };
 
 const EXAMPLE: &str = "{format: '2.0', nodes: {tick: {type: Timer, config: {every: 1s}}}}";
@@ -50,6 +50,8 @@ struct PlanRequest {
 pub struct FlowPlan {
     /// Whether an earlier version exists, and the change concerns its nodes, its durable links or a state.
     pub notable: bool,
+    /// The name of the flow that it continues, if that is another one.
+    pub former_name: Option<Text>,
     /// The nodes of the new version in their order, and then the removed ones.
     pub nodes: Vec<NodePlan>,
 }
@@ -80,7 +82,11 @@ impl From<&FlowChange> for FlowPlan {
             details: node.details.clone(),
             summary: node.to_string(),
         };
-        Self { notable: change.is_notable(), nodes: change.nodes.iter().map(describe).collect() }
+        Self {
+            notable: change.is_notable(),
+            former_name: change.former_name.clone(),
+            nodes: change.nodes.iter().map(describe).collect(),
+        }
     }
 }
 

@@ -5,7 +5,7 @@ mod layout;
 mod response;
 mod source;
 mod trial;
-pub(crate) mod validate;
+mod validate;
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},

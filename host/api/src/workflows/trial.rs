@@ -11,11 +11,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::validate::read_draft;
 use crate::{
     access::Visibility::WholeHost,
     body::RequestBody,
     caller::{Caller, denied},
+    draft::read_draft,
     problem::Problem,
     route::Route,
     run_response::json_response,

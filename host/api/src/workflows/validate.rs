@@ -8,20 +8,18 @@ use axum::{
 use kailash_core::{
     Text,
     expr::UNKNOWN_NAME,
-    format::{Syntax, locate},
-    validate::{Issue, Issues, Severity},
-    workflow::Document,
+    format::locate,
+    validate::{Issue, Severity},
 };
 use kailash_host_base::keys::Scope::Manage;
-use kailash_nodes::pipeline::{self, Includes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{layout::GraphLayout, takes_document};
 use crate::{
-    access::Visibility::WholeHost, audit::Audit, body::RequestBody, path::parse_query, problem::Problem,
-    route::Route, run_response::json_response, state::App,
+    access::Visibility::WholeHost, audit::Audit, body::RequestBody, draft::read_draft, path::parse_query,
+    problem::Problem, route::Route, run_response::json_response, state::App,
 };
 
 /// Finding a line reads the text again.
@@ -66,16 +64,6 @@ struct ValidationResponse {
     /// The name of the workflow, if the text can be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<Text>,
-}
-
-/// Reads a document as its deployment under `name` would.
-pub(crate) fn read_draft(app: &App, text: &str, syntax: Syntax, name: Text) -> Result<Document, Issues> {
-    let mut document = pipeline::read(text, syntax, &Includes::new())?;
-    if document.name.is_empty() {
-        document.name = name;
-    }
-    app.0.host.sets.add_vars(&mut document);
-    Ok(document)
 }
 
 async fn validate(

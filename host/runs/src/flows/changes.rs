@@ -9,7 +9,7 @@ use super::{
     FlowState, Flows, NodePlacement, STOP_TIMEOUT,
     store::{Deployment, DesiredState},
 };
-use crate::workflows::Version;
+use crate::workflows::{Version, check_name};
 
 /// The maximum number of flows on a host.
 const MAX_FLOWS: usize = 1000;
@@ -83,8 +83,11 @@ impl Flows {
     /// Without `parameters`, those of that flow apply, as for an update.
     ///
     /// # Errors
-    /// Code `flow.unfit` if it cannot run as a flow, or if the saved state of a node does not fit.
+    /// Code `workflow.name` for an invalid name; `flow.unfit` if it cannot run as a flow, or if the saved state of a node does not fit.
     pub async fn plan(&self, workflow: &Workflow, parameters: Option<Map>) -> Result<FlowChange> {
+        // The name selects a folder, and no registration has checked it.
+        check_name(workflow.name())?;
+
         let version =
             Version { number: 0, workflow: workflow.clone(), registered: Timestamp::from_unix_millis(0) };
         let former = self.former_flow(&version).await?;

@@ -24,7 +24,7 @@ pub struct FlowStats {
     pub restarts: u32,
     /// The statistics of its nodes, accumulated across restarts.
     pub nodes: Vec<NodeStats>,
-    /// The nodes that can do no work now; see [`unwell_nodes`].
+    /// The nodes that count as failing on every item: blocked ones, and in a placed flow all [`unwell_nodes`].
     pub unwell: BTreeSet<Text>,
 }
 

@@ -23,7 +23,7 @@ use super::{
     launcher::{FlowLauncher, LaunchedFlow},
     peers::HostPeers,
     state::{FlowLogEntry, FlowState, FlowStatus, LinkCarrier, LinkState},
-    stats::{FlowStats, accumulate, unwell_nodes},
+    stats::{FlowStats, accumulate},
     store::{Deployment, DesiredState, FlowStore},
 };
 
@@ -376,11 +376,24 @@ impl SupervisedFlow {
         *definition = Arc::new(FlowDefinition { deployment, workflow: definition.workflow.clone() });
     }
 
-    /// Returns whether a rollout has released this flow, which was called `name` before.
+    /// Returns whether a version called `name` undoes the renaming of this flow: its document still has that former
+    /// name, or a rollout has released it.
     pub(super) fn may_return_to(&self, name: &Text) -> bool {
-        let deployment = &self.definition().deployment;
-        deployment.is_unassigned()
-            && deployment.renaming.as_ref().is_some_and(|renaming| renaming.from == *name)
+        let FlowDefinition { deployment, workflow } = &*self.definition();
+        let was_renamed = deployment.renaming.as_ref().is_some_and(|renaming| renaming.from == *name);
+        let states_name = workflow
+            .as_ref()
+            .is_some_and(|(workflow, _)| workflow.document().former_name() == Some(name.as_str()));
+        was_renamed && (states_name || deployment.is_unassigned())
+    }
+
+    /// Puts the log of the flow that this one replaces before its own.
+    pub(super) fn continue_log_of(&self, former: &Self) {
+        let earlier = former.progress.locked().log.clone();
+        let log = &mut self.progress.locked().log;
+        for entry in earlier.into_iter().rev().take(MAX_LOG_ENTRIES - log.len()) {
+            log.push_front(entry);
+        }
     }
 
     /// Like [`Self::stop`], for the version that `change` describes.
@@ -490,7 +503,9 @@ impl SupervisedFlow {
         let progress = self.progress.locked();
         let is_running = progress.status == FlowStatus::Running;
         let nodes = accumulate(progress.nodes(), &progress.previous_stats);
-        let unwell = unwell_nodes(&progress.health()).collect();
+        // A lost peer or a stall raises `flow_failed`, and needs no second alert.
+        let unwell =
+            progress.health().into_iter().filter(|(_, node)| node.is_blocked).map(|(id, _)| id).collect();
         FlowStats { name: self.name.clone(), is_running, restarts: progress.restarts, nodes, unwell }
     }
 

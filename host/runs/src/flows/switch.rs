@@ -34,7 +34,7 @@ impl Flows {
         let found = {
             let flows = self.0.flows.locked();
             let stated = || flows.get_key_value(version.workflow.document().former_name()?);
-            // The version to which a rollout returns does not know the later name.
+            // The version that undoes a renaming does not know the later name.
             let renamed_back = || flows.iter().find(|(_, flow)| flow.may_return_to(name));
             let found = flows.get_key_value(name).or_else(stated).or_else(renamed_back);
             found.map(|(name, flow)| (name.clone(), Arc::clone(flow)))
@@ -73,7 +73,13 @@ impl Flows {
             }
             None => launcher.runtime().plan_change(&workflow, &params),
         };
-        task::blocking(move || plan().map_err(|issues| invalid_flow(&issues.into()))).await
+        let mut change =
+            task::blocking(move || plan().map_err(|issues| invalid_flow(&issues.into()))).await?;
+
+        if folder_name != version.workflow.name() {
+            change.former_name = Some(folder_name.clone());
+        }
+        Ok(change)
     }
 
     /// Lets the folder of a flow that has not run since an upgrade describe itself, so that it can be changed.
@@ -183,7 +189,11 @@ impl Flows {
             .blocking(move |store| store.save_over(&names.0, &names.1, &mut deployment).map(|()| deployment))
             .await?;
 
+        let former = self.find(former_name);
         let flow = self.supervise(name, &deployment, version, predecessor)?;
+        if let Ok(former) = former {
+            flow.continue_log_of(&former);
+        }
         if former_name != name {
             self.0.flows.locked().remove(former_name);
         }

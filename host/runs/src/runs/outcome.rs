@@ -43,7 +43,10 @@ impl RunOutcome {
         {
             let duration = self.at.saturating_since(self.began);
             let has_completed = self.status == RunStatus::Completed;
-            workflows.record_run(&self.workflow, self.version, duration, has_completed, self.error.as_ref());
+            let of_node =
+                self.errors.first().map(|failed| failed.error.clone().at(format!("node `{}`", failed.node)));
+            let error = of_node.as_ref().or(self.error.as_ref());
+            workflows.record_run(&self.workflow, self.version, duration, has_completed, error);
         }
     }
 

@@ -1,4 +1,4 @@
-//! The items that still wait in a closed link when the change is carried out.
+//! The items that still wait in a closed link when the change is applied.
 //!
 //! ```text
 //! its consumer still exists       a backlog, which that node takes before the items of its new links

@@ -23,6 +23,8 @@ pub struct FlowChange {
     pub is_first: bool,
     /// Whether a durable link is added or removed, or must be set up again.
     pub changes_links: bool,
+    /// The name of the flow that it continues, if that is another one. The code that finds the folder sets it.
+    pub former_name: Option<Text>,
     /// The nodes that the next version takes over as they are, by their present and their next id.
     #[serde(skip)]
     pub(super) handed_over: Vec<(Text, Text)>,
@@ -87,7 +89,8 @@ impl FlowChange {
     #[must_use]
     pub fn is_notable(&self) -> bool {
         let is_plain = |node: &NodeChange| node.fate == NodeFate::Kept && node.details.is_empty();
-        !self.is_first && (self.changes_links || !self.nodes.iter().all(is_plain))
+        !self.is_first
+            && (self.changes_links || self.former_name.is_some() || !self.nodes.iter().all(is_plain))
     }
 
     /// Returns a sentence for each node that could not take its waiting items during the change.
@@ -139,6 +142,15 @@ impl Transition<'_> {
         let mut change = self.describe_fates();
         if !change.is_notable() {
             return Ok(change);
+        }
+
+        let is_structural = self.is_structural();
+        for (node, member) in change.nodes.iter_mut().zip(&self.plan.members) {
+            let restarts = is_structural && node.fate != NodeFate::New;
+            if restarts && member.has_peer && member.ports.is_empty() {
+                node.details
+                    .push("it reconnects, and misses what its peer does not keep meanwhile".to_owned());
+            }
         }
 
         let earlier = self.steps.iter().map(|step| step.earlier.filter(|_| !step.is_returning));

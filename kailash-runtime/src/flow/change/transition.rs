@@ -1,6 +1,6 @@
 //! Compares the layout of the stored version with the plan of a new one: which nodes and links continue, and which do not.
 //!
-//! A node *keeps its ledgers* unless they must be written anew, as for another number of replicas. A link continues only
+//! A node *keeps its ledgers* unless they must be rewritten, as for another number of replicas. A link continues only
 //! if both its ends do that. Every other stored link *closes*, and its items are handled by `drain` and `leftovers`.
 
 use kailash_core::{Result, Text};

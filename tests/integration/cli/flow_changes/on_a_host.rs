@@ -1,6 +1,10 @@
 //! Deployments that rename, refuse, reset and return.
 
-use kailash_test_support::host::{HostProcess, SERVE};
+use kailash_test_support::{
+    host::{HostProcess, SERVE},
+    process::ChildProcess,
+    wait::Wait,
+};
 use serde_json::{Value, json};
 
 use super::{send, written};
@@ -75,6 +79,33 @@ fn renamed_flow_keeps_its_state_through_a_kill() {
     assert_eq!(host.count_a_part(), 2);
     let flows = host.host.json("flow list");
     assert_eq!(flows.as_array().unwrap().iter().map(|flow| &flow["name"]).collect::<Vec<_>>(), ["pieces"]);
+}
+
+#[test]
+fn previous_document_undoes_a_renaming() {
+    let host = CountingHost::start();
+    host.deploy(&COUNTING.replace("name: parts", "name: pieces\nformer_name: parts"), 0);
+
+    let plan = host.deploy(COUNTING, 0);
+
+    assert!(plan.contains("takes over the flow `pieces`"), "{plan}");
+    assert_eq!(host.count_a_part(), 2);
+    assert_eq!(host.host.json("flow list").as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn flow_run_follows_a_renaming_and_its_undoing() {
+    let folder = Folder::new();
+    let renamed = COUNTING.replace("name: parts", "name: pieces\nformer_name: parts");
+
+    for (before, document) in [COUNTING, &renamed, COUNTING].into_iter().enumerate() {
+        folder.write("flow.yaml", document);
+        send(&folder, [json!({"press": "north"})]);
+        let flow = ChildProcess::start(&mut folder.command(&["flow", "run", "flow.yaml"]));
+
+        let counted = || Some(written(&folder, "log.jsonl").get(before)?["state"].clone());
+        assert_eq!(Wait::new("the part is counted").logs(|| flow.log()).blocking(counted), before + 1);
+    }
 }
 
 #[test]

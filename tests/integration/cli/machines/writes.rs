@@ -29,11 +29,17 @@ nodes:
     folder
 }
 
-/// Returns the next request to write one register, which is also its confirmation. It ends with the value.
-fn next_request(connection: &mut TcpStream) -> [u8; 12] {
-    let mut request = [0; 12];
-    connection.read_exact(&mut request).unwrap();
-    request
+/// Returns the next request to write one register, which is also its confirmation and ends with the value. It skips the
+/// connections with which the node only checks the machine.
+fn next_request(machine: &TcpListener) -> (TcpStream, [u8; 12]) {
+    loop {
+        let mut connection = machine.accept().unwrap().0;
+        let mut request = [0; 12];
+        if connection.read(&mut request[..1]).unwrap_or(0) == 1 {
+            connection.read_exact(&mut request[1..]).unwrap();
+            return (connection, request);
+        }
+    }
 }
 
 fn letters(folder: &Folder) -> String {
@@ -43,12 +49,12 @@ fn letters(folder: &Folder) -> String {
 /// Kills the flow during its first write, and returns the value of the first write after its restart.
 fn value_after_a_kill(machine: &TcpListener, folder: &Folder) -> u8 {
     let mut flow = start(folder, &[]);
-    let mut connection = machine.accept().unwrap().0;
-    assert_eq!(next_request(&mut connection)[11], 1);
+    let (_connection, request) = next_request(machine);
+    assert_eq!(request[11], 1);
     flow.kill_and_wait();
     append(folder, "in.jsonl", "{\"grams\": 2}\n");
     let _flow = start(folder, &[]);
-    next_request(&mut machine.accept().unwrap().0)[11]
+    next_request(machine).1[11]
 }
 
 #[test]
@@ -63,8 +69,7 @@ fn write_that_a_kill_interrupts_is_repeated_only_by_an_operator() {
     });
     let retried = folder.kailash(&["dlq", "retry", "all", "--flow", "dose"]);
     assert_eq!(retried.code, 0, "{retried:?}");
-    let mut connection = machine.accept().unwrap().0;
-    let request = next_request(&mut connection);
+    let (mut connection, request) = next_request(&machine);
     connection.write_all(&request).unwrap();
     assert_eq!(request[11], 1);
 }

@@ -89,7 +89,7 @@ fn print_new_lines(
 fn log_lines(flow: &FlowResponse) -> Vec<String> {
     let notes = flow.notes.iter().map(|FlowNote { at, what }| format!("{at}  {}", sanitize(what)));
     let parts = parts::lines(&flow.overview).into_iter().map(|line| format!("node {}", line.trim_start()));
-    let failures = flow.nodes.iter().filter_map(|node| {
+    let failures = flow.nodes.iter().filter(|node| node.failed > 0).filter_map(|node| {
         let line = format!(
             "node {}: {} items failed, the last with {}",
             node.node,

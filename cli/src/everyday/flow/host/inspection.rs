@@ -122,7 +122,7 @@ pub(in crate::everyday::flow) fn keys(args: &KeysArgs) -> Result<ExitCode> {
             page.total
         )?;
     } else if page.keys.is_empty() {
-        writeln!(err(), "the node has no such keys")?;
+        writeln!(err(), "there are no keys to list")?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -222,8 +222,10 @@ pub(super) fn top(TopArgs { flow: args, json }: &TopArgs, is_live: bool) -> Resu
             let links =
                 aligned(links.map(|link| [format!("  {} -> {}", link.from, link.to), link.carrier.clone()]));
             // Only a table that is redrawn needs lines that fit. Otherwise the cause of a failure would be cut.
-            let line_width = if live.is_some() { width() } else { usize::MAX };
-            heading.extend(health.chain(hosts).chain(links).map(|line| one_line(&line, line_width)));
+            let fit = |line: String| {
+                if live.is_some() { one_line(&line, width()) } else { sanitize(&line).into_owned() }
+            };
+            heading.extend(health.chain(hosts).chain(links).map(fit));
             let heading = heading.join("\n");
             let nodes: Vec<_> =
                 flows.into_iter().flatten().flat_map(|flow| flow.nodes).map(NodeStats::from).collect();

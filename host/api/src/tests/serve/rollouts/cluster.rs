@@ -1,6 +1,5 @@
 //! Rollouts to three hosts. The checks share one cluster, and each has its own names.
 
-use kailash_test_support::wait::Wait;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
@@ -192,15 +191,7 @@ async fn set_brings_its_schedule_and_its_placed_flow_and_takes_them_back(hosts: 
         if !prune {
             request["documents"]["belt"] = belt;
         }
-        // A running flow may have an item on its way.
-        let wait = Wait::new("the set is accepted");
-        loop {
-            match hosts[1].send(Method::POST, "/sets/site/apply", &request).await {
-                (status, _) if status.is_success() => break,
-                (_, problem) if problem["issues"][0]["code"] == "set.waiting" => wait.pause(&problem).await,
-                (_, problem) => panic!("{problem}"),
-            }
-        }
+        hosts[1].succeed(Method::POST, "/sets/site/apply", &request).await;
         hosts[2].expect_end("set/site", "completed", &[]).await;
     };
     let assert_serves = async |number: u32| {

@@ -244,7 +244,7 @@ async fn flow_that_is_taken_back_loses_no_item_of_a_durable_link() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flow_that_cannot_return_fails_its_rollback_and_keeps_its_items_for_a_repair() {
+async fn flow_that_has_added_its_first_durable_links_returns_without_a_dead_letter() {
     let server = TestServer::new().await;
     server.start_rollout("flow/ticks", "1", ticking("item"), json!({})).await;
     server.expect_end("flow/ticks", "completed", &[]).await;
@@ -256,13 +256,10 @@ async fn flow_that_cannot_return_fails_its_rollback_and_keeps_its_items_for_a_re
             json!({"options": {"observe_s": 60}}),
         )
         .await;
-    let status = server.expect_end("flow/ticks", "failed", &[]).await;
-    assert!(reason(&status).contains("other durable links"), "{status}");
-    assert_eq!(status["hosts"][0]["serving"], "2");
 
-    let passes_first = ticking_durably("1 // (1 if item.tick == 1 else 0)");
-    server
-        .start_rollout("flow/ticks", "3", passes_first, json!({"options": {"max_error_increase": 1}}))
-        .await;
-    server.poll("/flows/ticks", has_emitted, async || {}).await;
+    let status = server.expect_end("flow/ticks", "rolled_back", &[]).await;
+
+    assert_eq!(status["hosts"][0]["serving"], "1");
+    let flow = server.poll("/flows/ticks", has_emitted, async || {}).await;
+    assert_eq!(flow["dead_letters"], 0, "{flow}");
 }
