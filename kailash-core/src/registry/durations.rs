@@ -92,7 +92,19 @@ pub(super) fn as_numbers<'c>(
     config: &'c Map,
 ) -> Result<Cow<'c, Map>, Vec<Issue>> {
     let mut issues = Vec::new();
-    let converted = convert_map(registered.schema(), config, "config", &mut issues);
+    let schema = registered.schema();
+    let mut converted = convert_map(schema, config, "config", &mut issues);
+
+    // An alias such as `timeout` leaves out the unit of its parameter. With open inputs, that name may be the user's own.
+    let may_be_alias =
+        |name: &str| !registered.spec().ports.open_inputs && schema["properties"].get(name).is_none();
+    for (name, value) in config.iter().filter(|(name, _)| may_be_alias(name)) {
+        let property = &schema["properties"][format!("{name}_s")];
+        if let Some(number) = convert(property, value, ("config", name), &mut issues) {
+            converted.to_mut().insert(name.clone(), number);
+        }
+    }
+
     if issues.is_empty() { Ok(converted) } else { Err(issues) }
 }
 
