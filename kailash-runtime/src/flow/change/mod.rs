@@ -22,8 +22,6 @@ mod transition;
 
 use kailash_core::{Result, Workflow, validate::Issues, workflow::Params};
 
-#[cfg(feature = "isolated")]
-pub(super) use self::drain::{DrainGoal, supervise_drain};
 pub use self::report::{FlowChange, NodeChange, NodeFate};
 use self::{
     census::{Census, LiveCensus, StoredCensus},
@@ -32,8 +30,13 @@ use self::{
 pub(super) use self::{
     drain::DrainPlan,
     handover::{Handover, ParkedBody, ParkedNode},
-    layout::{EncodedParams, FlowLayout, LinkLayout},
+    layout::{FlowLayout, LinkLayout},
     shape::SHAPE_KEY,
+};
+#[cfg(feature = "isolated")]
+pub(super) use self::{
+    drain::{DrainGoal, supervise_drain},
+    layout::EncodedParams,
 };
 use super::{FlowRuntime, NodeHealth, NodeStats, durable::LedgerStore};
 use crate::plan::FlowPlan;
