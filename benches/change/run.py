@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Measures how long a change of its nodes pauses a flow with many keys. Usage: run.py PROGRAM [KEYS]
 
-A timer sends an item every 5 ms through a `State` to this script, which notes the longest silence during each deployment.
-The floor is the longest silence in as much time without a deployment.
+A timer sends an item every 5 ms through a `State` to this script, which notes the longest silence during each
+deployment. The floor is the longest silence in as much time without a deployment.
 """
 
 import json
