@@ -190,6 +190,7 @@ fn selected_node_shows_its_keys_and_earlier_items_and_takes_a_test_item() {
     browser.enter("#test-item", r#"{"oven": "south", "celsius": 230}"#);
     browser.click("#inject button");
     browser.wait_until("document.querySelector('#keys').innerText.includes('south')");
+    assert_eq!(browser.js("document.querySelector('#inject .problem')"), Value::Null);
     assert_readable(&mut browser, "flow-keys");
 
     browser.confirm("#keys button");

@@ -35,7 +35,8 @@ export async function request(path, options = {}) {
 export async function api(path, options) {
   const response = await request(path, options);
   if (!response.ok) throw await problemOf(response);
-  return response.status === 204 ? null : exact(await response.text());
+  const text = await response.text();
+  return text ? exact(text) : null;
 }
 
 /** Sends JSON text. */
