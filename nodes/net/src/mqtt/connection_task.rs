@@ -57,6 +57,8 @@ pub(super) struct ConnectionTask {
     /// The capabilities of the broker, held here until the connection is ready.
     pending_capabilities: Option<BrokerCapabilities>,
     linger: LingerPolicy,
+    /// The keep-alive time of the present connection in seconds, which the broker may have chosen.
+    keep_alive_s: u16,
 }
 
 impl ConnectionTask {
@@ -71,6 +73,7 @@ impl ConnectionTask {
         let is_v311 = version == ProtocolVersion::V311;
         transport.install(&mut events.options, is_v311);
         Self {
+            keep_alive_s: keep_alive_s(&events),
             events,
             client,
             status,
@@ -96,6 +99,7 @@ impl ConnectionTask {
                 // Otherwise a flood of QoS 0 messages starves the node that drains the queue on this thread.
                 tokio::task::yield_now().await;
             }
+            self.set_ping_interval();
             let event = tokio::select! {
                 event = self.next_event() => event,
                 _ = &mut stopped => return self.disconnect().await,
@@ -116,6 +120,14 @@ impl ConnectionTask {
                 }
             }
         }
+    }
+
+    /// rumqttc gives up when a ping is still unanswered at the time of the next. With two pings in the keep-alive time, a
+    /// frozen broker thus shows within that time. A paused socket reads no answers, and a CONNECT states the whole time.
+    fn set_ping_interval(&mut self) {
+        let is_listening = self.connected_at.is_some() && !self.transport.socket.is_paused();
+        let seconds = if is_listening { self.keep_alive_s.div_ceil(2) } else { self.keep_alive_s };
+        self.events.options.set_keep_alive(seconds);
     }
 
     /// Polls the event loop. Until the version is settled, each attempt tries MQTT 5 and then 3.1.1.
@@ -178,6 +190,7 @@ impl ConnectionTask {
         match (event, &self.subscription) {
             (Event::Incoming(Packet::ConnAck(ack)), subscription) => {
                 self.connected_at = Some(Instant::now());
+                self.keep_alive_s = keep_alive_s(&self.events);
                 self.is_negotiating = false;
                 // From now on the broker resumes the session after a connection is lost. A session of 3.1.1 has no
                 // expiry, so each crash would leave one that collects messages for ever.
@@ -331,6 +344,10 @@ impl ConnectionTask {
             );
         }
     }
+}
+
+fn keep_alive_s(events: &EventLoop) -> u16 {
+    u16::try_from(events.options.keep_alive().as_secs()).unwrap_or(u16::MAX)
 }
 
 fn broker_capabilities(ack: &ConnAck, is_v311: bool) -> BrokerCapabilities {

@@ -69,7 +69,7 @@ pub struct MqttPublish {
     /// to each batch.
     #[serde(default = "default_timeout_s")]
     timeout_s: f64,
-    /// Seconds without traffic after which the client pings the broker. 0 disables pings.
+    /// Seconds within which the client notices a silent broker. It pings after half that time. 0 disables pings.
     #[serde(default = "default_keep_alive_s")]
     keep_alive_s: u16,
     /// The maximum size of a payload, in bytes.

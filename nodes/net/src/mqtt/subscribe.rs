@@ -90,7 +90,7 @@ pub struct MqttSubscribe {
     /// Seconds for which the broker stores a persistent session. With MQTT 3.1.1 the broker decides.
     #[serde(default = "default_session_expiry_s")]
     session_expiry_s: u32,
-    /// Seconds without traffic after which the client pings the broker. 0 disables pings.
+    /// Seconds within which the client notices a silent broker. It pings after half that time. 0 disables pings.
     #[serde(default = "default_keep_alive_s")]
     keep_alive_s: u16,
     /// The maximum size of a message in bytes, including its topic and protocol overhead. A broker of MQTT 5 does not
