@@ -31,7 +31,7 @@ pub struct NodeOptions {
     /// uses it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority: Option<Priority>,
-    /// Options of the node in a flow. Runs ignore them.
+    /// Options of the node in a flow. A run reads only `replicas`, for a node that it calls for each element of a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub flow: Option<FlowOptions>,
 }

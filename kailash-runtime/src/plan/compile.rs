@@ -7,6 +7,7 @@ use std::{
 
 use kailash_core::{
     Error, Result, Services, Text, Value, Workflow,
+    exec::NodeOptions,
     node::{Body, Feed, INNER_NODE, OnItemError, Repeat, Scope, Tap, Warmup},
     validate::{Issue, Issues},
     workflow::{ConnectionField, DocumentFolder, Node},
@@ -163,6 +164,15 @@ pub(super) struct PlanCompiler<'s> {
     issues: Vec<Issue>,
 }
 
+/// Returns for how many elements of its list a run calls a node at a time: as many as a flow would give it replicas.
+fn concurrent_elements(options: &NodeOptions) -> usize {
+    match &options.flow {
+        // Only replicas can keep the items of one key in their order.
+        Some(flow) if flow.partition_by.is_none() => flow.replicas.unwrap_or(1) as usize,
+        _ => 1,
+    }
+}
+
 impl PlanCompiler<'_> {
     /// Compiles a whole workflow into a scope. Returns the scope's position and the document's parameters for open
     /// inputs.
@@ -187,7 +197,8 @@ impl PlanCompiler<'_> {
             }
             if let Some(items) = node.item_input().filter(|_| is_repeated[index]) {
                 check_only_first_output(workflow, index)?;
-                let repeat = Repeat::ForEach { items, max_concurrency: 1, on_error: OnItemError::Fail };
+                let max_concurrency = concurrent_elements(&node.options);
+                let repeat = Repeat::ForEach { items, max_concurrency, on_error: OnItemError::Fail };
                 body = Body::scope(node.alone(body, node.options.clone(), repeat));
             }
             bodies.push(Some(body));

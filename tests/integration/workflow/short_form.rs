@@ -150,3 +150,28 @@ async fn a_node_waits_for_room_for_its_dead_letter_and_takes_an_edited_one_again
     let [id] = &letters.ids().unwrap()[..] else { panic!("expected one letter") };
     assert_eq!(letters.get(id).unwrap().item, value!({"m": 0}));
 }
+
+/// The server answers only once both requests have arrived.
+#[tokio::test]
+async fn run_calls_a_node_for_as_many_elements_at_a_time_as_it_has_replicas() {
+    use kailash_runtime::LocalRuntime;
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let both = std::sync::Arc::new(tokio::sync::Barrier::new(2));
+    let answer = async move || {
+        both.wait().await;
+    };
+    let service = axum::Router::new().fallback(answer);
+    tokio::spawn(async move { axum::serve(listener, service).await });
+
+    let body = format!(
+        "nodes:
+  orders: {{ type: Split, config: {{ data: [{{ n: 1 }}, {{ n: 2 }}] }} }}
+  ask: {{ type: HTTPRequest, from: orders, config: {{ url: 'http://{address}/{{{{ n }}}}' }}, flow: {{ replicas: 2 }} }}"
+    );
+    let workflow = build(Path::new("."), &body).unwrap();
+    let runtime = LocalRuntime::new(kailash_nodes::default_services().unwrap());
+
+    runtime.execute_async(&workflow, Params::new()).await.unwrap();
+}
