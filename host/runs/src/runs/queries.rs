@@ -181,16 +181,16 @@ impl Runs {
     /// Returns why this host cannot resume a suspended run that was due, such as a rule under `place` that it breaks.
     #[must_use]
     pub fn resume_error(&self, run: RunId) -> Option<Error> {
-        self.0.store.state.locked().table.blocked().get(&run).cloned()
+        self.0.store.state.locked().table.unresumable().get(&run).cloned()
     }
 
     /// Returns the number of runs with a [`Self::resume_error`], and the oldest of them with its error.
     #[must_use]
     pub fn unresumable(&self) -> Option<(usize, RunId, Error)> {
         let state = self.0.store.state.locked();
-        let blocked = state.table.blocked();
-        let (run, error) = blocked.first_key_value()?;
-        Some((blocked.len(), *run, error.clone()))
+        let unresumable = state.table.unresumable();
+        let (run, error) = unresumable.first_key_value()?;
+        Some((unresumable.len(), *run, error.clone()))
     }
 
     /// Returns whether runs are blocked because the journal accepts no writes, usually because its disk is full.

@@ -150,7 +150,7 @@ impl RunResumer {
                 tracing::error!(target: "kailash::host::runs::resume", %run, %error, "cannot resume a run");
                 // Nothing tries again after a permanent error. A quarantine has a report of its own.
                 if error.retry() == Retry::Never && error.code() != "run.quarantined" {
-                    self.store.state.locked().table.block(run, error);
+                    self.store.state.locked().table.mark_unresumable(run, error);
                 }
             }
             Ok(_) => {}

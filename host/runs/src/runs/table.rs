@@ -88,7 +88,7 @@ pub(super) struct RunTable {
     /// The runs that were already due at startup.
     backlog: BTreeSet<(Priority, Timestamp, RunId)>,
     /// The suspended runs that were due and cannot resume, each with the reason. Any change of a run removes it here.
-    blocked: BTreeMap<RunId, Error>,
+    unresumable: BTreeMap<RunId, Error>,
     counts: RunCounts,
 }
 
@@ -147,14 +147,14 @@ impl RunTable {
     }
 
     /// Notes why a run that is due cannot resume, unless it has been claimed again meanwhile.
-    pub(super) fn block(&mut self, run: RunId, reason: Error) {
+    pub(super) fn mark_unresumable(&mut self, run: RunId, reason: Error) {
         if self.get(run).is_some_and(|summary| summary.status == RunStatus::Suspended) {
-            self.blocked.insert(run, reason);
+            self.unresumable.insert(run, reason);
         }
     }
 
-    pub(super) fn blocked(&self) -> &BTreeMap<RunId, Error> {
-        &self.blocked
+    pub(super) fn unresumable(&self) -> &BTreeMap<RunId, Error> {
+        &self.unresumable
     }
 
     /// Returns whether the run exists and has not ended.
@@ -167,7 +167,7 @@ impl RunTable {
         if let Some(key) = summary.key {
             self.keys.insert(key.scope, run);
         }
-        self.blocked.remove(&run);
+        self.unresumable.remove(&run);
         self.timers.extend(summary.until.map(|until| (until, run)));
         self.counts.add(&summary);
         if let Some((before, _)) = self.summaries.insert(run, (summary, RunFacts::default())) {
@@ -205,7 +205,7 @@ impl RunTable {
         summary.ended = ended;
         summary.until = until;
         self.counts.add(summary);
-        self.blocked.remove(&run);
+        self.unresumable.remove(&run);
         self.remove_timer(run, priority, before);
         self.timers.extend(until.map(|until| (until, run)));
     }
@@ -247,7 +247,7 @@ impl RunTable {
     pub(super) fn remove(&mut self, run: RunId) {
         let Some((summary, _)) = self.summaries.remove(&run) else { return };
         self.counts.subtract(&summary);
-        self.blocked.remove(&run);
+        self.unresumable.remove(&run);
         self.remove_timer(run, summary.priority, summary.until);
         if let Some(key) = summary.key
             && self.keys.get(&key.scope) == Some(&run)

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Error, ErrorKind, Result, Retry, locks::MutexExt};
+use kailash_core::{Result, locks::MutexExt};
 use redis::Value as Reply;
 
 use super::{CallTable, TaskLocation};
@@ -13,7 +13,7 @@ use crate::distributed::{
     broker::{GROUP, WITHDRAW_TASK},
     fleet::list_workers,
     wire::markers_key,
-    worker::{DEFAULT_ATTEMPTS, in_doubt},
+    worker::{DEFAULT_ATTEMPTS, in_doubt, poison_error},
     worker_registry::PlacedRoute,
 };
 
@@ -95,8 +95,7 @@ impl CallTable {
         let Some(open) = state.open.get_mut(&call) else { return };
         open.lost_workers = open.lost_workers.saturating_add(holders);
         if open.lost_workers >= DEFAULT_ATTEMPTS {
-            let message = format!("{} workers were lost while running this task", open.lost_workers);
-            let error = Error::new(ErrorKind::Node, "task.poison", message).with_retry(Retry::Never);
+            let error = poison_error(open.lost_workers);
             drop(state);
             return self.complete(call, Err(error), false);
         }

@@ -34,7 +34,7 @@ use self::{
     body_cache::BodyCache, declined::DeclinedTasks, queue::WorkerQueue, reply_sender::ReplyOutbox,
     stats::QueueCounters,
 };
-pub(super) use self::{execute::in_doubt, settings::DEFAULT_ATTEMPTS};
+pub(super) use self::{execute::in_doubt, reclaim::poison_error, settings::DEFAULT_ATTEMPTS};
 pub use self::{
     profile::WorkerProfile,
     settings::{Queue, WorkerSettings},

@@ -22,6 +22,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of pending entries read per request.
 const PAGE_SIZE: usize = 100;
 
+/// Returns the error of a task that is given up, because so many `workers` were lost on it.
+pub(in crate::distributed) fn poison_error(workers: impl std::fmt::Display) -> Error {
+    let message = format!("{workers} workers were lost while running this task");
+    Error::new(ErrorKind::Node, "task.poison", message).with_retry(Retry::Never)
+}
+
 /// Reclaims tasks for the queue at index `queue` until the future is dropped.
 pub(super) async fn reclaim_loop(shared: Arc<WorkerShared>, queue: usize) {
     let interval = shared.reclaim_interval();
@@ -150,8 +156,7 @@ impl WorkerShared {
                 return Ok(());
             }
         };
-        let message = format!("{workers} workers were lost while running this task");
-        let error = Error::new(ErrorKind::Node, "task.poison", message).with_retry(Retry::Never);
+        let error = poison_error(workers);
         let stream = self.queues[queue].streams[priority as usize].clone();
         StoredDeadLetter { queue: stream, task: entry.body.clone(), workers, error: (&error).into() }
             .dead_letter(&self.blobs, &task)
