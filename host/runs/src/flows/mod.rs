@@ -13,6 +13,7 @@ mod launcher;
 mod metrics;
 mod peers;
 mod prepare;
+mod progress;
 #[cfg(feature = "redis")]
 mod redis_links;
 mod restore;

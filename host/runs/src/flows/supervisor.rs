@@ -1,7 +1,7 @@
 //! Supervises one flow: restarts it with backoff after a failure, until it ends or is stopped.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::BTreeMap,
     convert::Infallible,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
@@ -9,26 +9,23 @@ use std::{
 
 use kailash_core::{
     Error, ErrorKind, Map, Registry, Result, Text, Workflow,
-    exec::{Clock, SystemClock, Timestamp},
     locks::MutexExt,
     validate::Issue,
     workflow::{ConnectionField, Edge, Params},
 };
 use kailash_host_base::supervisor::RestartBackoff;
-use kailash_runtime::{FlowChange, FlowControl, HealthLog, ItemAges, NodeHealth, NodeStats, task};
+use kailash_runtime::{FlowChange, FlowControl, HealthLog, ItemAges, NodeHealth, task};
 use tokio::{sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     launcher::{FlowLauncher, LaunchedFlow},
     peers::HostPeers,
-    state::{FlowLogEntry, FlowState, FlowStatus, LinkCarrier, LinkState},
+    progress::{FlowProgress, now},
+    state::{FlowState, FlowStatus, LinkCarrier, LinkState},
     stats::{FlowStats, accumulate},
     store::{Deployment, DesiredState, FlowStore},
 };
-
-/// The maximum number of log entries per flow.
-const MAX_LOG_ENTRIES: usize = 100;
 
 /// How often the log of a flow looks at the health of its nodes.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(2);
@@ -66,50 +63,6 @@ enum SupervisorPhase {
     Finished,
 }
 
-struct FlowProgress {
-    status: FlowStatus,
-    since: Timestamp,
-    restarts: u32,
-    results: Map,
-    control: Option<LaunchedFlow>,
-    /// The tasks that serve links to other hosts over Redis.
-    serving: JoinSet<()>,
-    /// The node counters accumulated before the last restart.
-    previous_stats: Vec<NodeStats>,
-    log: VecDeque<FlowLogEntry>,
-    /// The error that has failed the flow before all its nodes were ready, until they have been ready once.
-    start_failure: Option<Error>,
-}
-
-impl FlowProgress {
-    fn nodes(&self) -> Vec<NodeStats> {
-        self.control.as_ref().map(LaunchedFlow::stats).unwrap_or_default()
-    }
-
-    fn health(&self) -> BTreeMap<Text, NodeHealth> {
-        let health = self.control.iter().flat_map(LaunchedFlow::health);
-        self.nodes().into_iter().map(|stats| stats.node).zip(health).collect()
-    }
-
-    /// Appends a log entry, and evicts the oldest one at the limit.
-    fn append_log(&mut self, message: String) {
-        if self.log.len() == MAX_LOG_ENTRIES {
-            self.log.pop_front();
-        }
-        self.log.push_back(FlowLogEntry { at: now(), what: message });
-    }
-
-    /// Records a start or a restart of the flow.
-    fn record_start(&mut self, control: LaunchedFlow, serving: JoinSet<()>) {
-        self.serving = serving;
-        self.previous_stats = accumulate(self.nodes(), &self.previous_stats);
-        for sentence in control.change().outcome() {
-            self.append_log(sentence);
-        }
-        self.control = Some(control);
-    }
-}
-
 /// The failure of a flow.
 struct FlowFailure {
     error: Error,
@@ -119,24 +72,7 @@ struct FlowFailure {
 
 impl SupervisedFlow {
     fn new(name: Text, definition: FlowDefinition, status: FlowStatus, phase: SupervisorPhase) -> Self {
-        let restarts = 0;
-        let results = Map::new();
-        let control = None;
-        let serving = JoinSet::new();
-        let since = now();
-        let previous_stats = Vec::new();
-        let log = VecDeque::new();
-        let progress = Mutex::new(FlowProgress {
-            status,
-            since,
-            restarts,
-            results,
-            control,
-            serving,
-            previous_stats,
-            log,
-            start_failure: None,
-        });
+        let progress = Mutex::new(FlowProgress::new(status));
         let stop = CancellationToken::new();
         let phase = watch::Sender::new(phase);
         Self { name, definition: Mutex::new(Arc::new(definition)), peers: None, stop, progress, phase }
@@ -390,10 +326,7 @@ impl SupervisedFlow {
     /// Puts the log of the flow that this one replaces before its own.
     pub(super) fn continue_log_of(&self, former: &Self) {
         let earlier = former.progress.locked().log.clone();
-        let log = &mut self.progress.locked().log;
-        for entry in earlier.into_iter().rev().take(MAX_LOG_ENTRIES - log.len()) {
-            log.push_front(entry);
-        }
+        self.progress.locked().prepend_log(earlier);
     }
 
     /// Like [`Self::stop`], for the version that `change` describes.
@@ -513,8 +446,4 @@ impl SupervisedFlow {
     pub(super) fn ages(&self) -> Vec<ItemAges> {
         self.progress.locked().control.as_ref().map(LaunchedFlow::ages).unwrap_or_default()
     }
-}
-
-fn now() -> Timestamp {
-    SystemClock::default().now()
 }
