@@ -220,7 +220,14 @@ impl FlowControl {
 
     /// Returns the number of items in the links to the node at `index`.
     pub(super) fn waiting_for(&self, index: usize) -> usize {
-        self.gauges.iter().filter(|gauge| gauge.to == index).map(LinkGauge::waiting).sum()
+        let mut waiting = 0;
+        // Every replica passes all items of a durable link, so only the slowest one counts.
+        for replicas in self.gauges.chunk_by(|_, next| next.replica > 0) {
+            if replicas[0].to == index {
+                waiting += replicas.iter().map(LinkGauge::waiting).max().unwrap_or(0);
+            }
+        }
+        waiting
     }
 
     /// Opens a tap on a [sample](TapMode::Sample) of the items that the local node `node` emits by `output`, or by

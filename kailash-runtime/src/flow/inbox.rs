@@ -5,10 +5,11 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use kailash_core::{Result, RunId, node::Item};
+use kailash_core::{Result, RunId, Text, node::Item};
 use tokio::sync::Notify;
 
 use super::{
+    change::take_carried_key,
     cycle_termination::CycleMember,
     durable::{LedgerPoll, LedgerSubscription},
     inspection::Mailbox,
@@ -78,10 +79,12 @@ pub(super) struct ReceivedBatch {
     pub(super) dropped: u64,
     /// Set if the link is durable.
     pub(super) origin: Option<DurableOrigin>,
+    /// Whether it is a test item, which no link has carried.
+    pub(super) is_injected: bool,
 }
 
 /// The position of a batch on a durable link.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct DurableOrigin {
     /// The number of the link, from 1.
     pub(super) link: u32,
@@ -91,6 +94,8 @@ pub(super) struct DurableOrigin {
     pub(super) flow: Option<RunId>,
     /// The session of the upstream node that wrote the last item of the batch.
     pub(super) session: Option<RunId>,
+    /// The idempotency key that the item had before a change moved it to a backlog.
+    pub(super) carried_key: Option<Text>,
 }
 
 /// All incoming links of a node.
@@ -217,7 +222,13 @@ impl Inbox {
             if let Some((input, item)) =
                 take_in_order(self.ticket.as_deref(), || self.mailbox.take_injected())
             {
-                return Ok(Some(ReceivedBatch { input, items: vec![item], dropped: 0, origin: None }));
+                return Ok(Some(ReceivedBatch {
+                    input,
+                    items: vec![item],
+                    dropped: 0,
+                    origin: None,
+                    is_injected: true,
+                }));
             }
 
             let mut ended = 0;
@@ -234,8 +245,9 @@ impl Inbox {
                     matches!(&self.links[index].1, InputLink::Durable(link) if self.is_paused(link));
                 let (input, link) = &mut self.links[index];
                 let input = *input;
-                let in_memory =
-                    |(items, dropped)| Ok(Some(ReceivedBatch { input, items, dropped, origin: None }));
+                let in_memory = |(items, dropped)| {
+                    Ok(Some(ReceivedBatch { input, items, dropped, origin: None, is_injected: false }))
+                };
                 if is_congested && !link.is_on_cycle() {
                     open += 1;
                     continue;
@@ -260,15 +272,29 @@ impl Inbox {
                             polled = link.poll(max);
                         }
                         match polled {
-                            LedgerPoll::Items(items) => {
+                            LedgerPoll::Items(mut items) => {
+                                let mut carried_key = None;
+                                if link.backlog_rank.is_some() {
+                                    for item in &mut items {
+                                        carried_key = take_carried_key(item);
+                                    }
+                                }
+
                                 let offset = link.consumed() - items.len() as u64;
                                 let origin = Some(DurableOrigin {
                                     link: link.number(),
                                     offset,
                                     flow: link.flow(),
                                     session: link.session(),
+                                    carried_key,
                                 });
-                                return Ok(Some(ReceivedBatch { input, items, dropped: 0, origin }));
+                                return Ok(Some(ReceivedBatch {
+                                    input,
+                                    items,
+                                    dropped: 0,
+                                    origin,
+                                    is_injected: false,
+                                }));
                             }
                             LedgerPoll::Ended => ended += 1,
                             LedgerPoll::Pending | LedgerPoll::NeedsLoad => open += 1,

@@ -14,6 +14,8 @@ pub(super) struct LinkGauge {
     /// The index of the producer in the plan. A backlog has none.
     pub(super) from: Option<usize>,
     pub(super) to: usize,
+    /// The replica of the consumer. Each has a gauge on a durable link, and these follow each other.
+    pub(super) replica: usize,
     /// The number of items at which the producer waits, if it ever does.
     limit: Option<usize>,
     level: LinkLevel,
@@ -32,11 +34,15 @@ pub(super) enum LinkLevel {
 impl LinkGauge {
     pub(super) fn of_link(link: &FlowLink, level: LinkLevel) -> Self {
         let limit = link.link.qos.waits().then(|| link.link.holds());
-        Self { from: Some(link.from), to: link.to, limit, level }
+        Self { from: Some(link.from), to: link.to, replica: 0, limit, level }
     }
 
     pub(super) fn of_backlog(to: usize, level: LinkLevel) -> Self {
-        Self { from: None, to, limit: None, level }
+        Self { from: None, to, replica: 0, limit: None, level }
+    }
+
+    pub(super) fn of_replica(self, replica: usize) -> Self {
+        Self { replica, ..self }
     }
 
     pub(super) fn backlog(&self) -> usize {
@@ -52,7 +58,8 @@ impl LinkGauge {
     pub(super) fn waiting(&self) -> usize {
         match &self.level {
             LinkLevel::Durable(ledger_index, reader) => ledger_index.waiting(*reader),
-            _ => self.backlog(),
+            LinkLevel::Replicated(ledger_replica) => ledger_replica.waiting(),
+            LinkLevel::Memory(_) | LinkLevel::Remote(_) => self.backlog(),
         }
     }
 

@@ -281,7 +281,7 @@ impl NodeTask {
             };
             let Some(mut batch) = batch else { return Ok(None) };
             if let Some(letters) = &mut self.outbox.dead_letters {
-                letters.input = batch.origin.map(|_| batch.input);
+                letters.input = (batch.origin.is_some() || batch.is_injected).then_some(batch.input);
             }
             let now = self.flow.clock.now();
             self.errors.counters.input_taps.offer(batch.input, &batch.items, || self.flow.clock.now());
@@ -289,7 +289,7 @@ impl NodeTask {
                 &batch.items,
                 batch.dropped,
                 now,
-                self.flow.resent_until.load(Relaxed),
+                self.flow.ageless_until.load(Relaxed),
             );
             if let Some(dedup) = &self.dedup {
                 let admit =
@@ -431,10 +431,10 @@ impl NodeTask {
     /// item.
     pub(super) fn next_call(&mut self, origin: Option<DurableOrigin>) {
         self.calls = self.calls.wrapping_add(1);
-        let (link, frame) = match origin {
+        let (link, frame) = match &origin {
             // Offsets repeat after 2^32 items.
             #[expect(clippy::cast_possible_truncation, reason = "the low 32 bits of the offset")]
-            Some(DurableOrigin { link, offset, .. }) => (link, offset as u32),
+            Some(DurableOrigin { link, offset, .. }) => (*link, *offset as u32),
             None => (0, self.calls),
         };
         let unit = UnitKey { frame, node: self.flow.node_key(self.slot, link) };

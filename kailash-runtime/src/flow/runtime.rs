@@ -1,5 +1,7 @@
 //! [`FlowRuntime`]: configures, validates and starts flows.
 
+mod folder;
+
 use std::{
     path::{Path, PathBuf},
     sync::{Arc, Mutex, atomic::AtomicBool},
@@ -8,7 +10,7 @@ use std::{
 
 use futures_util::future::join_all;
 use kailash_core::{
-    Error, Result, RunId, Services, Text, Workflow,
+    Result, RunId, Services, Text, Workflow,
     exec::{Clock, Monotonic, SystemClock, Timestamp},
     validate::Issues,
     workflow::{Params, Qos},
@@ -22,7 +24,7 @@ use tokio::{
 use super::{
     change::{DrainPlan, FlowChange, FlowLayout, Handover},
     dead_letters::DeadLetters,
-    durable::{CheckpointStore, LedgerStore, LinkSignature},
+    durable::CheckpointStore,
     handle::{Flow, FlowControl, FlowFolder},
     health::watch_peer,
     item_hold::ItemHold,
@@ -32,7 +34,7 @@ use super::{
     scope::{FlowPhase, FlowScope},
     stats::NodeCounters,
     thread_placement::{run_bounded, spawn_on_thread},
-    wiring::{self, FlowWiring},
+    wiring::FlowWiring,
 };
 use crate::{
     plan::{BodyInterceptor, FlowEnvironment, FlowPlan, colocation_groups},
@@ -351,6 +353,7 @@ impl FlowRuntime {
             _ => Arc::new(Handover::new(Arc::clone(&layout))),
         };
         let phase = if self.drain.is_some() { FlowPhase::Stopping } else { FlowPhase::Running };
+        let ageless_until = if self.predecessor.is_some() { clock.now().unix_micros() } else { i64::MIN };
         let counters = plan.members.iter().map(|member| Arc::new(NodeCounters::new(&clock, member.has_peer)));
         let scope = Arc::new(FlowScope {
             id: RunId::generate(),
@@ -386,7 +389,7 @@ impl FlowRuntime {
             clock,
             phase: watch::Sender::new(phase),
             is_resumable: AtomicBool::new(false),
-            resent_until: i64::MIN.into(),
+            ageless_until: ageless_until.into(),
             warnings: WarningLog::eager(),
             tokio: Handle::current(),
         });
@@ -504,72 +507,5 @@ impl FlowRuntime {
         FlowPlan::new(workflow, FlowEnvironment { has_storage: true, ..self.environment() }, params, |_| {
             false
         })
-    }
-
-    /// Describes the durable links and, for a standalone part, its nodes, because the folder holds only their ledgers.
-    /// The text is hashed into a folder name and must not change.
-    fn link_signature(&self, plan: &FlowPlan) -> LinkSignature {
-        let part = self.part.iter().filter(|part| part.is_standalone).flat_map(|part| part.nodes.iter());
-        let local_nodes: String = part.map(|node| format!("{node:?} here\n")).collect();
-        LinkSignature { text: wiring::link_signature(plan) + &local_nodes, is_part: self.is_standalone() }
-    }
-
-    /// Opens the ledger store, if the flow has one, and brings it to the layout of `plan`.
-    fn open_store(
-        &self,
-        plan: &FlowPlan,
-        workflow: &Workflow,
-        params: &Params,
-    ) -> Result<(Option<LedgerStore>, Launch)> {
-        let mut launch = Launch {
-            fingerprint: format!("{:032x}", workflow.fingerprint()).into(),
-            durable_id: None,
-            is_movable: false,
-            layout: FlowLayout::first(plan),
-            ledger_folder: None,
-            change: FlowChange::default(),
-        };
-        let Some(folder) = self.ledger_folder(plan)? else {
-            return Ok((None, Launch { layout: launch.layout.without_ledgers(), ..launch }));
-        };
-
-        let store = if self.part.is_some() && !self.is_standalone() {
-            let store = LedgerStore::join(folder)?;
-            launch.layout = FlowLayout::read(store.folder())?.unwrap_or(launch.layout);
-            launch.layout.check_matches(plan)?;
-            store
-        } else {
-            let mut store = LedgerStore::open(folder, &self.link_signature(plan))?;
-            (launch.layout, launch.change) = self.migrate(&mut store, plan, (workflow, params))?;
-            store
-        };
-        launch.durable_id = Some(store.id());
-        launch.ledger_folder = Some(store.folder().to_owned());
-        Ok((Some(store), launch))
-    }
-
-    /// Returns the stored flow that `plan` would continue, without locking it.
-    ///
-    /// # Errors
-    /// As [`LedgerStore::check`].
-    pub(super) fn find_store(&self, plan: &FlowPlan) -> Result<Option<LedgerStore>> {
-        let Some(folder) = &self.folder else { return Ok(None) };
-        let Some(store) = LedgerStore::find(folder)? else { return Ok(None) };
-        store.check(&self.link_signature(plan))?;
-        Ok(Some(store))
-    }
-
-    /// Returns the ledger folder, if the flow has durable links or continues one that had some.
-    fn ledger_folder(&self, plan: &FlowPlan) -> Result<Option<&Path>> {
-        if self.find_store(plan)?.is_some() {
-            return Ok(self.folder());
-        }
-        let Some(link) = plan.durable_links().next() else { return Ok(None) };
-        let Some(folder) = &self.folder else {
-            let node = &plan.members[link.to].id;
-            let error = Error::invalid("flow.folder", "a durable link needs a folder for its ledger");
-            return Err(error.at(format!("the link to node `{node}`")).with_hint("`FlowRuntime::in_folder`"));
-        };
-        Ok(Some(folder))
     }
 }

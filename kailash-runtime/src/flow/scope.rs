@@ -88,9 +88,10 @@ pub(super) struct FlowScope {
     pub(super) phase: watch::Sender<FlowPhase>,
     /// Whether any node has work left for the next start.
     pub(super) is_resumable: AtomicBool,
-    /// The origin of the youngest dead letter that was sent again, in microseconds. The time that such items have lain
-    /// dead is no latency, and would fail the gates of the version that repairs their node.
-    pub(super) resent_until: AtomicI64,
+    /// The origin, in microseconds, up to which items have no age: that of the youngest dead letter that was sent again, or
+    /// the time at which this version has replaced another. What such items have waited says nothing about this version,
+    /// and would fail the gates of its rollout.
+    pub(super) ageless_until: AtomicI64,
     pub(super) warnings: WarningLog,
     pub(super) tokio: Handle,
 }
@@ -109,7 +110,7 @@ impl FlowScope {
     }
 
     fn origin(&self, unit: UnitKey) -> Option<DurableOrigin> {
-        self.origins.locked().get(&unit.node).copied()
+        self.origins.locked().get(&unit.node).cloned()
     }
 
     fn name(&self, unit: UnitKey) -> &Text {
@@ -183,7 +184,11 @@ impl RunScope for FlowScope {
     /// The session tells apart the items that had one offset before and after a restore.
     fn idempotency_key(&self, unit: UnitKey) -> String {
         let mut id = self.unit_id(unit);
-        id.run = self.origin(unit).and_then(|origin| origin.session).unwrap_or(id.run);
+        match self.origin(unit) {
+            Some(DurableOrigin { carried_key: Some(key), .. }) => return key.to_string(),
+            Some(DurableOrigin { session: Some(session), .. }) => id.run = session,
+            _ => {}
+        }
         id.idempotency_key()
     }
 

@@ -1,17 +1,20 @@
 //! The loop that runs a source node: it pulls items and reopens the source after a failure.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result,
-    node::{Backpressure, BoxFuture, Emit, Item, Outputs, Progress, Source, SourceFactory},
+    node::{Backpressure, BoxFuture, Context, Emit, Item, Outputs, Progress, Source, SourceFactory},
 };
 use tokio::task::coop::consume_budget;
 
 use super::{
-    change::ParkedBody,
+    change::{ParkedBody, SourceScope},
     durable::CheckpointWriter,
     error_handling::ErrorHandler,
     node_task::{NodeExit, NodeTask, catch_panic, elapsed},
@@ -40,31 +43,24 @@ impl NodeTask {
         let flow = Arc::clone(&self.flow);
         let mut attempt = 0;
         loop {
-            let mut source = tokio::select! {
-                opened = self.open_with_retry(|cx| factory.open(plan.inputs.clone(), cx)) => opened?,
-                () = flow.wait_for_phase(FlowPhase::Stopping) => return Ok(NodeExit::Paused(Outputs::default())),
+            let Some((mut source, scope)) = self.take_or_open_source(plan, factory).await? else {
+                return Ok(NodeExit::Paused(Outputs::default()));
             };
             // A source that cannot resume restarts from its first item.
-            let can_resume = match self
-                .checkpoints
-                .as_mut()
-                .and_then(|checkpoints| Some((source.state()?, checkpoints)))
-            {
-                Some((state, checkpoints)) => {
-                    *state = checkpoints.state();
-                    true
-                }
-                None => source.pressure() == Backpressure::Lossy,
-            };
-            if let (Some(ParkedBody::State(position)), Some(state)) = (self.parked.take(), source.state()) {
-                *state = position;
-                state.mark_all_changed();
-            }
+            let can_resume = self.checkpoints.is_some() && source.state().is_some()
+                || source.pressure() == Backpressure::Lossy;
             self.inbox.reload.set_allowed(can_resume);
             self.mark_started();
 
             let emitted_before = self.errors.counters.emitted();
             let exit = self.pull_until_exit(&mut *source, &mut attempt).await?;
+            let is_stopped = matches!(exit, PullExit::Stopped) && !self.inbox.reload.is_pending();
+            if is_stopped && flow.handover.keeps_open(&plan.id) {
+                scope.detach();
+                self.parked = Some(ParkedBody::Source(Mutex::new(source), scope));
+                return Ok(NodeExit::Paused(Outputs::default()));
+            }
+
             if self.checkpoints.is_none() && !matches!(exit, PullExit::Failed(_)) {
                 self.parked = source.state().map(|position| ParkedBody::State(position.clone()));
             }
@@ -90,6 +86,53 @@ impl NodeTask {
                 () = flow.wait_for_phase(FlowPhase::Stopping) => return Ok(NodeExit::Paused(Outputs::default())),
             }
         }
+    }
+
+    /// Returns the source that the previous version has left open, or else opens one at its last position. Returns `None`
+    /// if the flow stops first.
+    async fn take_or_open_source(
+        &mut self,
+        plan: &FlowMember,
+        factory: &dyn SourceFactory,
+    ) -> Result<Option<(Box<dyn Source>, Arc<SourceScope>)>> {
+        let flow = Arc::clone(&self.flow);
+        let unit = self.cx.key();
+        let position = match self.parked.take() {
+            Some(ParkedBody::Source(source, scope)) => {
+                let mut source = source.into_inner().unwrap_or_else(PoisonError::into_inner);
+                // The node may have a ledger only from this version on.
+                if let Some(state) = source.state() {
+                    state.mark_all_changed();
+                }
+                scope.attach(&flow, unit);
+                self.cx = Context::new(Arc::clone(&scope) as _, unit, 1, None);
+                return Ok(Some((source, scope)));
+            }
+            Some(ParkedBody::State(position)) => Some(position),
+            Some(ParkedBody::Stage(_)) | None => None,
+        };
+
+        let scope = Arc::new(SourceScope::new(&flow, unit));
+        if plan.has_peer {
+            self.cx = Context::new(Arc::clone(&scope) as _, unit, 1, None);
+        }
+        let mut source = tokio::select! {
+            opened = self.open_with_retry(|cx| factory.open(plan.inputs.clone(), cx)) => opened?,
+            () = flow.wait_for_phase(FlowPhase::Stopping) => {
+                self.parked = position.map(ParkedBody::State);
+                return Ok(None);
+            }
+        };
+
+        match (source.state(), position, &mut self.checkpoints) {
+            (Some(state), Some(position), _) => {
+                *state = position;
+                state.mark_all_changed();
+            }
+            (Some(state), None, Some(checkpoints)) => *state = checkpoints.state(),
+            _ => {}
+        }
+        Ok(Some((source, scope)))
     }
 
     /// Pulls from a source until it is exhausted, fails or must stop.

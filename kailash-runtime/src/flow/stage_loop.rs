@@ -156,7 +156,7 @@ impl NodeTask {
                 return self.take_over(stage.into_inner().unwrap_or_else(PoisonError::into_inner));
             }
             Some(ParkedBody::State(state)) => Some(state),
-            None => None,
+            Some(ParkedBody::Source(..)) | None => None,
         };
 
         let mut stage = self.open_with_retry(|cx| factory.open(plan.inputs.clone(), cx)).await?;

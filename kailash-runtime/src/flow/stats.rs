@@ -140,14 +140,14 @@ impl NodeCounters {
     }
 
     /// Counts `items` as received at `now`, and `dropped` items before them as dropped. Only those whose origin lies
-    /// after `resent_until` have an age.
-    pub(super) fn record_received(&self, items: &[Item], dropped: u64, now: Timestamp, resent_until: i64) {
+    /// after `ageless_until` have an age.
+    pub(super) fn record_received(&self, items: &[Item], dropped: u64, now: Timestamp, ageless_until: i64) {
         self.received.fetch_add(items.len() as u64, Relaxed);
         self.dropped.fetch_add(dropped, Relaxed);
         for origin in items
             .iter()
             .filter_map(|item| item.origin)
-            .filter(|origin| origin.at.unix_micros() > resent_until)
+            .filter(|origin| origin.at.unix_micros() > ageless_until)
         {
             self.ages.record(now.saturating_since(origin.at));
         }

@@ -327,7 +327,7 @@ impl FlowWiring {
                     self.clients.push(link_client(flow, number, link, to));
                     (LedgerSource::Remote(ledger_replica), offset)
                 };
-                self.gauges.push(LinkGauge::of_link(link, level_of(&source)));
+                self.gauges.push(LinkGauge::of_link(link, level_of(&source)).of_replica(downstream));
 
                 let key = plan.members[link.to].partition_by.clone();
                 let filter =
@@ -377,7 +377,7 @@ impl FlowWiring {
         };
         for (number, replica) in replicas.iter_mut().enumerate() {
             let (source, offset) = LedgerSource::local(&ledger, (0, usize::MAX), offset_of(replica), wakeup)?;
-            self.gauges.push(LinkGauge::of_backlog(index, level_of(&source)));
+            self.gauges.push(LinkGauge::of_backlog(index, level_of(&source)).of_replica(number));
 
             let key = member.partition_by.clone();
             let filter =

@@ -28,7 +28,7 @@ mod variables;
 mod versions;
 
 pub(crate) use bind::BoundParams;
-pub(crate) use flow::{FlowEnvironment, FlowLink, FlowMember, FlowPlan, colocation_groups};
+pub(crate) use flow::{FlowEnvironment, FlowLink, FlowMember, FlowPlan, colocation_groups, replica_name};
 pub(crate) use intercept::BodyInterceptor;
 pub use model::Plan;
 pub(crate) use model::{

@@ -6,6 +6,7 @@ mod bodies;
 mod delay;
 mod durable;
 mod failures;
+mod health;
 mod idle;
 #[cfg(feature = "redis")]
 mod needs_redis;

@@ -90,6 +90,18 @@ fn test_item_reaches_the_replica_of_its_key() {
 }
 
 #[test]
+fn test_item_that_fails_becomes_a_dead_letter() {
+    let folder = Folder::with("flow.yaml", TOTALS.replace("state + 1", "state + 1 // parts"));
+    folder.write("in.jsonl", "");
+    let host = HostProcess::serve(&folder, &folder.command(&SERVE));
+    host.ok("flow deploy flow.yaml");
+
+    host.ok(&format!("flow inject totals total {}", json!({"press": "a1", "parts": 0})));
+
+    host.wait_for("flow status totals --json", r#""dead_letters":1"#);
+}
+
+#[test]
 fn key_that_hides_outputs_sees_no_state() {
     let (folder, host) = host_with_three_keys();
     let key =

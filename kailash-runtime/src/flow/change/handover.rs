@@ -1,6 +1,7 @@
 //! Hands what nodes have in memory from one version of a flow to the next, within one process.
 //!
-//! A large state is then not read from its ledger again, and a node without a ledger keeps its state too.
+//! A large state is then not read from its ledger again, and a node without a ledger keeps its state too. A source
+//! that has a peer stays connected to it.
 
 use std::{
     collections::HashMap,
@@ -10,10 +11,10 @@ use std::{
 use kailash_core::{
     Text,
     locks::MutexExt,
-    node::{Stage, StageState},
+    node::{Source, Stage, StageState},
 };
 
-use super::{FlowChange, layout::FlowLayout};
+use super::{FlowChange, SourceScope, layout::FlowLayout};
 use crate::{
     flow::{FlowControl, durable::RecoveredCheckpoint},
     plan::FlowMember,
@@ -25,6 +26,8 @@ pub(in crate::flow) struct Handover {
     layout: Mutex<Arc<FlowLayout>>,
     /// The nodes that the successor takes over, each with its id there.
     wanted: Mutex<HashMap<Text, Text>>,
+    /// The sources that stay open for it.
+    kept_open: Mutex<Vec<Text>>,
     /// By the successor's id of the node, and the replica.
     parked: Mutex<HashMap<(Text, usize), ParkedNode>>,
 }
@@ -42,11 +45,18 @@ pub(in crate::flow) enum ParkedBody {
     Stage(Mutex<Box<dyn Stage>>),
     /// The state of a source or a stage without a ledger.
     State(StageState),
+    /// A source that is still open, behind such a lock.
+    Source(Mutex<Box<dyn Source>>, Arc<SourceScope>),
 }
 
 impl Handover {
     pub(in crate::flow) fn new(layout: Arc<FlowLayout>) -> Self {
-        Self { layout: Mutex::new(layout), wanted: Mutex::default(), parked: Mutex::default() }
+        Self {
+            layout: Mutex::new(layout),
+            wanted: Mutex::default(),
+            kept_open: Mutex::default(),
+            parked: Mutex::default(),
+        }
     }
 
     pub(in crate::flow) fn layout(&self) -> FlowLayout {
@@ -59,6 +69,10 @@ impl Handover {
 
     pub(in crate::flow) fn wants(&self, node: &Text) -> bool {
         self.wanted.locked().contains_key(node)
+    }
+
+    pub(in crate::flow) fn keeps_open(&self, source: &Text) -> bool {
+        self.kept_open.locked().contains(source)
     }
 
     fn next_id(&self, node: &Text) -> Text {
@@ -81,7 +95,9 @@ impl Handover {
         let parked = self.parked.locked().remove(&key)?;
 
         let has_same_ledger = parked.checkpoint.as_ref().is_none_or(|(name, _)| Some(name) == ledger);
-        let has_same_logic = match member.ports.is_empty() {
+        // A source handles other settings itself, as it does with a position from its ledger.
+        let is_position = member.ports.is_empty() && matches!(parked.body, ParkedBody::State(_));
+        let has_same_logic = match is_position {
             true => parked.plan.ports.is_empty() && parked.plan.spec_name == member.spec_name,
             false => parked.plan.same_logic(member),
         };
@@ -96,10 +112,11 @@ impl Handover {
 
 impl FlowControl {
     /// Stops the flow like [`stop`](Self::stop), for the version that `change` describes. The nodes that this version
-    /// leaves as they are keep their state in memory, for a runtime that [succeeds](crate::FlowRuntime::succeeding)
-    /// this flow.
+    /// leaves as they are keep their state in memory, and its sources their connections, for a runtime that
+    /// [succeeds](crate::FlowRuntime::succeeding) this flow.
     pub fn stop_for(&self, change: &FlowChange) {
         *self.scope.handover.wanted.locked() = change.handed_over.iter().cloned().collect();
+        self.scope.handover.kept_open.locked().clone_from(&change.kept_open);
         self.stop();
     }
 }

@@ -119,6 +119,24 @@ impl FlowLayout {
         Self::with_ledgers(plan, |index| plan.members[index].setup_step.is_none())
     }
 
+    /// Returns the layout of such a flow that has inherited from another deployment. Each input with a durable link then
+    /// has a backlog, so that every host knows the ledgers from the document alone.
+    pub(in crate::flow) fn of_heir(plan: &FlowPlan) -> Self {
+        let mut layout = Self::of_movable(plan);
+        for LinkLayout { to, input, .. } in &layout.links {
+            let backlog = LinkLayout::of_backlog(format!("\0backlog/{to}/{input}").into(), to, input, 0);
+            if !layout.backlogs.contains(&backlog) {
+                layout.backlogs.push(backlog);
+            }
+        }
+
+        // A node may have been behind a durable link in an earlier deployment, and must then continue to save its state.
+        for node in &mut layout.nodes {
+            node.is_behind_durable_link |= node.shape.is_declared() && !node.inputs.is_empty();
+        }
+        layout
+    }
+
     fn with_ledgers(plan: &FlowPlan, has_ledger: impl Fn(usize) -> bool) -> Self {
         let mut nodes = Vec::new();
         for (index, member) in plan.members.iter().enumerate() {

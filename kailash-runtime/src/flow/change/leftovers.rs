@@ -6,18 +6,16 @@
 //! otherwise                       dead letters of the consumer
 //! ```
 
-use kailash_core::{Error, Result, Text, exec::Timestamp, node::Item};
+use kailash_core::{Error, Result, Text, exec::Timestamp};
 
 use super::{
     census::StoredCensus,
-    layout::{FlowLayout, LinkFeed, LinkLayout, NodeLayout, path_of},
+    layout::{FlowLayout, LinkFeed, LinkLayout, NodeLayout},
     report::FlowChange,
     transition::Transition,
+    waiting_items::{FeedReader, WaitingItem},
 };
-use crate::flow::{
-    dead_letters::LetterBatch,
-    durable::{BacklogWriter, ItemFilter},
-};
+use crate::flow::{dead_letters::LetterBatch, durable::BacklogWriter};
 
 /// Writes the leftovers of one change. Nothing of it counts before the next layout is stored.
 pub(super) struct Leftovers<'a> {
@@ -58,17 +56,27 @@ impl Leftovers<'_> {
         Ok(())
     }
 
+    /// Calls `visit` with each item of `feed` that its replica of `consumer` has not taken, in the order of the link.
+    fn for_each_waiting(
+        (census, layout): (&StoredCensus<'_>, &FlowLayout),
+        (link, feed): (&LinkLayout, &LinkFeed),
+        consumer: &NodeLayout,
+        mut visit: impl FnMut(WaitingItem) -> Result<()>,
+    ) -> Result<()> {
+        let mut reader = FeedReader::new(layout, (link, feed), consumer, &census.offsets(feed, consumer)?);
+        census
+            .ledger(&feed.ledger)?
+            .for_each_record(reader.first_record, |record| reader.read(record, &mut visit))
+    }
+
     fn recipients(&self, link: &LinkLayout) -> Vec<Recipient> {
         let Transition { old, steps, links, .. } = self.transition;
         let rank = if link.from.is_some() { 2 * self.transition.next_generation() } else { link.rank };
 
         if let Some(index) = self.transition.successor(&link.to) {
-            let node = &steps[index].next;
-            let same_input = node.inputs.iter().find(|(_, input)| *input == link.input);
-            let only_input = node.inputs.first().filter(|_| node.inputs.len() == 1);
-            let Some((_, input)) = same_input.or(only_input) else { return Vec::new() };
+            let Some(input) = steps[index].input_for(link) else { return Vec::new() };
             return vec![Recipient {
-                node: node.id.clone(),
+                node: steps[index].next.id.clone(),
                 input: input.clone(),
                 path: link.path.clone(),
                 rank,
@@ -101,10 +109,13 @@ impl Leftovers<'_> {
     ) -> Result<()> {
         let name: Text = format!("\0backlog/{}/{}", self.next.generation, self.next.backlogs.len()).into();
         let mut writer = BacklogWriter::new(self.census.store, &name)?;
-        let projection = whole_link(recipient.path.as_deref());
-        for_each_waiting(self.census, link, feed, consumer, |item| match projection.select(item, 0) {
-            Some(item) => writer.push(item),
-            None => Ok(()),
+        let is_same_consumer = self.transition.successor(&consumer.id).is_some();
+        Self::for_each_waiting((self.census, self.transition.old), (link, feed), consumer, |waiting| {
+            match waiting.part_at(recipient.path.as_deref()) {
+                Some(waiting) if is_same_consumer => writer.push(waiting.with_key()),
+                Some(waiting) => writer.push(waiting.item),
+                None => Ok(()),
+            }
         })?;
         let count = writer.finish()?;
 
@@ -123,13 +134,11 @@ impl Leftovers<'_> {
     fn write_letters(&mut self, link: &LinkLayout, feed: &LinkFeed, consumer: &NodeLayout) -> Result<()> {
         let successor = self.transition.successor(&consumer.id);
         let owner = successor.map_or(&consumer.id, |index| &self.transition.steps[index].next.id);
-        let error =
-            Error::invalid("flow.removed", "the link of this item was removed before the node could take it");
+        let error = removed_error();
 
-        let projection = whole_link(link.path.as_deref());
         let mut count = 0;
-        for_each_waiting(self.census, link, feed, consumer, |item| {
-            let Some(item) = projection.select(item, 0) else { return Ok(()) };
+        Self::for_each_waiting((self.census, self.transition.old), (link, feed), consumer, |waiting| {
+            let Some(WaitingItem { item, .. }) = waiting.part_at(link.path.as_deref()) else { return Ok(()) };
             count += 1;
             self.letters.add((owner, &link.input), &item, &error, self.now)
         })?;
@@ -141,33 +150,7 @@ impl Leftovers<'_> {
     }
 }
 
-/// Returns the filter that passes every item which has the part at `path`.
-fn whole_link(path: Option<&[Text]>) -> ItemFilter {
-    ItemFilter { output: 0, path: path.map(path_of), key: None, replicas: 1, replica: 0 }
-}
-
-/// Calls `visit` with each item of `feed` that its replica of `consumer` has not taken, in the order of the link.
-fn for_each_waiting(
-    census: &StoredCensus<'_>,
-    link: &LinkLayout,
-    feed: &LinkFeed,
-    consumer: &NodeLayout,
-    mut visit: impl FnMut(&Item) -> Result<()>,
-) -> Result<()> {
-    let offsets = census.offsets(feed, consumer)?;
-    let mut replicas = Vec::new();
-    for (replica, offset) in offsets.iter().enumerate() {
-        let key = consumer.partition_by.as_deref().map(path_of);
-        let filter =
-            ItemFilter { key, replicas: consumer.replicas, replica, ..whole_link(link.path.as_deref()) };
-        replicas.push((filter, offset.consumed()));
-    }
-
-    let first_record = offsets.iter().map(|offset| offset.record).min().unwrap_or(0);
-    census.ledger(&feed.ledger)?.for_each_item(link.output, first_record, |item, position| {
-        let waits_for = |(filter, consumed): &(ItemFilter, u64)| {
-            position >= *consumed && filter.select(item, position).is_some()
-        };
-        if replicas.iter().any(waits_for) { visit(item) } else { Ok(()) }
-    })
+/// Returns the error of an item that becomes a dead letter in a change.
+pub(super) fn removed_error() -> Error {
+    Error::invalid("flow.removed", "the link of this item was removed before the node could take it")
 }

@@ -20,7 +20,7 @@ use crate::{
     flow::{
         DeadLetters, FlowRuntime,
         dead_letters::LetterBatch,
-        durable::{LedgerStore, SavedState},
+        durable::{CheckpointStore, LedgerStore, SavedState},
         input_join::renumber_inputs,
     },
     plan::{FlowMember, FlowPlan},
@@ -114,6 +114,31 @@ fn staged_letters(store: &LedgerStore, layout: &FlowLayout) -> PathBuf {
     store.folder().join(format!("letters-{}", layout.generation))
 }
 
+/// Returns what each replica of `member` starts with in a new ledger, from the `states` of those of `earlier`.
+pub(super) fn converted_states(
+    step: &NodeStep<'_>,
+    (earlier, member): (&NodeLayout, &FlowMember),
+    mut states: Vec<SavedState>,
+    has_ended: bool,
+) -> Result<Vec<SavedState>> {
+    let is_reset = matches!(step.fit, StateFit::Reset(_));
+    for state in &mut states {
+        state.end = None;
+        if is_reset {
+            state.entries.retain(|name, _| is_runtime_entry(name) && *name != SHAPE_KEY);
+        } else if has_ended {
+            // A node that has ended has emitted all that it held.
+            state.entries.retain(|name, _| !earlier.shape.has_entry(name));
+        }
+        renumber_inputs(&mut state.entries, &earlier.inputs, &step.next.inputs)?;
+    }
+
+    if earlier.replicas != member.replicas || earlier.partition_by != step.next.partition_by {
+        return redistribute(states, earlier, member);
+    }
+    Ok(states)
+}
+
 struct Migration<'a> {
     transition: &'a Transition<'a>,
     census: &'a StoredCensus<'a>,
@@ -174,24 +199,10 @@ impl Migration<'_> {
 
     /// Writes the state that `earlier` has saved to the new ledgers of `member`.
     fn rewrite_ledgers(&self, step: &NodeStep<'_>, earlier: &NodeLayout, member: &FlowMember) -> Result<()> {
-        let mut states = self.read_states(earlier)?;
-        let is_reset = matches!(step.fit, StateFit::Reset(_));
-        // A node that has ended has emitted all that it held.
         let has_ended = self.census.end_of(earlier)?.is_some();
-        for state in &mut states {
-            if is_reset {
-                state.entries.retain(|name, _| is_runtime_entry(name) && *name != SHAPE_KEY);
-            } else if has_ended {
-                state.entries.retain(|name, _| !earlier.shape.has_entry(name));
-            }
-            renumber_inputs(&mut state.entries, &earlier.inputs, &step.next.inputs)?;
-        }
-
-        if earlier.replicas != member.replicas || earlier.partition_by != step.next.partition_by {
-            states = redistribute(states, earlier, member)?;
-        }
+        let states = converted_states(step, (earlier, member), self.read_states(earlier)?, has_ended)?;
         for (name, state) in step.next.ledgers.iter().zip(states) {
-            self.census.store.write_ledger(name, state)?;
+            state.write(self.census.store.open_checkpoints(name, 0, "", None)?)?;
         }
         Ok(())
     }
@@ -214,7 +225,8 @@ impl Migration<'_> {
             let mut ledgers = Vec::new();
             for (replica, state) in states.into_iter().enumerate() {
                 let name: Text = format!("\0removed/{}/{replica}@{}", node.id, next.generation).into();
-                self.census.store.write_ledger(&name, state)?;
+                SavedState { end: None, ..state }
+                    .write(self.census.store.open_checkpoints(&name, 0, "", None)?)?;
                 ledgers.push(name);
             }
             next.removed.push(NodeLayout { ledgers, ..node.clone() });

@@ -8,30 +8,38 @@
 //! ```
 //! The *layout* says which ledgers belong to which node and link. A `Transition` compares it with a plan, and `migration`
 //! carries that out on disk. Each node adapts or resets its own state when it starts; see `shape`.
+//! The ledgers of a placed flow are on several hosts, so its parts get new ones by `inheritance` instead.
 
 mod census;
 mod drain;
 mod handover;
+mod inheritance;
 mod layout;
 mod leftovers;
 mod migration;
 mod redistribution;
 mod report;
 mod shape;
+mod source_scope;
 mod transition;
+mod waiting_items;
 
 use kailash_core::{Result, Workflow, validate::Issues, workflow::Params};
 
 pub use self::report::{FlowChange, NodeChange, NodeFate};
 use self::{
     census::{Census, LiveCensus, StoredCensus},
+    report::Restart,
     transition::Transition,
 };
 pub(super) use self::{
     drain::DrainPlan,
     handover::{Handover, ParkedBody, ParkedNode},
+    inheritance::{FormerLedgers, Inheritance},
     layout::{FlowLayout, LinkLayout},
     shape::SHAPE_KEY,
+    source_scope::SourceScope,
+    waiting_items::take_carried_key,
 };
 #[cfg(feature = "isolated")]
 pub(super) use self::{
@@ -90,7 +98,7 @@ impl FlowRuntime {
         let layout = FlowLayout::of_movable(&self.plan_without_bodies(current.0, current.1)?);
         let plan = self.plan_without_bodies(next.0, next.1)?;
         let census = LiveCensus(nodes);
-        Ok(Transition::between(&layout, &plan, &census, true)?.describe(&census)?)
+        Ok(Transition::between(&layout, &plan, &census, true)?.describe(&census, Restart::Placed)?)
     }
 
     /// Records that the stopped flow in this runtime's folder ran as `workflow`, if its release has not recorded that.
@@ -150,6 +158,7 @@ impl FlowRuntime {
             (None, None, Some(predecessor)) => predecessor.layout().without_ledgers(),
             (None, None, None) => return Ok(FlowChange::of_new_flow(plan)),
         };
-        Transition::between(&layout, plan, census, has_store)?.describe(census)
+        let restart = if self.predecessor().is_some() { Restart::InProcess } else { Restart::FromDisk };
+        Transition::between(&layout, plan, census, has_store)?.describe(census, restart)
     }
 }

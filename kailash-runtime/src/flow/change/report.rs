@@ -28,6 +28,9 @@ pub struct FlowChange {
     /// The nodes that the next version takes over as they are, by their present and their next id.
     #[serde(skip)]
     pub(super) handed_over: Vec<(Text, Text)>,
+    /// The sources among them that stay connected, by their present id.
+    #[serde(skip)]
+    pub(super) kept_open: Vec<Text>,
 }
 
 /// What a new version does to one node.
@@ -136,21 +139,36 @@ fn items(count: u64) -> String {
     if count == 1 { "1 item".to_owned() } else { format!("{count} items") }
 }
 
+/// How the next version of a flow starts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Restart {
+    /// In the process of the running version, which hands over what it has in memory.
+    InProcess,
+    /// From the folder of the flow.
+    FromDisk,
+    /// In parts, each of which inherits from those of the running version.
+    Placed,
+}
+
 impl Transition<'_> {
     /// Describes the change with the numbers of waiting items.
-    pub(super) fn describe(&self, census: &dyn Census) -> Result<FlowChange> {
+    pub(super) fn describe(&self, census: &dyn Census, restart: Restart) -> Result<FlowChange> {
         let mut change = self.describe_fates();
-        if !change.is_notable() {
-            return Ok(change);
-        }
-
         let is_structural = self.is_structural();
-        for (node, member) in change.nodes.iter_mut().zip(&self.plan.members) {
-            let restarts = is_structural && node.fate != NodeFate::New;
-            if restarts && member.has_peer && member.ports.is_empty() {
+        for ((node, step), member) in change.nodes.iter_mut().zip(&self.steps).zip(&self.plan.members) {
+            let Some(earlier) = step.earlier.filter(|_| member.has_peer && member.ports.is_empty()) else {
+                continue;
+            };
+            let is_unchanged = can_hand_over(step, member) && earlier.digest == step.next.digest;
+            if is_unchanged && restart == Restart::InProcess {
+                change.kept_open.push(earlier.id.clone());
+            } else if is_structural {
                 node.details
                     .push("it reconnects, and misses what its peer does not keep meanwhile".to_owned());
             }
+        }
+        if !change.is_notable() {
+            return Ok(change);
         }
 
         let earlier = self.steps.iter().map(|step| step.earlier.filter(|_| !step.is_returning));
@@ -158,7 +176,7 @@ impl Transition<'_> {
             let Some(earlier) = earlier else { continue };
             node.waiting = census.waiting(self.old, earlier)?;
             if node.fate == NodeFate::Removed && earlier.shape.is_declared() && census.holds_state(earlier)? {
-                node.details.push(removal_detail(earlier).to_owned());
+                node.details.push(removal_detail(earlier, restart).to_owned());
             }
         }
         Ok(change)
@@ -183,8 +201,14 @@ impl Transition<'_> {
     }
 }
 
-fn removal_detail(node: &NodeLayout) -> &'static str {
-    if node.ledgers.is_empty() { "it emits what it holds" } else { "its state is set aside" }
+fn removal_detail(node: &NodeLayout, restart: Restart) -> &'static str {
+    if node.ledgers.is_empty() {
+        "it emits what it holds"
+    } else if restart == Restart::Placed {
+        "its state is deleted"
+    } else {
+        "its state is set aside"
+    }
 }
 
 /// Returns whether what the node has in memory can continue in `member`.

@@ -3,7 +3,7 @@
 //! A node *keeps its ledgers* unless they must be rewritten, as for another number of replicas. A link continues only
 //! if both its ends do that. Every other stored link *closes*, and its items are handled by `drain` and `leftovers`.
 
-use kailash_core::{Result, Text};
+use kailash_core::{Result, Text, workflow::Qos};
 
 use super::{
     census::Census,
@@ -36,6 +36,16 @@ pub(super) struct Transition<'l> {
     pub(super) steps: Vec<NodeStep<'l>>,
     /// Each durable link of the plan, with the position of the stored link that it continues.
     pub(super) links: Vec<(&'l FlowLink, Option<usize>)>,
+}
+
+impl NodeStep<'_> {
+    /// Returns the input that takes the items which have waited in `link`, a stored link to this node.
+    pub(super) fn input_for(&self, link: &LinkLayout) -> Option<&Text> {
+        let inputs = &self.next.inputs;
+        let same_input = inputs.iter().find(|(_, input)| *input == link.input);
+        let only_input = inputs.first().filter(|_| inputs.len() == 1);
+        same_input.or(only_input).map(|(_, input)| input)
+    }
 }
 
 impl<'l> Transition<'l> {
@@ -178,8 +188,19 @@ impl<'l> Transition<'l> {
 
     /// Revives each node that has ended and gets a new link. Returns whether there was one.
     fn revive_ended_nodes(&mut self, census: &dyn Census) -> Result<bool> {
-        let mut has_revived = false;
+        let mut new_links: Vec<&FlowLink> = Vec::new();
         for (link, _) in self.links.iter().filter(|(_, continued)| continued.is_none()) {
+            new_links.push(link);
+        }
+        // The layout has no links in memory. But no node ends before a producer that records its own end.
+        for link in self.plan.links.iter().filter(|link| link.link.qos != Qos::Durable) {
+            if self.steps[link.from].earlier.is_none_or(|producer| !producer.ledgers.is_empty()) {
+                new_links.push(link);
+            }
+        }
+
+        let mut has_revived = false;
+        for link in new_links {
             let has_ended = |step: &NodeStep<'_>| match step.earlier {
                 Some(earlier) if !step.is_revived => Ok(census.end_of(earlier)?.is_some()),
                 _ => Ok::<_, kailash_core::Error>(false),

@@ -25,7 +25,7 @@ use kailash_core::{
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::{
-    moving::LetterBatch,
+    moving::{LetterBatch, stage_renamings},
     writer::{DeadLetterWriter, is_dead_letter_key},
 };
 use super::{codec, durable::hash_of};

@@ -6,10 +6,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, Result, Text, exec::Timestamp, folders::sync_folder, node::Item};
+use kailash_core::{
+    Error, Result, Text,
+    exec::Timestamp,
+    folders::{replace_private_file, sync_folder},
+    node::Item,
+};
 
 use super::{DeadLetters, FORMAT, RESEND_FOLDER, StoredLetter, create_parent, entries};
 use crate::flow::{codec, durable::hash_of};
+
+/// The file beside staged letters that lists the nodes whose letters get another id.
+const RENAMED_FILE: &str = "renamed";
 
 /// Letters in a folder of their own, which become those of the flow through [`DeadLetters::absorb`].
 pub(in crate::flow) struct LetterBatch {
@@ -63,7 +71,36 @@ impl LetterBatch {
     }
 }
 
+/// Notes in the folder of `staged` letters which nodes are `renamed`, each with its new id.
+pub(in crate::flow) fn stage_renamings(staged: &Path, renamed: &[(Text, Text)]) -> Result<()> {
+    let mut bytes = Vec::new();
+    codec::encode(&mut bytes, &renamed)?;
+
+    let path = staged.join(RENAMED_FILE);
+    create_parent(&path)?;
+    replace_private_file(&path, &path.with_extension("new"), &bytes)
+        .and_then(|()| staged.ancestors().take(3).try_for_each(sync_folder))
+        .map_err(|error| Error::io(&path, error))
+}
+
 impl DeadLetters {
+    /// Takes the letters that a part has [inherited](crate::standby::MovablePart::inherit) in `staged`, once its
+    /// deployment has replaced the former one. It can be repeated after a crash.
+    ///
+    /// # Errors
+    /// Storage errors.
+    pub fn take_inherited(&self, staged: &Path) -> Result<()> {
+        let path = staged.join(RENAMED_FILE);
+        if path.exists() {
+            let bytes = fs::read(&path).map_err(|error| Error::io(&path, error))?;
+            for (former, id) in codec::decode::<Vec<(Text, Text)>>(&mut &bytes[..])? {
+                self.rename_node(&former, &id)?;
+            }
+            fs::remove_file(&path).map_err(|error| Error::io(&path, error))?;
+        }
+        self.absorb(staged)
+    }
+
     /// Moves the letters of the batch in `staged` here. It can be repeated after a crash.
     pub(in crate::flow) fn absorb(&self, staged: &Path) -> Result<()> {
         for node in entries(staged)? {

@@ -54,7 +54,7 @@ pub(in crate::flow) struct DeadLetterWriter {
     replica: usize,
     counters: Arc<NodeCounters>,
     folder: PathBuf,
-    /// The input of the current batch, if its link is durable.
+    /// The input of the current batch, if its link is durable or it is a test item.
     pub(in crate::flow) input: Option<usize>,
     /// The entries for the next checkpoint.
     pub(in crate::flow) state: StageState,
@@ -297,7 +297,7 @@ impl NodeTask {
                     }
                     letters.input = Some(input).filter(|_| !self.plan.ports.is_empty());
                     if let Some(origin) = item.origin {
-                        self.flow.resent_until.fetch_max(origin.at.unix_micros(), Relaxed);
+                        self.flow.ageless_until.fetch_max(origin.at.unix_micros(), Relaxed);
                     }
                     let now = self.flow.clock.now();
                     self.errors.counters.record_received(std::slice::from_ref(&item), 0, now, i64::MAX);

@@ -9,7 +9,7 @@ use kailash_core::{
 };
 
 use super::{
-    CheckpointStore, CheckpointWriter, LedgerStore,
+    CheckpointStore, CheckpointWriter,
     record::{self, DurableLinkId, LedgerOffset},
     recovery::{RecoveredCheckpoint, last_checkpoint_end, read_record},
 };
@@ -24,6 +24,8 @@ pub(in crate::flow) struct SavedState {
     pub(in crate::flow) entries: HashMap<Text, Value>,
     /// The recent deduplication entries, oldest first.
     pub(in crate::flow) admitted: Vec<DedupEntry>,
+    /// The final outputs, if the node has ended.
+    pub(in crate::flow) end: Option<Outputs>,
 }
 
 /// A ledger to which no node writes, with the facts of its last checkpoint.
@@ -84,39 +86,32 @@ impl ClosedLedger {
         self.end_offset(output).consumed.saturating_sub(offset.consumed)
     }
 
-    /// Calls `visit` with each item of `output` from the record `from` on, and with its position on that output.
-    pub(in crate::flow) fn for_each_item(
+    /// Calls `visit` with each encoded record from the index `from` on.
+    pub(in crate::flow) fn for_each_record(
         &self,
-        output: usize,
         from: u64,
-        mut visit: impl FnMut(&Item, u64) -> Result<()>,
+        mut visit: impl FnMut(&[u8]) -> Result<()>,
     ) -> Result<()> {
-        self.log.scan(from.max(self.log.first()), self.next_record, |_, bytes| {
-            let record = record::decode(bytes)?;
-            let first = record.header.emitted_before.get(output).copied().unwrap_or(0);
-            let items = record.items.iter().filter(|(port, _)| *port == output);
-            (first..).zip(items).try_for_each(|(position, (_, item))| visit(item, position))
-        })
+        self.log.scan(from.max(self.log.first()), self.next_record, |_, record| visit(record))
     }
 
     pub(in crate::flow) fn read_state(&self) -> Result<SavedState> {
         let mut recovered = RecoveredCheckpoint::default();
         recovered.advance(&self.log)?;
-        Ok(SavedState { entries: recovered.state, admitted: recovered.admitted.into() })
+        Ok(recovered.into_saved_state())
     }
 }
 
-impl LedgerStore {
-    /// Creates the ledger `name` with `state` as its only checkpoint.
-    pub(in crate::flow) fn write_ledger(&self, name: &Text, state: SavedState) -> Result<()> {
-        let mut writer = self.open_checkpoints(name, 0, "", None)?;
-        let mut entries: StageState = state.entries.into_iter().collect();
+impl SavedState {
+    /// Writes the state as the only checkpoint of an empty ledger.
+    pub(in crate::flow) fn write(self, mut ledger: CheckpointWriter) -> Result<()> {
+        let mut entries: StageState = self.entries.into_iter().collect();
         entries.mark_all_changed();
-        writer.record_changes(Some(&mut entries));
-        for entry in state.admitted {
-            writer.admit(entry);
+        ledger.record_changes(Some(&mut entries));
+        for entry in self.admitted {
+            ledger.admit(entry);
         }
-        write_checkpoint(&mut writer, Vec::new(), None)
+        write_checkpoint(&mut ledger, Vec::new(), self.end.as_ref())
     }
 }
 
@@ -129,7 +124,7 @@ pub(in crate::flow) struct BacklogWriter {
 }
 
 impl BacklogWriter {
-    pub(in crate::flow) fn new(store: &LedgerStore, name: &Text) -> Result<Self> {
+    pub(in crate::flow) fn new(store: &dyn CheckpointStore, name: &Text) -> Result<Self> {
         let writer = store.open_checkpoints(name, 1, "", None)?;
         // A ledger without a reader would purge its items at once.
         writer.ledger().add_reader(0, usize::MAX, LedgerOffset::default(), &Arc::default());

@@ -75,8 +75,9 @@ impl LedgerSource {
 
     /// Reports that the consumer has nothing to do before `offset`, which is not worth a checkpoint.
     pub(super) fn skip_to(&self, offset: LedgerOffset) {
-        if let Self::Local(ledger, reader) = self {
-            ledger.index().skip_to(*reader, offset.consumed);
+        match self {
+            Self::Local(ledger, reader) => ledger.index().skip_to(*reader, offset.consumed),
+            Self::Remote(replica) => replica.skip_to(offset.consumed),
         }
     }
 

@@ -27,8 +27,10 @@ pub(super) use index::LedgerIndex;
 pub(super) use item_filter::ItemFilter;
 pub(super) use ledger::{Ledger, STATE_LOST, open_log, state_lost};
 pub(super) use ledger_source::LedgerSource;
-pub(super) use record::{DurableLinkId, LedgerOffset, RecordId};
-pub(super) use recovery::{RecoveredCheckpoint, epoch_at, last_checkpoint_end, read_records};
+pub(super) use record::{DurableLinkId, LedgerOffset, RecordId, decode as decode_record};
+pub(super) use recovery::{
+    RecoveredCheckpoint, epoch_at, last_checkpoint_end, read_records, snapshot_before,
+};
 pub(super) use replica::LedgerReplica;
 pub(super) use store::{
     CheckpointStore, LedgerStore, LinkSignature, REMOVED_SUFFIX, changed_error, folder_error, hash_of,

@@ -161,9 +161,23 @@ pub(super) struct EncodedRecord {
 }
 
 /// A decoded record without its state entries.
-pub(super) struct DecodedRecord {
+pub(in crate::flow) struct DecodedRecord {
     pub(super) header: RecordHeader,
     pub(super) items: Vec<(usize, Item)>,
+}
+
+impl DecodedRecord {
+    /// Returns the start of the node that has written the items.
+    pub(in crate::flow) fn session(&self) -> Option<RunId> {
+        self.header.session
+    }
+
+    /// Returns the items of `output`, each with its position on that output.
+    pub(in crate::flow) fn into_items_of(self, output: usize) -> impl Iterator<Item = (u64, Item)> {
+        let first = self.header.emitted_before.get(output).copied().unwrap_or(0);
+        let items = self.items.into_iter().filter(move |(port, _)| *port == output);
+        (first..).zip(items.map(|(_, item)| item))
+    }
 }
 
 /// The stored form of an item: output, id and time in microseconds, metadata, value.
@@ -311,7 +325,7 @@ pub(super) fn decode_state(bytes: &[u8]) -> Result<StateChanges> {
 }
 
 /// Decodes the header and items of a record, and skips its state entries.
-pub(super) fn decode(bytes: &[u8]) -> Result<DecodedRecord> {
+pub(in crate::flow) fn decode(bytes: &[u8]) -> Result<DecodedRecord> {
     let (header, end) = decode_header(bytes)?;
     let mut rest = &bytes[..end];
     for _ in 0..header.entries {

@@ -12,7 +12,10 @@ use kailash_core::{
     node::{Outputs, StageState},
 };
 
-use super::record::{self, DurableLinkId, LedgerOffset};
+use super::{
+    SavedState,
+    record::{self, DecodedRecord, DurableLinkId, LedgerOffset},
+};
 use crate::flow::dedup::{DEDUP_WINDOW, DedupEntry};
 
 /// The last complete checkpoint of a node, as recovered from its ledger.
@@ -69,7 +72,7 @@ impl RecoveredCheckpoint {
             self.next_record = end;
             return Ok(());
         }
-        let mut last = record::decode(&read_record(log, end - 1)?)?;
+        let last = record::decode(&read_record(log, end - 1)?)?;
         let snapshot_record = last.header.snapshot_record;
         // A snapshot does not list the entries that were removed.
         if snapshot_record >= self.next_record {
@@ -79,6 +82,36 @@ impl RecoveredCheckpoint {
         if self.next_record != end {
             return Err(missing(self.next_record));
         }
+        self.end_with(last);
+        Ok(())
+    }
+
+    /// Applies the next of the records that another host has read from its log. The state is whole only if they have
+    /// begun with a snapshot.
+    pub(in crate::flow) fn receive(&mut self, record: &[u8], is_last: bool) -> Result<()> {
+        self.apply(record)?;
+        if is_last {
+            self.end_with(record::decode(record)?);
+        }
+        Ok(())
+    }
+
+    /// Returns the offset that the node has stored for an incoming link.
+    pub(in crate::flow) fn offset(&self, link: &DurableLinkId) -> Option<LedgerOffset> {
+        self.offsets.iter().find(|(id, _)| id == link).map(|(_, offset)| *offset)
+    }
+
+    /// Returns the hash of the node's inputs, if it has ended.
+    pub(in crate::flow) fn end(&self) -> Option<&Text> {
+        self.final_outputs.as_ref().map(|_| &self.inputs_hash)
+    }
+
+    pub(in crate::flow) fn into_saved_state(self) -> SavedState {
+        SavedState { entries: self.state, admitted: self.admitted.into(), end: self.final_outputs }
+    }
+
+    /// Takes from the `last` record of a checkpoint what only that one has.
+    fn end_with(&mut self, mut last: DecodedRecord) {
         self.final_outputs = last.header.take_final_outputs();
         self.inputs_hash = last.header.inputs_hash;
         self.offsets = last.header.offsets;
@@ -86,7 +119,6 @@ impl RecoveredCheckpoint {
         for (output, _) in &last.items {
             self.emitted[*output] += 1;
         }
-        Ok(())
     }
 
     fn cleared(&self) -> Self {
@@ -124,6 +156,11 @@ pub(in crate::flow) fn last_checkpoint_end(log: &SegmentLog) -> Result<u64> {
         end -= 1;
     }
     Ok(end)
+}
+
+/// Returns the first record of the last snapshot before `end`, which follows a complete checkpoint. Blocks.
+pub(in crate::flow) fn snapshot_before(log: &SegmentLog, end: u64) -> Result<u64> {
+    Ok(record::decode_header(&read_record(log, end - 1)?)?.0.snapshot_record)
 }
 
 /// Returns the epoch in which a record was written. Blocks.

@@ -43,6 +43,8 @@ struct ReplicaState {
     /// The offset after a reset, until the consumer has picked it up.
     reset_offset: Option<LedgerOffset>,
     ended: bool,
+    /// The number of items of which none is left for the consumer, although it has not committed them yet.
+    skipped: u64,
 }
 
 impl LedgerReplica {
@@ -54,6 +56,7 @@ impl LedgerReplica {
             next_record: offset.record,
             reset_offset: None,
             ended: false,
+            skipped: 0,
         };
         let state = Mutex::new(state);
         let committed = watch::Sender::new(offset);
@@ -86,6 +89,7 @@ impl LedgerReplica {
         state.reset_offset = Some(offset);
         state.batches = VecDeque::new();
         state.ended = false;
+        state.skipped = 0;
         self.committed.send_replace(offset);
         drop(state);
         self.wakeup.notify_waiters();
@@ -167,6 +171,18 @@ impl LedgerReplica {
         }
         while state.batches.pop_front_if(|batch| batch.index() < offset.record).is_some() {}
         self.committed.send_replace(offset);
+    }
+
+    /// Records that the consumer has nothing to do among the first `consumed` items.
+    pub(super) fn skip_to(&self, consumed: u64) {
+        self.state.locked().skipped = consumed;
+    }
+
+    /// Returns the [backlog](Self::backlog) without the items that the consumer has skipped.
+    pub(in crate::flow) fn waiting(&self) -> usize {
+        let committed = self.committed_offset().consumed;
+        let skipped = self.state.locked().skipped.saturating_sub(committed);
+        self.backlog().saturating_sub(usize::try_from(skipped).unwrap_or(usize::MAX))
     }
 
     /// Returns the number of received items that the consumer has not committed.

@@ -22,6 +22,7 @@ mod primary;
 mod protocol;
 mod receiver;
 mod sender;
+mod succession;
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +33,8 @@ pub use meter::TransferMeter;
 pub use part::MovablePart;
 pub use primary::Primary;
 pub use sender::Standby;
+pub use succession::FormerDeployment;
+pub(super) use succession::RecordRange;
 
 use kailash_core::{Error, ErrorKind};
 

@@ -15,9 +15,10 @@ use crate::{
 /// The nodes of a flow that run together and can move to another host. It is planned once, so that a takeover only has to
 /// start it.
 pub struct MovablePart {
-    runtime: FlowRuntime,
-    plan: FlowPlan,
-    nodes: Vec<Text>,
+    pub(super) runtime: FlowRuntime,
+    pub(super) plan: FlowPlan,
+    pub(super) layout: FlowLayout,
+    pub(super) nodes: Vec<Text>,
 }
 
 impl FlowRuntime {
@@ -33,16 +34,26 @@ impl FlowRuntime {
     ) -> Result<MovablePart, Issues> {
         let environment = FlowEnvironment { has_storage: true, ..self.environment() };
         let plan = FlowPlan::new(workflow, environment, params, |node| nodes.contains(node))?;
-        Ok(MovablePart { runtime: self.clone(), plan, nodes: nodes.to_vec() })
+        let layout = FlowLayout::of_movable(&plan);
+        Ok(MovablePart { runtime: self.clone(), plan, layout, nodes: nodes.to_vec() })
     }
 }
 
 impl MovablePart {
+    /// Makes it a part of a deployment that [inherits](Self::inherit) from another, which needs further ledgers.
+    #[must_use]
+    pub fn into_heir(self) -> Self {
+        Self { layout: FlowLayout::of_heir(&self.plan), ..self }
+    }
+
     /// Returns the names of the part's ledgers.
     #[must_use]
     pub fn ledgers(&self) -> Vec<Text> {
         let local = self.plan.members.iter().filter(|member| self.nodes.contains(&member.id));
-        local.flat_map(|member| (0..member.replicas).map(|replica| member.name(replica))).collect()
+        let of_nodes = local.flat_map(|member| (0..member.replicas).map(|replica| member.name(replica)));
+
+        let backlogs = self.layout.backlogs.iter().filter(|backlog| self.nodes.contains(&backlog.to));
+        of_nodes.chain(backlogs.flat_map(|backlog| &backlog.feeds).map(|feed| feed.ledger.clone())).collect()
     }
 
     /// Returns a hash of the nodes and links of the whole flow. Parts of versions with the same hash can be connected, and
@@ -85,7 +96,7 @@ impl MovablePart {
             fingerprint: flow.to_string().into(),
             durable_id: Some(flow),
             is_movable: true,
-            layout: FlowLayout::of_movable(&self.plan),
+            layout: self.layout.clone(),
             ledger_folder: None,
             change: FlowChange::default(),
         };

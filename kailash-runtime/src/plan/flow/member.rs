@@ -56,10 +56,15 @@ pub(crate) struct FlowMember {
     pub(crate) outputs: Vec<Text>,
 }
 
+/// Returns the name of one of the `replicas` of the node `id`, which is that id if there is only one.
+pub(crate) fn replica_name(id: &Text, replica: usize, replicas: usize) -> Text {
+    if replicas == 1 { id.clone() } else { format!("{id}#{}", replica + 1).into() }
+}
+
 impl FlowMember {
-    /// Returns the name of a replica, which is the node id if there is only one.
+    /// Returns the name of a replica.
     pub(crate) fn name(&self, replica: usize) -> Text {
-        if self.replicas == 1 { self.id.clone() } else { format!("{}#{}", self.id, replica + 1).into() }
+        replica_name(&self.id, replica, self.replicas)
     }
 
     /// Returns whether the replicas compete for items.

@@ -27,7 +27,11 @@ use kailash_core::{
 };
 
 use self::cycles::cycle_membership;
-pub(crate) use self::{cycles::colocation_groups, links::FlowLink, member::FlowMember};
+pub(crate) use self::{
+    cycles::colocation_groups,
+    links::FlowLink,
+    member::{FlowMember, replica_name},
+};
 use super::{
     BodyInterceptor,
     bind::{bind_params, missing_inputs},

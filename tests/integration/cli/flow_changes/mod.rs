@@ -1,5 +1,6 @@
 //! A flow is changed while it holds state and items.
 
+mod needs_mosquitto;
 mod on_a_host;
 mod random_edits;
 mod waiting_items;
