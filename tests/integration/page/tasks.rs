@@ -79,7 +79,10 @@ fn failing_node_is_found_and_repaired_and_its_dead_letters_are_sent_again() {
     retype(&mut browser, "(item.tick * 0)", "(item.tick");
     browser.wait_until("document.querySelector('.issue').innerText.includes('line 7') && document.querySelector('.has-error')");
     assert_readable(&mut browser, "editor");
-    retype(&mut browser, "(item.tick", "item.tick");
+    retype(&mut browser, "(item.tick", "item.tick|unknown");
+    browser.wait_until("document.querySelector('.issue')?.innerText.includes('unknown')");
+    assert_ne!(browser.text("#issues .badge"), "valid", "an unknown filter is an error, as for `validate`");
+    retype(&mut browser, "item.tick|unknown", "item.tick");
     wait_until_valid(&mut browser);
     browser.click("[aria-label='Try the document']");
     browser.wait_for_text("Faked: log.");
@@ -105,6 +108,13 @@ fn failing_node_is_found_and_repaired_and_its_dead_letters_are_sent_again() {
     Wait::new("the three items").blocking(|| (logged().lines().count() == 3).then_some(()));
     browser.click("#edit");
     browser.wait_for_text("# Strokes a minute; <img");
+    retype(&mut browser, "  log: {", "  total: { type: Counter, from: rate }\n  log: {");
+    wait_until_valid(&mut browser);
+    review(&mut browser);
+    browser.wait_until(r"/total\s+new/.test(document.querySelector('#plan')?.innerText)");
+    assert_readable(&mut browser, "plan");
+    browser.click("#deploy");
+    host.wait_for("flow status press", "total");
     browser.click("nav a[href='#/']");
     // On a slow machine, the failures have lasted long enough for an alert about their rate.
     browser.wait_until(

@@ -1,9 +1,11 @@
 //! The rule that every node type that has an input or can be called works on each item of a flow, on every kind of link.
 
+use std::sync::Arc;
+
 use kailash::{
     FlowRuntime, Params, Registry, Value, Workflow, WorkflowBuilder,
     format::{self, Syntax},
-    node::{Body, Context, Inputs, Outputs, Spec},
+    node::{Body, Context, Effect, Inputs, Outputs, Spec, Stage, Streaming},
     validate::Issues,
     value,
     workflow::Qos,
@@ -61,6 +63,49 @@ async fn every_type_takes_items_on_every_kind_of_link() {
         }
     }
     assert!(refusals.is_empty(), "{}", refusals.join("\n"));
+}
+
+/// Returns whether the stage of the example of a type keeps state. The stage is only opened, and gets no item.
+#[expect(clippy::unwrap_used, reason = "a test fails by panicking, in its helpers too")]
+async fn stage_keeps_state(spec: &Spec, registry: &Registry) -> bool {
+    let folder = tempfile::tempdir().unwrap();
+    let services = kailash_nodes::default_services_in(folder.path().to_owned()).unwrap();
+    let workflow = behind_source(spec, Qos::Durable, registry).unwrap();
+    let node = workflow.nodes().iter().find(|node| node.id != "source").unwrap();
+    let Some(Streaming::Stage(factory)) = node.build(&services).unwrap().streaming else {
+        return false;
+    };
+
+    let (sender, mut answers) = tokio::sync::mpsc::unbounded_channel();
+    let probe = move |inputs: Inputs, cx: &Context| {
+        let keeps_state = factory.open(inputs, cx).is_ok_and(|mut stage| stage.state().is_some());
+        sender.send(keeps_state).unwrap();
+        Err::<Box<dyn Stage>, _>(kailash::Error::invalid("test.opened", "the stage has been looked at"))
+    };
+    let with_probe = move |path: &[kailash::Text], build: &dyn Fn() -> kailash::Result<Body>| match path {
+        [id] if id == "source" => build(),
+        _ => Ok(build()?.with_stage(probe.clone())),
+    };
+
+    let clock = Arc::new(kailash_core::exec::SystemClock::default());
+    let runtime = FlowRuntime::for_tests(services, clock, Arc::new(with_probe), Arc::new(|_, _, _| ()));
+    let _flow = runtime.in_folder(folder.path().join("flow")).start(&workflow, &Params::new()).unwrap();
+    answers.recv().await.unwrap()
+}
+
+/// A change of a flow can refuse, convert or reset only a state that its type declares.
+#[tokio::test]
+async fn every_type_that_saves_what_it_computes_declares_that_state() {
+    let registry = kailash_nodes::catalog();
+    let mut undeclared = Vec::new();
+    for spec in registry.types().into_iter().map(|registered| registered.spec()) {
+        // The state of a writer is only its position.
+        let is_exempt = spec.effect != Effect::Pure || EXCEPTIONS.iter().any(|(name, _)| *name == spec.name);
+        if !is_exempt && spec.state.is_none() && stage_keeps_state(spec, &registry).await {
+            undeclared.push(spec.name);
+        }
+    }
+    assert_eq!(undeclared, [""; 0]);
 }
 
 const NESTED: &str = r#"

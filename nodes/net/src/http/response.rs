@@ -89,27 +89,11 @@ impl BufferedResponse {
         let retry_after = throttling::requested_delay(self.status, &self.headers, cx.clock());
         let error =
             error::status(self.status, &self.headers, &self.url, retry_after, idempotent, self.redirected);
-        let Some(reason) = self.reason() else { return error };
+        let Some(reason) = reason_in(&self.body) else { return error };
 
         let message = format!("{}: {reason}", error.message());
         let explained = Error::new(error.kind(), "http.status", message).with_retry(error.retry());
         error.hint().into_iter().fold(explained.at(redacted_url(&self.url)), Error::with_hint)
-    }
-
-    /// Returns the start of the body as one line, which usually says why the server refuses. A web page does not.
-    fn reason(&self) -> Option<String> {
-        let start = self.body[..self.body.len().min(MAX_REASON_BYTES)].utf8_chunks().next()?.valid().trim();
-        if start.is_empty() || start.starts_with('<') {
-            return None;
-        }
-
-        // The mask comes first, because a cut could take the name away from its secret.
-        let masked = mask_text(start);
-        let words: Vec<&str> = masked
-            .split(|c: char| c.is_whitespace() || c.is_control())
-            .filter(|word| !word.is_empty())
-            .collect();
-        Some(words.join(" ").chars().take(MAX_REASON_CHARS).collect())
     }
 
     /// Returns the status, with 429 instead of a 403 that reports a rate limit.
@@ -200,6 +184,20 @@ impl BufferedResponse {
     }
 }
 
+/// Returns the start of a `body` as one line, which usually says why the server refuses. A web page does not.
+fn reason_in(body: &[u8]) -> Option<String> {
+    let start = body[..body.len().min(MAX_REASON_BYTES)].utf8_chunks().next()?.valid().trim();
+    if start.is_empty() || start.starts_with('<') {
+        return None;
+    }
+
+    // The mask comes first, because a cut could take the name away from its secret.
+    let masked = mask_text(start);
+    let words: Vec<&str> =
+        masked.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty()).collect();
+    Some(words.join(" ").chars().take(MAX_REASON_CHARS).collect())
+}
+
 /// A response body with the information needed to decode it.
 struct ResponseBody<'a> {
     body: &'a Bytes,
@@ -286,6 +284,14 @@ mod tests {
     fn decode(body: &'static [u8], media_type: &str, format: ResponseFormat) -> Result<Value> {
         ResponseBody { body: &Bytes::from_static(body), media_type, encoding: None, is_success: true }
             .decode(format)
+    }
+
+    #[test]
+    fn reason_of_a_refusal_is_one_short_line_without_secrets() {
+        assert_eq!(reason_in(b" no such\r\n  order ").as_deref(), Some("no such order"));
+        assert_eq!(reason_in(b"<html>Bad Request</html>"), None);
+        assert_eq!(reason_in(&[b'x'; 10_000]).unwrap().len(), MAX_REASON_CHARS);
+        assert!(!reason_in(br#"{"password": "hunter2"}"#).unwrap().contains("hunter2"));
     }
 
     #[test]
