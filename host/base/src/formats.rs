@@ -25,8 +25,8 @@ const WORKFLOWS: FormatVersion = FormatVersion::new(1, 1);
 const FLOWS: FormatVersion = FormatVersion::new(1, 2);
 /// 1.1 lists in the map what a new member needs.
 const CLUSTER: FormatVersion = FormatVersion::new(1, 1);
-/// 1.1 stores the parameters of records verbatim.
-const PLACED: FormatVersion = FormatVersion::new(1, 1);
+/// 1.1 stores the parameters of records verbatim; 1.2 has flows whose nodes or links have changed.
+const PLACED: FormatVersion = FormatVersion::new(1, 2);
 const RESOURCES: FormatVersion = FormatVersion::new(1, 0);
 const WARMING: FormatVersion = FormatVersion::new(1, 1);
 const ARTIFACTS: FormatVersion = FormatVersion::new(1, 0);

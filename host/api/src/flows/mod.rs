@@ -123,7 +123,8 @@ those nodes restart. If the new version fails to start, the previous one runs ag
 starts.
 
 With `place` in the request or in the document, the cluster places the nodes on its hosts, and every member serves the \
-flow. Such a flow is updated part by part, and its nodes and links cannot change.";
+flow. Such a flow is updated part by part. If its nodes or links change, all its parts stop, and the new ones inherit \
+their state.";
 
 const DEPLOY_CONFLICT: &str = "\
 The workflow cannot run as a flow with these parameters or hosts, the saved state of a node does not fit, or a \
@@ -219,7 +220,7 @@ impl FlowReport {
 
 impl From<PlacedFlow> for FlowReport {
     fn from(placed: PlacedFlow) -> Self {
-        Self::new(placed.flow, Some(placed.parts), placed.health)
+        Self { outcome: placed.outcome, ..Self::new(placed.flow, Some(placed.parts), placed.health) }
     }
 }
 

@@ -15,7 +15,7 @@ use kailash_core::{
 };
 use kailash_edge::{
     desired::Revised,
-    orchestration::{ClusterView, FlowSpec, PartSpec, ViewChange, place_flow},
+    orchestration::{ClusterView, FlowSpec, PartSpec, Succession, ViewChange, place_flow},
     placement::Explanation,
 };
 use kailash_host_runs::flows::FlowStatus;
@@ -23,8 +23,13 @@ use kailash_runtime::{FlowChange, FlowRuntime, task};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    PartState, PartStatus, PlacedFlow, Placement, client::ClusterClient, conflict, part::FlowBuilder,
-    protocol::StreamRequest, status::placed_flow,
+    PartState, PartStatus, PlacedFlow, Placement,
+    client::ClusterClient,
+    conflict,
+    part::FlowBuilder,
+    protocol::StreamRequest,
+    status::{placed_flow, reports_of},
+    succession::{check_can_begin, origins_of, wait_for_heir},
 };
 
 /// The maximum number of parts of all placed flows. Each has a thread and files on its owner and its standbys.
@@ -46,11 +51,12 @@ impl Placement {
     /// Deploys `workflow` as a placed flow, and waits until its parts have started. `overrides` replace rules of the
     /// document.
     ///
-    /// A running flow is updated one part at a time and keeps its state. One that has ended starts from the beginning.
+    /// A running flow keeps its state. It is updated one part at a time, unless its nodes or links change: then all its parts
+    /// stop, and those of the new version inherit from them. One that has ended starts from the beginning.
     ///
     /// # Errors
-    /// Kind `Conflict`: code `place.no_cluster`, `flow.unfit`, `flow.placed`, `place.unsatisfiable`, or `flow.changed` if the deployed flow
-    /// has other nodes or links. Kind `Limit` for too many parts; kind `Unavailable` without a majority.
+    /// Kind `Conflict`: code `place.no_cluster`, `flow.unfit`, `flow.placed`, `flow.changed` or `place.unsatisfiable`. Kind
+    /// `Limit` for too many parts; kind `Unavailable` without a majority, or while the state of a part cannot be read.
     pub async fn deploy(
         &self,
         workflow: &Workflow,
@@ -61,20 +67,23 @@ impl Placement {
         let name = workflow.name();
         let spec = flow_spec(&self.0.agent()?.parts.builder, workflow, parameters, &overrides).await?;
         let deployed = cluster.fresh_view().await?.flows.get(name).cloned();
-        if deployed.is_none() {
-            check_name_is_free(cluster, name).await?;
-        }
-        let has_ended =
-            deployed.is_some() && placed_flow(cluster, name).await?.flow.standing == FlowStatus::Ended;
-        if let Some(current) = deployed.as_ref().filter(|_| !has_ended) {
-            self.compare(name, &current.value, &spec).await?;
+        let mut ended = None;
+        if let Some(current) = &deployed {
+            let state = placed_flow(cluster, name).await?;
+            if state.flow.standing == FlowStatus::Ended {
+                ended = Some(current.value.id);
+            } else {
+                self.compare(&state, &current.value, &spec).await?;
+            }
+        } else {
+            check_name_is_free(cluster, workflow).await?;
         }
 
-        let ended = deployed.filter(|_| has_ended).map(|flow| flow.value.id);
         let decide = |view: &ClusterView| {
             let current = view.flows.get(name);
-            let next = match current.filter(|current| Some(current.value.id) != ended) {
-                Some(current) => updated(&current.value, spec.clone())?,
+            let continued = current.filter(|current| Some(current.value.id) != ended);
+            let next = match continued {
+                Some(current) => updated(&current.value, spec.clone()),
                 None => spec.clone(),
             };
             let others = view.flows.iter().filter(|(other, _)| *other != name);
@@ -85,10 +94,28 @@ impl Placement {
                     .with_fixed_limit("remove a flow that is no longer needed"));
             }
             place_flow(view, name, &next)?.values().try_for_each(|decision| decision.require().map(drop))?;
-            Ok(((), change(name, current, next)))
+
+            let Some(present) = continued.filter(|current| current.value.id != next.id) else {
+                return Ok((false, change(view, name, next)));
+            };
+            let succession = ViewChange::Succession {
+                name: name.clone(),
+                expected: present.revision,
+                present: FlowSpec::clone(&present.value),
+                value: Succession::new(&present.value, next, origins_of(&present.value, workflow)),
+            };
+            Ok((true, Some(succession)))
         };
-        cluster.update(decide).await?;
-        settled(cluster, name).await
+        let (is_succession, _) = cluster.update(decide).await?;
+        if !is_succession {
+            return settled(cluster, name).await;
+        }
+
+        wait_for_heir(cluster, name, spec.id).await?;
+        let mut state = settled(cluster, name).await?;
+        let reports = reports_of(cluster, name, spec.id).await;
+        state.outcome = reports.into_iter().flat_map(|report| report.outcome).collect();
+        Ok(state)
     }
 
     /// Deploys `workflow` with the parameters that its placed flow has. Its rules stay too, unless `place` has changed.
@@ -98,12 +125,16 @@ impl Placement {
         let current = &find_flow(&view, workflow.name())?.value;
         let keeps_rules =
             write(workflow.document(), Dialect::Own)?.get("place") == current.document.get("place");
-        let rules = current
-            .parts
-            .iter()
-            .filter(|_| keeps_rules)
-            .map(|(name, part)| (name.clone(), part.rules.clone()));
-        self.deploy(workflow, current.parameters.clone(), rules.collect()).await
+
+        let mut rules = PlaceSection::default();
+        if keeps_rules {
+            for (name, origin) in origins_of(current, workflow) {
+                let mut kept = current.parts[&origin].rules.clone();
+                kept.apart_from.retain(|other| workflow.nodes().iter().any(|node| node.id == *other));
+                rules.insert(name, kept);
+            }
+        }
+        self.deploy(workflow, current.parameters.clone(), rules).await
     }
 
     /// Returns what deploying `workflow` would do to each node of its placed flow. Changes nothing.
@@ -117,20 +148,23 @@ impl Placement {
 
         let spec =
             flow_spec(&self.0.agent()?.parts.builder, workflow, parameters, &PlaceSection::default()).await?;
-        self.compare(workflow.name(), current, &spec).await
+        self.compare(&placed_flow(self.0.cluster()?, workflow.name()).await?, current, &spec).await
     }
 
-    /// Compares two versions of the placed flow `name`, so that a state that does not fit is refused before a part stops.
-    async fn compare(&self, name: &str, current: &FlowSpec, next: &FlowSpec) -> Result<FlowChange> {
-        let next = updated(current, next.clone())?;
-        let PlacedFlow { flow, health, .. } = placed_flow(self.0.cluster()?, name).await?;
+    /// Compares two versions of the flow that is in `state`, so that a change that cannot work is refused before a part stops.
+    async fn compare(&self, state: &PlacedFlow, current: &FlowSpec, next: &FlowSpec) -> Result<FlowChange> {
+        if !current.has_topology_of(next) {
+            check_can_begin(self.0.cluster()?, state).await?;
+        }
+
         let mut nodes = Vec::new();
-        for stats in flow.nodes {
-            if let Some(health) = health.get(&stats.node) {
-                nodes.push((stats, health.clone()));
+        for stats in &state.flow.nodes {
+            if let Some(health) = state.health.get(&stats.node) {
+                nodes.push((stats.clone(), health.clone()));
             }
         }
 
+        let next = next.clone();
         let builder = Arc::clone(&self.0.agent()?.parts.builder);
         let current = current.clone();
         task::blocking(move || builder.compare(&nodes, &current, &next)).await
@@ -145,10 +179,10 @@ impl Placement {
         let view = self.0.cluster()?.fresh_view().await?;
         let next = match view.flows.get(name) {
             Some(current) => {
-                self.compare(name, &current.value, &spec).await?;
-                updated(&current.value, spec)?
+                self.compare(&placed_flow(self.0.cluster()?, name).await?, &current.value, &spec).await?;
+                updated(&current.value, spec)
             }
-            None => check_name_is_free(self.0.cluster()?, name).await.map(|()| spec)?,
+            None => check_name_is_free(self.0.cluster()?, workflow).await.map(|()| spec)?,
         };
         place_flow(&view, name, &next)?.values().try_for_each(|decision| decision.require().map(drop))
     }
@@ -173,7 +207,7 @@ impl Placement {
         let mut spec = flow_spec(&self.0.agent()?.parts.builder, workflow, parameters, &overrides).await?;
         let view = self.orchestrator().view(true).await?;
         if let Some(current) =
-            view.flows.get(workflow.name()).filter(|flow| flow.value.topology == spec.topology)
+            view.flows.get(workflow.name()).filter(|flow| flow.value.has_topology_of(&spec))
         {
             spec.id = current.value.id;
         }
@@ -204,6 +238,7 @@ impl Placement {
             flow.is_stopped = false;
             if has_ended {
                 flow.id = id;
+                flow.forget_inheritance();
             }
         })
         .await
@@ -239,16 +274,24 @@ impl Placement {
             let current = find_flow(view, name)?;
             let mut next = FlowSpec::clone(&current.value);
             modify(&mut next);
-            Ok(((), change(name, Some(current), next)))
+            Ok(((), change(view, name, next)))
         };
         cluster.update(decide).await?;
         settled(cluster, name).await
     }
 }
 
-/// Rejects `name` if a member that answers has a flow of its own under it. Both flows would do the same work.
-async fn check_name_is_free(cluster: &ClusterClient, name: &Text) -> Result<()> {
+/// Rejects a new flow if a member that answers has a flow of its own under that name, or if it has the former name of a
+/// placed flow. Both flows would do the same work.
+async fn check_name_is_free(cluster: &ClusterClient, workflow: &Workflow) -> Result<()> {
+    let name = workflow.name();
     let view = cluster.view();
+    if let Some(former) = workflow.document().former_name().filter(|former| view.flows.contains_key(*former))
+    {
+        let error = conflict("flow.changed", format!("the placed flow `{former}` cannot be renamed"));
+        return Err(error.with_hint("keep its name, or remove `former_name` to start without its state"));
+    }
+
     let hosts: Vec<_> = view.hosts.keys().filter(|host| view.is_available(host)).cloned().collect();
     let request = StreamRequest::HasFlow(name.clone());
     let replies =
@@ -315,15 +358,12 @@ async fn settled(cluster: &ClusterClient, name: &str) -> Result<PlacedFlow> {
     }
 }
 
-/// Returns the next version of the deployment `current`.
-fn updated(current: &FlowSpec, new: FlowSpec) -> Result<FlowSpec> {
-    if current.topology != new.topology {
-        return Err(conflict(
-            "flow.changed",
-            "the deployed flow has other nodes or links, which may hold unprocessed items",
-        )
-        .with_hint("`kailash flow remove` deletes it with its state; then deploy again"));
+/// Returns the next version of the deployment `current`. With other nodes or links, `new` stays a deployment of its own.
+fn updated(current: &FlowSpec, new: FlowSpec) -> FlowSpec {
+    if !current.has_topology_of(&new) {
+        return new;
     }
+
     // New rules alone need no restart.
     let without_rules = |flow: &FlowSpec| {
         flow.document.as_map().map(|document| {
@@ -335,12 +375,15 @@ fn updated(current: &FlowSpec, new: FlowSpec) -> Result<FlowSpec> {
         })
     };
     let is_same = without_rules(current) == without_rules(&new) && current.parameters == new.parameters;
-    Ok(FlowSpec { id: current.id, version: current.version + u32::from(!is_same), ..new })
+    let version = current.version + u32::from(!is_same);
+    FlowSpec { id: current.id, version, topology: current.topology.clone(), ..new }
 }
 
-fn change(name: &str, current: Option<&Revised<FlowSpec>>, next: FlowSpec) -> Option<ViewChange> {
+/// Returns the write that makes `next` the flow `name`, without a succession, unless it is that already.
+fn change(view: &ClusterView, name: &str, next: FlowSpec) -> Option<ViewChange> {
+    let current = view.flows.get(name);
     let expected = current.map(|current| current.revision);
-    let is_new = current.is_none_or(|current| *current.value != next);
+    let is_new = current.is_none_or(|current| *current.value != next) || view.successions.contains_key(name);
     is_new.then(|| ViewChange::Flow { name: name.into(), expected, value: Some(next) })
 }
 

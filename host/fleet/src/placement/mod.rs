@@ -36,6 +36,7 @@ mod service;
 mod spares;
 mod state;
 mod status;
+mod succession;
 mod target;
 mod transfers;
 

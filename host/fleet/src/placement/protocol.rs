@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kailash_core::{Map, Text};
+use kailash_core::{Map, RunId, Text};
 use kailash_edge::orchestration::{Failure, PartId, Workload};
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +50,10 @@ pub(super) enum StreamRequest {
     RunApi(RunLookup),
     /// Returns whether the host admits a client that wants to start a run, and if so continues with HTTP.
     StartApi(ForwardedClient),
+    /// Returns nothing. A release that cannot change the nodes of a placed flow fails to read it.
+    KnowsSuccessions,
+    /// Continues with a request for the records of `part`, which is sealed for the deployment `heir`.
+    Inherit { part: PartId, heir: RunId },
 }
 
 /// What the owner of a part reports about it.
@@ -66,6 +70,9 @@ pub(super) struct PartReport {
     /// The health of the nodes. Earlier releases send none.
     #[serde(default)]
     pub(super) health: BTreeMap<Text, kailash_runtime::NodeHealth>,
+    /// What has become of the items that waited when the part inherited its state.
+    #[serde(default)]
+    pub(super) outcome: Vec<String>,
 }
 
 /// What the nodes of a part do.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use kailash_core::{Error, Result, Value, folders::readable_paths};
+use kailash_core::{Error, Result, RunId, Value, folders::readable_paths};
 use kailash_edge::{
     desired::{DesiredState, Reconciler, reconcile},
     orchestration::ClusterView,
@@ -48,13 +48,10 @@ impl Reconciler for PartReconciler {
             remove_copies_except(folder.clone(), involved.iter().map(|id| copy_folder(folder, id)).collect())
                 .await;
         }
-        let has_lost_flow = cluster.view().flows.keys().any(|name| !view.flows.contains_key(name));
-        if (previous.is_none() || has_lost_flow) && !view.has_unreadable_flows {
-            let builder = &self.parts.builder;
-            let needed = view.flows.keys().map(|name| builder.letters_folder(name)).collect();
-            remove_copies_except(builder.letters.clone(), needed).await;
-        }
         let known = cluster.view();
+        if (previous.is_none() || deployments(&known) != deployments(&view)) && !view.has_unreadable_flows {
+            tidy_letters(Arc::clone(&self.parts.builder), &view).await;
+        }
         for (name, flow) in &view.flows {
             if previous.is_none()
                 || known.flows.get(name).is_none_or(|known| known.value.version != flow.value.version)
@@ -81,6 +78,40 @@ pub(super) async fn follow_desired_state(
     let cluster = Arc::clone(&parts.cluster);
     let mut reconciler = PartReconciler { parts, members, previous: None, workers: JoinSet::new() };
     reconcile(&cluster.store, &mut reconciler, &cluster.wakeup).await
+}
+
+/// Returns the id of each placed flow, and that of its heir.
+fn deployments(view: &ClusterView) -> Vec<(RunId, Option<RunId>)> {
+    let heir_of = |name| view.successions.get(name).map(|succession| succession.heir.value.id);
+    view.flows.iter().map(|(name, flow)| (flow.value.id, heir_of(name))).collect()
+}
+
+/// Gives each flow the dead letters that it has inherited, and deletes those of removed flows and withdrawn heirs.
+async fn tidy_letters(builder: Arc<FlowBuilder>, view: &ClusterView) {
+    let mut needed = BTreeSet::new();
+    for succession in view.successions.values() {
+        needed.insert(builder.inherited_letters_folder(succession.heir.value.id));
+    }
+
+    for (name, flow) in &view.flows {
+        let deployment = flow.value.id;
+        needed.extend([builder.letters_folder(name), builder.inherited_letters_folder(deployment)]);
+        if !flow.value.is_heir() {
+            continue;
+        }
+
+        let builder = Arc::clone(&builder);
+        let flow = name.clone();
+        if let Err(error) = task::blocking(move || builder.take_inherited_letters(&flow, deployment)).await {
+            tracing::warn!(
+                target: "kailash::host::placement::reconciler",
+                flow = %name,
+                %error,
+                "cannot move the dead letters of a changed flow; the next start of the host tries again"
+            );
+        }
+    }
+    remove_copies_except(builder.letters.clone(), needed).await;
 }
 
 async fn copy_artifacts(builder: Arc<FlowBuilder>, document: Value) {

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::try_join_all};
-use kailash_core::{Error, ErrorKind, Result, SyncBox, Text};
+use kailash_core::{Error, ErrorKind, Result, RunId, SyncBox, Text};
 use kailash_edge::{
     data::DataService,
     orchestration::{ClusterView, PartId},
@@ -135,6 +135,8 @@ impl StreamServer {
             StreamRequest::StartApi(client) => {
                 self.run_api.serve(stream, |api| api.accept_start(&client)).await
             }
+            StreamRequest::KnowsSuccessions => send_reply(&mut stream, &Ok(())).await,
+            StreamRequest::Inherit { part, heir } => self.serve_heir(&part, heir, stream).await,
             StreamRequest::Data => serve_data(&self.data, peer, stream).await,
             StreamRequest::Rollouts(request) => self.rollouts.serve(request, stream).await,
         }
@@ -164,6 +166,31 @@ impl StreamServer {
         tokio::select! {
             served = serving => served.unwrap_or_else(|error| Err(Error::internal(error.to_string()))),
             () = self.cluster.wait_for_view(is_replaced) => Err(fenced(consumer, epoch)),
+        }
+    }
+
+    /// Sends records of `part` to a part of the deployment `heir`.
+    async fn serve_heir(&self, part: &PartId, heir: RunId, mut stream: PeerStream) -> Result<()> {
+        let sealed_epoch = |view: &ClusterView| {
+            let assignment = &view.parts.get(part)?.value;
+            (assignment.sealed_for == Some(heir)).then_some(assignment.epoch)
+        };
+        // The copy of a host that has lost the part may differ from the sealed one.
+        let copy = match timeout(PART_TIMEOUT, self.cluster.wait_for_view(sealed_epoch)).await {
+            Ok(epoch) => {
+                let led_copy =
+                    |snapshot: &PartSnapshot| snapshot.copy.clone().filter(|_| snapshot.epoch >= Some(epoch));
+                self.parts.wait_for(part, PART_TIMEOUT, led_copy).await
+            }
+            Err(_) => Err(not_here(part)),
+        };
+
+        send_reply(&mut stream, &copy.as_ref().map(drop).map_err(Error::clone)).await?;
+        let copy = copy?;
+        let is_withdrawn = |view: &ClusterView| (view.heir_of(part) != Some(heir)).then_some(());
+        tokio::select! {
+            served = copy.serve_heir(stream) => served,
+            () = self.cluster.wait_for_view(is_withdrawn) => Ok(()),
         }
     }
 

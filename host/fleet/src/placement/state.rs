@@ -17,6 +17,8 @@ pub struct PlacedFlow {
     pub parts: Vec<PartState>,
     /// The health of the nodes whose hosts have answered, by their ids.
     pub health: BTreeMap<Text, NodeHealth>,
+    /// In the result of a deployment that has closed links: what has become of the items that could not be processed.
+    pub outcome: Vec<String>,
 }
 
 /// A snapshot of a part: one node, or the nodes of a cycle.

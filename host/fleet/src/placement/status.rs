@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use kailash_core::{Error, Map, Result, Text, exec::Timestamp};
+use kailash_core::{Error, Map, Result, RunId, Text, exec::Timestamp};
 use kailash_edge::orchestration::{ClusterView, FlowSpec, PartId, place_flow};
 use kailash_host_runs::flows::{FlowLogEntry, FlowState, FlowStatus};
 use tokio::time::timeout;
@@ -52,6 +52,12 @@ pub(super) async fn placed_flow(cluster: &ClusterClient, name: &str) -> Result<P
     let view = cluster.view();
     let flow = find_flow(&view, name)?;
     Ok(describe(&view, &name.into(), &flow.value, &collect_reports(cluster, &view, Some(name)).await))
+}
+
+/// Returns what the hosts know of the parts of one deployment of the flow `name`.
+pub(super) async fn reports_of(cluster: &ClusterClient, name: &str, deployment: RunId) -> Vec<PartReport> {
+    let reports = collect_reports(cluster, &cluster.view(), Some(name)).await;
+    reports.into_values().flatten().filter(|report| report.id.deployment == deployment).collect()
 }
 
 async fn collect_reports(cluster: &ClusterClient, view: &ClusterView, flow: Option<&str>) -> HostReports {
@@ -144,7 +150,7 @@ fn describe(view: &ClusterView, name: &Text, flow: &FlowSpec, reports: &HostRepo
         nodes,
         notes,
     };
-    PlacedFlow { flow, parts, health }
+    PlacedFlow { flow, parts, health, outcome: Vec::new() }
 }
 
 fn overall_status(flow: &FlowSpec, parts: &[PartState]) -> FlowStatus {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kailash_core::{Text, exec::Token};
+use kailash_core::{RunId, Text, exec::Token};
 use serde::{Deserialize, Serialize};
 
 /// The owner and the standbys of a part.
@@ -33,6 +33,9 @@ pub struct Assignment {
     /// Why the part must not run now, such as a pre-emption. It keeps its state.
     #[serde(default)]
     pub suspended: Option<Text>,
+    /// The [heir](super::Succession) for which the part has stopped. Every copy that may take over has all its records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sealed_for: Option<RunId>,
 }
 
 /// The state of a standby copy.
@@ -96,6 +99,7 @@ impl Assignment {
             version,
             running: None,
             suspended: None,
+            sealed_for: None,
         }
     }
 

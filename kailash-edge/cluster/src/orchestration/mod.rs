@@ -17,6 +17,7 @@ mod migration;
 mod migration_steps;
 mod ownership;
 mod service;
+mod succession;
 mod view;
 mod workload;
 
@@ -31,5 +32,6 @@ pub use migration::{
 pub use migration_steps::MigrationStep;
 pub use ownership::{LocalFacts, OwnershipMachine, OwnershipStep, StandbyHealth};
 pub use service::{MigrationCommand, MigrationProgress, Orchestration, Orchestrator};
+pub use succession::Succession;
 pub use view::{ClusterView, FlowSpec, HostView, PartId, PartSpec, ViewChange};
 pub use workload::Workload;

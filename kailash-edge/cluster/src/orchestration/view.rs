@@ -10,7 +10,10 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{Assignment, Migration};
+use super::{
+    Assignment, Migration, Succession,
+    succession::{decode_flow, encode_flow},
+};
 use crate::{
     desired::{DesiredRecord, DesiredState, DesiredStore, DesiredTarget, RecordKey, Revised},
     directory::{HostLoad, HostProfile},
@@ -26,7 +29,7 @@ const MIGRATOR: &str = "migrator";
 /// A flow whose nodes the cluster places.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FlowSpec {
-    /// The id of the deployment. It stays the same until the flow is removed.
+    /// The id of the deployment. It stays the same until the flow is removed, or gets other nodes or links.
     pub id: RunId,
     /// The version, which increases with each deployment of another document or other parameters.
     pub version: u32,
@@ -111,6 +114,8 @@ pub struct ClusterView {
     pub leases: BTreeMap<Text, Token>,
     /// The placed flows, by name.
     pub flows: BTreeMap<Text, Revised<FlowSpec>>,
+    /// The deployments that are about to replace some of them, by the name of the flow.
+    pub successions: BTreeMap<Text, Succession>,
     /// The assignments of their parts.
     pub parts: BTreeMap<PartId, Revised<Assignment>>,
     /// The planned, active and recently ended migrations, by id.
@@ -130,8 +135,10 @@ pub struct ClusterView {
 pub enum ViewChange {
     /// The profile of a host.
     Host { id: Text, expected: Option<u64>, value: Option<HostProfile> },
-    /// A placed flow.
+    /// A placed flow. It ends any succession of that flow.
     Flow { name: Text, expected: Option<u64>, value: Option<FlowSpec> },
+    /// The start of a succession of the placed flow `present`.
+    Succession { name: Text, expected: u64, present: FlowSpec, value: Succession },
     /// The assignment of a part.
     Part { id: PartId, expected: Option<u64>, value: Option<Assignment> },
     /// A migration.
@@ -152,15 +159,16 @@ impl ViewChange {
         let (key, expected) = match self {
             Self::Host { id, expected, .. } => (RecordKey::new(HOST, id.clone()), *expected),
             Self::Flow { name, expected, .. } => (RecordKey::new(FLOW, name.clone()), *expected),
+            Self::Succession { name, expected, .. } => (RecordKey::new(FLOW, name.clone()), Some(*expected)),
             Self::Part { id, expected, .. } => (RecordKey::new(PART, id.record_name()), *expected),
             Self::Migration { id, expected, .. } => (RecordKey::new(MIGRATION, id.clone()), *expected),
             Self::Migrator { expected, .. } => (RecordKey::new(SETTING, MIGRATOR), *expected),
         };
         let record = match self {
             Self::Host { value, .. } => record(&key, value.as_ref())?,
-            Self::Flow { value, .. } => record(&key, value.as_ref())?
-                .zip(value.as_ref())
-                .map(|(record, flow)| record.with_version(flow.version.to_string())),
+            Self::Flow { value: None, .. } => None,
+            Self::Flow { value: Some(flow), .. } => Some(flow_record(&key, flow, None)?),
+            Self::Succession { present, value, .. } => Some(flow_record(&key, present, Some(value))?),
             Self::Part { value, .. } => {
                 record(&key, value.as_ref())?.zip(value.as_ref()).map(|(record, part)| {
                     record
@@ -179,11 +187,16 @@ impl ViewChange {
     }
 }
 
+fn flow_record(key: &RecordKey, flow: &FlowSpec, succession: Option<&Succession>) -> Result<DesiredRecord> {
+    Ok(DesiredRecord::new(key.clone(), encode_flow(flow, succession)?).with_version(flow.version.to_string()))
+}
+
 impl ClusterView {
     /// Replaces the records of the view with those of `state`. `previous` is the state of the last call: records that are
     /// the same in both are not decoded again. Only hosts that are already in the view get a profile.
     pub fn update(&mut self, state: &DesiredState, previous: &DesiredState) {
         let flows = std::mem::take(&mut self.flows);
+        let mut successions = std::mem::take(&mut self.successions);
         let parts = std::mem::take(&mut self.parts);
         let migrations = std::mem::take(&mut self.migrations);
         self.migrator = None;
@@ -198,11 +211,16 @@ impl ClusterView {
                     }
                 }
                 FLOW => {
-                    let flow = decode(record, flows.get(name).filter(|_| is_same));
-                    if flow.is_none() && !is_same {
+                    let decoded = match flows.get(name).filter(|_| is_same) {
+                        Some(known) => Ok((known.clone(), successions.remove(name))),
+                        None => decode_flow(&record.value.parameters, record.revision),
+                    };
+                    if let Ok((flow, succession)) = decoded {
+                        self.flows.insert(name.clone(), flow);
+                        self.successions.extend(succession.map(|succession| (name.clone(), succession)));
+                    } else if !is_same {
                         tracing::warn!(target: "kailash_edge::orchestration", flow = %name, "cannot read a placed flow");
                     }
-                    self.flows.extend(flow.map(|flow| (name.clone(), flow)));
                 }
                 PART => {
                     let Some(id) = PartId::from_record_name(name) else { continue };
@@ -284,10 +302,11 @@ impl ClusterView {
         std::iter::once(leader).chain(others).find(has_controller)
     }
 
-    /// Returns the flow of a part, unless its deployment was removed.
+    /// Returns the deployment of a part, which may be a waiting heir, unless it was removed.
     #[must_use]
     pub fn flow_of(&self, part: &PartId) -> Option<&Revised<FlowSpec>> {
-        self.flows.get(&part.flow).filter(|flow| flow.value.id == part.deployment)
+        let heir = self.successions.get(&part.flow).map(|succession| &succession.heir);
+        self.flows.get(&part.flow).into_iter().chain(heir).find(|flow| flow.value.id == part.deployment)
     }
 
     /// Returns the part that contains `node` of `flow`.
@@ -303,7 +322,9 @@ impl ClusterView {
         &'a self,
         flow: &'a str,
     ) -> impl Iterator<Item = (&'a PartId, &'a Revised<Assignment>)> {
-        self.parts.iter().filter(move |(id, _)| id.flow == flow && self.flow_of(id).is_some())
+        self.parts
+            .iter()
+            .filter(move |(id, _)| id.flow == flow && self.flow_of(id).is_some() && !self.is_waiting_heir(id))
     }
 }
 

@@ -7,7 +7,8 @@ use kailash_cluster::{
     directory::HostProfile,
     orchestration::{
         Assignment, ClusterView, Controller, ControllerSettings, CopyState, FlowSpec, HostView, Migration,
-        MigrationControl, MigrationPhase, MigrationRequest, PartId, PartSpec, ViewChange, Workload,
+        MigrationControl, MigrationPhase, MigrationRequest, PartId, PartSpec, Succession, ViewChange,
+        Workload,
     },
 };
 use kailash_core::{
@@ -103,6 +104,15 @@ impl Fleet {
         self.deployments += 1;
         let flow = FlowSpec { id: RunId::from_u128(self.deployments), ..flow(parts) };
         self.view.flows.insert(name.into(), Revised::new(1, flow));
+    }
+
+    /// Starts the succession of the flow `name` by one with `parts`, each of which continues the part of its name.
+    pub(crate) fn succeed(&mut self, name: &str, parts: &[(&str, &str)]) {
+        self.deployments += 1;
+        let next = FlowSpec { id: RunId::from_u128(self.deployments), ..flow(parts) };
+        let origins = next.parts.keys().map(|part| (part.clone(), part.clone())).collect();
+        let succession = Succession::new(&self.view.flows[name].value, next, origins);
+        self.view.successions.insert(name.into(), succession);
     }
 
     pub(crate) fn host(&mut self, id: &str) -> &mut HostView {
@@ -213,6 +223,13 @@ impl Fleet {
             }
             ViewChange::Migration { id, expected, value } => {
                 write(&mut self.view.migrations, id, expected, value);
+            }
+            ViewChange::Flow { name, expected, value } => {
+                assert!(
+                    self.view.successions.remove(&name).is_some(),
+                    "only a succession is the controller's"
+                );
+                write(&mut self.view.flows, name, expected, value);
             }
             other => panic!("the controller wrote {other:?}"),
         }

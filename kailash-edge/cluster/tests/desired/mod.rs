@@ -12,4 +12,5 @@ mod reconcile;
 mod rollout;
 mod standbys;
 mod stores;
+mod successions;
 mod versions;

@@ -6,6 +6,7 @@
 //! After each fault, all hosts name the same owner of each part, and the standbys are in sync. Every tick has arrived in
 //! order with the count of its key. An effect repeats only with its idempotency key, and only if its part was interrupted.
 
+mod changes;
 mod faults;
 mod migrations;
 mod mixed_releases;

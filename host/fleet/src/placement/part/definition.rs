@@ -3,13 +3,16 @@
 use std::{collections::BTreeSet, path::PathBuf};
 
 use kailash_core::{
-    Error, Map, Result, Services, SyncBox, Text, Value, Workflow, format::document_of, workflow::Params,
+    Error, Map, Result, RunId, Services, SyncBox, Text, Value, Workflow, folders::readable_paths,
+    format::document_of, workflow::Params,
 };
 use kailash_edge::orchestration::FlowSpec;
 use kailash_host_base::caller_params::{self, InputRights};
 use kailash_host_runs::{flows::invalid_flow, workflows::Workflows};
 use kailash_nodes_kit::artifacts::NodeArtifacts;
 use kailash_runtime::{DeadLetters, FlowChange, FlowRuntime, NodeHealth, NodeStats, standby::MovablePart};
+
+use super::{super::conflict, remove_copy};
 
 /// A part in one version of its flow.
 pub(super) struct PartDefinition {
@@ -25,7 +28,11 @@ impl PartDefinition {
         let (workflow, params) = builder.build(&flow.document, flow.parameters.clone())?;
         let nodes =
             &flow.parts.get(part).ok_or_else(|| Error::internal("a flow lacks one of its parts"))?.nodes;
-        let planned = builder.plan(&workflow, &params, nodes)?;
+        let mut planned = builder.plan(&workflow, &params, nodes)?;
+        if flow.is_heir() {
+            planned = planned.into_heir();
+        }
+
         let id = |index: usize| &workflow.nodes()[index].id;
         let senders: BTreeSet<_> = workflow
             .edges()
@@ -79,6 +86,21 @@ impl FlowBuilder {
         self.letters.join(&blake3::hash(flow.as_bytes()).to_hex()[..16])
     }
 
+    /// Returns the folder in which the dead letters that `deployment` inherits wait until it replaces the former one.
+    pub(in super::super) fn inherited_letters_folder(&self, deployment: RunId) -> PathBuf {
+        self.letters.join(deployment.to_string())
+    }
+
+    /// Gives `flow` the dead letters that the parts of its `deployment` have inherited on this host. Blocks.
+    pub(in super::super) fn take_inherited_letters(&self, flow: &str, deployment: RunId) -> Result<()> {
+        let letters = DeadLetters::in_folder(&self.letters_folder(flow));
+        let folder = self.inherited_letters_folder(deployment);
+        for of_part in readable_paths(&folder) {
+            letters.take_inherited(&of_part)?;
+        }
+        remove_copy(&folder)
+    }
+
     /// Returns what replacing `current` with `next` does to the `nodes`, whose statistics are given as far as known.
     pub(in super::super) fn compare(
         &self,
@@ -86,9 +108,16 @@ impl FlowBuilder {
         current: &FlowSpec,
         next: &FlowSpec,
     ) -> Result<FlowChange> {
-        // A version that no longer builds must stay replaceable. Each node still checks its state when it starts.
-        let Ok(current) = self.build(&current.document, current.parameters.clone()) else {
-            return Ok(FlowChange::default());
+        let current = match self.build(&current.document, current.parameters.clone()) {
+            Ok(built) => built,
+            // A version that no longer builds must stay replaceable. Each node still checks its state when it starts.
+            Err(_) if current.has_topology_of(next) => return Ok(FlowChange::default()),
+            Err(error) => {
+                let message =
+                    format!("the deployed version no longer builds, so its state cannot be read: {error}");
+                return Err(conflict("flow.changed", message)
+                    .with_hint("first deploy a version that has its nodes and links, or remove the flow"));
+            }
         };
         let next = self.build(&next.document, next.parameters.clone())?;
 

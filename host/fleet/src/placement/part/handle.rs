@@ -51,6 +51,8 @@ pub(in super::super) struct PartSnapshot {
     pub(super) results: Map,
     /// The counters of earlier epochs on this host.
     pub(super) earlier_stats: Vec<NodeStats>,
+    /// What has become of the items that waited when the part inherited its state on this host.
+    pub(super) outcome: Vec<String>,
 }
 
 /// A request to stop the nodes and make a standby the owner.
@@ -156,7 +158,18 @@ impl PartHandle {
             .iter()
             .flat_map(|control| control.stats().into_iter().map(|stats| stats.node).zip(control.health()))
             .collect();
-        PartReport { id, activity, restarts: snapshot.restarts, state_bytes, nodes, results, log, health }
+        let outcome = snapshot.outcome.clone();
+        PartReport {
+            id,
+            activity,
+            restarts: snapshot.restarts,
+            state_bytes,
+            nodes,
+            results,
+            log,
+            health,
+            outcome,
+        }
     }
 
     /// Stops the nodes and makes `to` the owner. Returns when the nodes were asked to stop.

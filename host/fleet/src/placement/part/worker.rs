@@ -26,6 +26,7 @@ use super::{
 
 mod lease_lapse;
 mod node_control;
+mod succession;
 
 /// The delay before a write that has failed is tried again, unless the view changes.
 const WRITE_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -53,6 +54,7 @@ pub(in super::super) fn run_part(
         backoff: RestartBackoff::start(),
         stop_wanted_since: None,
         lapsed_since: None,
+        drain: None,
     };
     worker.run()
 }
@@ -78,6 +80,7 @@ struct PartWorker {
     stop_wanted_since: Option<Instant>,
     /// When the worker noticed that it has no valid lease.
     lapsed_since: Option<Instant>,
+    drain: Option<succession::PartDrain>,
 }
 
 /// What one decision is based on.
@@ -146,7 +149,9 @@ impl PartWorker {
                 self.decide_again_at(self.not_before);
                 return Ok(true);
             }
-            self.prepare(situation).await?;
+            if !self.prepare(situation).await? {
+                return Ok(true);
+            }
         }
         loop {
             let lease = self.usable_lease(assignment);
@@ -217,9 +222,9 @@ impl PartWorker {
         }
     }
 
-    /// Builds the nodes and opens the copy, unless that has been done.
-    async fn prepare(&mut self, situation: &Situation<'_>) -> Result<()> {
-        let Situation { flow, assignment, .. } = *situation;
+    /// Builds the nodes and opens the copy, unless that has been done. Returns false while the part waits to inherit.
+    async fn prepare(&mut self, situation: &Situation<'_>) -> Result<bool> {
+        let Situation { view, flow, assignment, .. } = *situation;
         let id = self.part.id.clone();
         if self.copy.as_ref().is_some_and(PartCopy::is_broken) {
             self.copy = None;
@@ -246,15 +251,19 @@ impl PartWorker {
             };
             self.copy = Some(task::blocking(open).await?);
         }
-        if let Some(copy) = &self.copy {
+        if let Some(copy) = self.copy.clone() {
             if assignment.epoch == 0 && assignment.owner == self.cluster.host {
+                let must_inherit = view.is_waiting_heir(&self.part.id) && !copy.is_complete();
+                if must_inherit && !self.inherit(view, &copy).await? {
+                    return Ok(false);
+                }
                 copy.set_complete(true).await?;
             }
             self.part
                 .snapshot
-                .send_if_modified(|snapshot| !matches!(snapshot.copy.replace(Ok(copy.clone())), Some(Ok(_))));
+                .send_if_modified(|snapshot| !matches!(snapshot.copy.replace(Ok(copy)), Some(Ok(_))));
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Handles a failure of this host: it cannot build the nodes or use its copy. A standby takes over if there is one.

@@ -42,6 +42,7 @@ pub fn place_flow(view: &ClusterView, name: &Text, flow: &FlowSpec) -> Result<BT
     let mut view = view.clone();
     // Every part gets a decision, and none is stored.
     view.unreadable.clear();
+    view.successions.remove(name);
     view.flows.insert(name.clone(), Revised::new(0, FlowSpec { id: deployment, ..flow.clone() }));
     let mut draft = PlanDraft::new(&view);
     let mut decisions = BTreeMap::new();
@@ -90,7 +91,8 @@ pub(super) fn admit(draft: &mut PlanDraft<'_>) -> BTreeMap<PartId, Explanation> 
 
 fn pending_parts(draft: &PlanDraft<'_>) -> Vec<PendingPart> {
     let mut queue = Vec::new();
-    for (name, flow) in &draft.view.flows {
+    for (name, present) in &draft.view.flows {
+        let flow = draft.view.successions.get(name).map_or(present, |succession| &succession.heir);
         for (part, spec) in &flow.value.parts {
             let id = PartId { flow: name.clone(), deployment: flow.value.id, part: part.clone() };
             let may_preempt = spec.rules.policy == Some(AllocationPolicy::Priority);
@@ -149,11 +151,28 @@ fn assign_owner(draft: &mut PlanDraft<'_>, id: &PartId, request: &PlacementReque
     if explanation.chosen.is_none() && preempt(draft, request, None) {
         explanation = explain_leniently(draft.candidates(), request);
     }
+
+    // A part stays where the one that it continues has its files and its dead letters.
+    let origin = origin_of(draft.view, id);
+    if let Some(origin) = origin
+        && eligible(&explanation).any(|verdict| verdict.host == origin.owner)
+    {
+        explanation.chosen = Some(origin.owner.clone());
+    }
+
     if let Some((host, flow)) = explanation.chosen.clone().zip(draft.view.flow_of(id)) {
-        let preferred = draft.parts().get(id).and_then(|old| old.preferred.clone());
+        let earlier = draft.parts().get(id).map(|earlier| &**earlier).or(origin);
+        let preferred = earlier.and_then(|earlier| earlier.preferred.clone());
         draft.assign(id, Assignment { preferred, ..Assignment::new(host, flow.value.version) });
     }
     explanation
+}
+
+/// Returns the assignment of the present part that `id` continues, if `id` is a part of an heir.
+fn origin_of<'v>(view: &'v ClusterView, id: &PartId) -> Option<&'v Assignment> {
+    let part = view.successions.get(&id.flow)?.origins.get(&id.part)?.clone();
+    let origin = PartId { flow: id.flow.clone(), deployment: view.flows.get(&id.flow)?.value.id, part };
+    Some(&view.parts.get(&origin)?.value)
 }
 
 /// Resumes a part that fits on its owner. If it fits on no host, it may pre-empt others there: a failover or a lost
@@ -177,6 +196,7 @@ fn preempt(draft: &mut PlanDraft<'_>, request: &PlacementRequest, only: Option<&
     // Suspending a part that moves would not free its reservation on the target.
     let preemptible: BTreeMap<Text, (PartId, u8)> = (draft.parts().iter())
         .filter(|(id, assignment)| assignment.suspended.is_none() && !draft.is_moving(id))
+        .filter(|(id, _)| draft.view.heir_of(id).is_none())
         .filter_map(|(id, _)| {
             Some((workload_name(id), (id.clone(), priority(&spec_of(draft.view, id)?.rules))))
         })

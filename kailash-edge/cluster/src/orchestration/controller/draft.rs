@@ -69,9 +69,12 @@ impl<'a> PlanDraft<'a> {
 
     /// Sets the assignment of a part, and its reservation.
     pub(super) fn assign(&mut self, id: &PartId, assignment: Assignment) {
-        self.unassign(id);
-        if let Some((spec, owner)) = spec_of(self.view, id).zip(self.candidate_mut(&assignment.owner)) {
-            owner.workloads.insert(workload_name(id), reservation(spec, &assignment));
+        // A part that has an heir reserves nothing, and a part of that heir may have its name.
+        if self.view.heir_of(id).is_none() {
+            self.unassign(id);
+            if let Some((spec, owner)) = spec_of(self.view, id).zip(self.candidate_mut(&assignment.owner)) {
+                owner.workloads.insert(workload_name(id), reservation(spec, &assignment));
+            }
         }
         self.parts.insert(id.clone(), Arc::new(assignment));
     }

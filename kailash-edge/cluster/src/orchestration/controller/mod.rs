@@ -10,6 +10,7 @@ mod rebalance;
 mod requests;
 mod retention;
 mod standbys;
+mod successions;
 mod verdicts;
 mod versions;
 
@@ -17,7 +18,9 @@ use std::time::Duration;
 
 use kailash_core::exec::{Monotonic, Timestamp};
 
-use self::{draft::PlanDraft, rebalance::Rebalancer, retention::MigrationRetention};
+use self::{
+    draft::PlanDraft, rebalance::Rebalancer, retention::MigrationRetention, successions::SuccessionTimer,
+};
 use super::{ClusterView, ViewChange};
 
 pub use admission::place_flow;
@@ -54,13 +57,18 @@ impl Default for ControllerSettings {
 pub struct Controller {
     rebalancer: Rebalancer,
     retention: MigrationRetention,
+    successions: SuccessionTimer,
 }
 
 impl Controller {
     /// Creates a controller.
     #[must_use]
     pub fn new(settings: ControllerSettings) -> Self {
-        Self { rebalancer: Rebalancer::new(settings), retention: MigrationRetention::default() }
+        Self {
+            rebalancer: Rebalancer::new(settings),
+            retention: MigrationRetention::default(),
+            successions: SuccessionTimer::default(),
+        }
     }
 
     /// Returns the writes that bring `view` closer to what its flows ask for, at most one for each record. Any of them
@@ -73,9 +81,12 @@ impl Controller {
         admission::admit(&mut draft);
         standbys::maintain(&mut draft);
         versions::roll_out(&mut draft);
+        successions::seal_unstarted(&mut draft);
+        let ended_successions = self.successions.decide(&draft, now);
         let started = self.rebalancer.next_migration(&draft, now, wall_time);
 
         let mut changes = draft.into_changes();
+        changes.extend(ended_successions);
         changes.extend(view.migrations.iter().filter_map(|(id, stored)| {
             let value = Some(stored.value.after_host_loss(view, wall_time)?);
             Some(ViewChange::Migration { id: id.clone(), expected: Some(stored.revision), value })

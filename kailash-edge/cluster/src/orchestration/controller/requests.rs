@@ -22,7 +22,11 @@ pub fn candidates(view: &ClusterView) -> Vec<Candidate> {
             Some(profile) => (HostProfile::clone(&profile.value), host.unavailable.clone()),
             None => (HostProfile::default(), Some("on a release that cannot run placed flows".into())),
         };
-        let owned = view.parts.iter().filter(|(_, part)| part.value.owner == *id);
+        // The parts of an heir reserve resources in place of those that they replace.
+        let owned = view
+            .parts
+            .iter()
+            .filter(|(part, stored)| stored.value.owner == *id && view.heir_of(part).is_none());
         let workloads = owned
             .filter_map(|(part, stored)| {
                 Some((workload_name(part), reservation(spec_of(view, part)?, &stored.value)))

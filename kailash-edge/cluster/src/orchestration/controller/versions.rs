@@ -12,7 +12,7 @@ use crate::{
 pub(super) fn roll_out(draft: &mut PlanDraft<'_>) {
     let view = draft.view;
     for (name, flow) in &view.flows {
-        let parts = draft.parts().iter().filter(|(id, _)| id.flow == *name);
+        let parts = draft.parts().iter().filter(|(id, _)| id.flow == *name && id.deployment == flow.value.id);
         let members: BTreeMap<_, _> =
             parts.map(|(id, part)| (id.clone(), member(view, &flow.value, part))).collect();
         if let RolloutStep::Update(next) = Rollout::new(flow.value.version, None).step(&members) {

@@ -76,11 +76,13 @@ impl PartWorker {
                 return None;
             }
         }
-        (assignment.running != running).then(|| {
-            let mut next = assignment.clone();
-            next.running = running;
-            next
-        })
+
+        let mut next = assignment.clone();
+        next.running = running;
+        if is_held && let Some(heir) = self.heir_to_seal_for(situation) {
+            next.sealed_for = Some(heir);
+        }
+        (next != *assignment).then_some(next)
     }
 
     /// Returns whether the nodes must not run.
@@ -96,7 +98,10 @@ impl PartWorker {
                 && migration.is_active()
                 && migration.phase != MigrationPhase::Rollback
         });
-        if is_bulk_move || assignment.suspended.is_some() {
+        let heir = view.heir_of(&self.part.id);
+        let is_sealed = heir.is_some() && assignment.sealed_for == heir;
+        if is_bulk_move || assignment.suspended.is_some() || is_sealed || view.is_waiting_heir(&self.part.id)
+        {
             return true;
         }
         let is_running_here =
@@ -119,7 +124,7 @@ impl PartWorker {
         }
         if !flow.value.is_stopped {
             self.stop_wanted_since = None;
-            return false;
+            return heir.is_some_and(|heir| self.is_drained_for(heir, view, &producers));
         }
         let is_running = |id: &PartId| {
             view.parts.get(id).is_some_and(|part| {

@@ -1,0 +1,171 @@
+//! How a placed flow gets other nodes or links: a new deployment succeeds the present one, and inherits its state.
+//!
+//! ```text
+//! the record gets a succession ──> the present parts stop, and are sealed ──> the new parts inherit, and get standbys
+//!        │                                                                         │
+//!        └── withdrawn: the present parts run again                                └── the record names the new deployment
+//! ```
+//! Until the last step, no new part runs and no present one is modified. That step and the withdrawal are writes to the same
+//! record, so exactly one of the two deployments continues, whichever hosts fail meanwhile.
+
+use std::collections::BTreeMap;
+
+use kailash_core::{Result, RunId, Text, Value, from_value, to_ordered_value};
+use serde::{Deserialize, Serialize};
+
+use super::{ClusterView, FlowSpec, PartId};
+use crate::desired::Revised;
+
+/// Ends the topology of a deployment that inherits, because its parts have further ledgers for the items that wait.
+const HEIR_SUFFIX: &str = "+backlogs";
+
+/// The deployment that is about to replace the present one of a flow.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Succession {
+    /// The new deployment, with the revision of the flow's record.
+    pub heir: Revised<FlowSpec>,
+    /// For each new part that continues a present one, the name of that part.
+    pub origins: BTreeMap<Text, Text>,
+}
+
+impl Succession {
+    /// Lets `next`, which has an id of its own, succeed the deployment `present`.
+    #[must_use]
+    pub fn new(present: &FlowSpec, next: FlowSpec, origins: BTreeMap<Text, Text>) -> Self {
+        let topology = format!("{}{HEIR_SUFFIX}", next.own_topology()).into();
+        Self { heir: Revised::new(0, FlowSpec { version: present.version + 1, topology, ..next }), origins }
+    }
+}
+
+impl FlowSpec {
+    /// Returns whether the deployment inherits, or has inherited, from an earlier one.
+    #[must_use]
+    pub fn is_heir(&self) -> bool {
+        self.topology.ends_with(HEIR_SUFFIX)
+    }
+
+    /// Returns whether `other` has the same nodes and links, so that it can be a version of this deployment.
+    #[must_use]
+    pub fn has_topology_of(&self, other: &Self) -> bool {
+        self.own_topology() == other.own_topology()
+    }
+
+    /// Makes it a deployment that starts from nothing. Call it together with a change of its id.
+    pub fn forget_inheritance(&mut self) {
+        self.topology = self.own_topology().into();
+    }
+
+    fn own_topology(&self) -> &str {
+        self.topology.strip_suffix(HEIR_SUFFIX).unwrap_or(&self.topology)
+    }
+}
+
+impl ClusterView {
+    /// Returns the deployment that is about to replace that of `part`.
+    #[must_use]
+    pub fn heir_of(&self, part: &PartId) -> Option<RunId> {
+        let heir = self.successions.get(&part.flow)?.heir.value.id;
+        (heir != part.deployment).then_some(heir)
+    }
+
+    /// Returns whether `part` belongs to a deployment that does not count yet.
+    #[must_use]
+    pub fn is_waiting_heir(&self, part: &PartId) -> bool {
+        self.successions.get(&part.flow).is_some_and(|succession| succession.heir.value.id == part.deployment)
+    }
+
+    /// Returns whether `part` has stopped for its heir, and will write nothing more unless that is withdrawn.
+    #[must_use]
+    pub fn is_sealed(&self, part: &PartId) -> bool {
+        let Some(heir) = self.heir_of(part) else { return false };
+        // The owner of a later assignment would see the succession too, and never start the nodes.
+        self.parts.get(part).is_none_or(|assignment| assignment.value.sealed_for == Some(heir))
+    }
+
+    /// Returns the present parts of the flow `name`, whether or not they are assigned.
+    #[must_use]
+    pub fn present_parts(&self, name: &Text) -> Vec<PartId> {
+        let Some(flow) = self.flows.get(name) else { return Vec::new() };
+        let id_of =
+            |part: &Text| PartId { flow: name.clone(), deployment: flow.value.id, part: part.clone() };
+        flow.value.parts.keys().map(id_of).collect()
+    }
+}
+
+/// The record of a flow from its first succession on. Releases without successions cannot read it, and so keep the state of
+/// its parts without running them.
+#[derive(Serialize, Deserialize)]
+struct ChangedFlow {
+    present: FlowSpec,
+    #[serde(default)]
+    heir: Option<FlowSpec>,
+    #[serde(default)]
+    origins: BTreeMap<Text, Text>,
+}
+
+/// Returns the content of the record of `flow`.
+pub(super) fn encode_flow(flow: &FlowSpec, succession: Option<&Succession>) -> Result<Value> {
+    let mut changed = ChangedFlow { present: flow.clone(), heir: None, origins: BTreeMap::new() };
+    match succession {
+        Some(Succession { heir, origins }) => {
+            changed.heir = Some(FlowSpec::clone(&heir.value));
+            changed.origins.clone_from(origins);
+        }
+        None if !flow.is_heir() => return to_ordered_value(flow),
+        None => {}
+    }
+    to_ordered_value(&changed)
+}
+
+/// Reads the `content` of a flow's record at `revision`.
+pub(super) fn decode_flow(content: &Value, revision: u64) -> Result<(Revised<FlowSpec>, Option<Succession>)> {
+    if content.get("present").is_none() {
+        return Ok((Revised::new(revision, from_value(content)?), None));
+    }
+
+    let ChangedFlow { present, heir, origins } = from_value(content)?;
+    let succession = heir.map(|heir| Succession { heir: Revised::new(revision, heir), origins });
+    Ok((Revised::new(revision, present), succession))
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::Map;
+
+    use super::*;
+
+    fn flow(id: u128, topology: &str) -> FlowSpec {
+        FlowSpec {
+            id: RunId::from_u128(id),
+            version: 1,
+            document: Value::Null,
+            parameters: Map::new(),
+            topology: topology.into(),
+            parts: BTreeMap::new(),
+            is_stopped: false,
+        }
+    }
+
+    #[test]
+    fn record_keeps_a_succession() {
+        let present = flow(1, "a");
+        let succession = Succession::new(&present, flow(2, "b"), [("new".into(), "old".into())].into());
+
+        let decoded = decode_flow(&encode_flow(&present, Some(&succession)).unwrap(), 0).unwrap();
+
+        assert_eq!(decoded, (Revised::new(0, present), Some(succession)));
+    }
+
+    #[test]
+    fn earlier_releases_read_a_flow_only_until_its_first_succession() {
+        let present = flow(1, "a");
+        let succession = Succession::new(&present, flow(2, "b"), BTreeMap::new());
+        let is_readable =
+            |flow, succession| from_value::<FlowSpec>(&encode_flow(flow, succession).unwrap()).is_ok();
+
+        assert!(is_readable(&present, None));
+        assert!(!is_readable(&present, Some(&succession)));
+        assert!(!is_readable(&succession.heir.value, None));
+    }
+}
