@@ -49,7 +49,8 @@ with ExitStack() as stack:
     assert parts["count"]["standbys"] == {"edge-2": "in_sync"}, parts
 assert len(logged(counts)) < TICKS - 100
 
-for log in folder.glob("edge-*.log"):
-    log.unlink()
+# With the files `origin`, the unpacked hosts would count as restored, and two of them could not elect a leader.
+for file in [*folder.glob("edge-*.log"), *folder.glob("edge-*/**/origin")]:
+    file.unlink()
 expected = {"kind": "placed", "formats": {"placed": "1.2"}, "ticks": TICKS}
 (folder / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
