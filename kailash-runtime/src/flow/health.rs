@@ -84,6 +84,13 @@ pub struct Stall {
 }
 
 impl NodeHealth {
+    /// Returns whether all `nodes` are ready for items, or one keeps trying after an error, such as a setup step.
+    #[must_use]
+    pub fn have_started(nodes: &[Self]) -> bool {
+        nodes.iter().all(|node| !node.is_starting)
+            || nodes.iter().any(|node| node.is_failing && !node.is_starting)
+    }
+
     /// Returns whether the node reaches its peer, and is neither failing, blocked nor stalled.
     #[must_use]
     pub fn is_ok(&self) -> bool {
@@ -112,10 +119,23 @@ pub(super) struct PeerStatus {
     attempt: Option<Error>,
     /// When the node became connected or lost its connection. `None` until either is known.
     since: Option<Timestamp>,
+    pub(super) first_pull: FirstPull,
+}
+
+/// How far a source that has a peer has come in its first pull, in which it connects.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum FirstPull {
+    /// The pull has ended, or the node is no such source.
+    #[default]
+    Over,
+    /// The source may still find that it cannot work, for example because its login is refused.
+    Connecting,
+    /// The source has reached its peer, or keeps trying.
+    Reported,
 }
 
 impl PeerStatus {
-    fn loss(&self) -> Option<&Error> {
+    pub(super) fn loss(&self) -> Option<&Error> {
         self.reported.as_ref().or(self.attempt.as_ref())
     }
 
@@ -130,6 +150,9 @@ impl PeerStatus {
     /// Records what the node says about its connection.
     pub(super) fn report(&mut self, state: Result<(), &Error>, now: Timestamp) {
         self.update(now, |status| {
+            if status.first_pull == FirstPull::Connecting {
+                status.first_pull = FirstPull::Reported;
+            }
             status.reported = state.err().cloned();
             status.attempt = None;
         });
@@ -193,6 +216,12 @@ impl FlowControl {
     #[must_use]
     pub fn health(&self) -> Vec<NodeHealth> {
         self.counters.iter().map(|(index, counters)| self.health_of(*index, counters)).collect()
+    }
+
+    /// Returns whether the start of the local nodes has succeeded; see [`NodeHealth::have_started`].
+    #[must_use]
+    pub fn has_started(&self) -> bool {
+        NodeHealth::have_started(&self.health())
     }
 
     fn health_of(&self, index: usize, counters: &NodeCounters) -> NodeHealth {

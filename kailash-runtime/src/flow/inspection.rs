@@ -229,7 +229,7 @@ impl FlowControl {
         let error = Error::missing("flow.inspect", format!("no node `{node}` of the flow runs here"));
         let ids: Vec<&str> = running.iter().map(|node| members[node.node_index].id.as_str()).collect();
         Err(if ids.is_empty() {
-            error
+            error.with_hint("the flow has stopped or ended; `kailash flow restart` starts it")
         } else {
             error.with_hint(format!("choose one of: {}", ids.join(", ")))
         })

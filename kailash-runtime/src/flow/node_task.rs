@@ -19,6 +19,7 @@ use std::{
 use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result,
+    locks::MutexExt,
     node::{Context, Emit, Item, Outputs, Streaming, UnitKey, is_runtime_entry},
 };
 use tokio::task::coop::consume_budget;
@@ -31,6 +32,7 @@ use super::{
     dedup::Deduplicator,
     durable::CheckpointWriter,
     error_handling::{ErrorHandler, reopen_delay},
+    health::FirstPull,
     inbox::{DurableOrigin, Inbox},
     outbox::Outbox,
     scope::{FlowPhase, FlowScope},
@@ -86,11 +88,17 @@ impl NodeTask {
     pub(super) async fn run(mut self) -> Result<Outputs> {
         let flow = Arc::clone(&self.flow);
         self.report_held_state();
+        let is_cut_off = wait_until_cut_off(&flow, self.node_index, self.inbox.has_only_durable_links());
         let result = tokio::select! {
             biased;
             () = flow.wait_for_phase(FlowPhase::Cancelled) => Err(cancelled()),
             result = self.run_to_end() => result,
+            () = is_cut_off => {
+                flow.is_resumable.store(true, Relaxed);
+                Ok(Outputs::default())
+            }
         };
+        self.return_unused_source();
         if result.as_ref().is_err_and(|error| error.kind() != ErrorKind::Cancelled) {
             flow.advance_to(FlowPhase::Cancelled);
         }
@@ -111,6 +119,19 @@ impl NodeTask {
         result
     }
 
+    /// Gives an open source that this version has never pulled back to the previous one, which may have to run again.
+    fn return_unused_source(&mut self) {
+        let is_wanted = self.flow.handover.keeps_open(&self.plan.id) || self.flow.drain.is_some();
+        let Some(body) = self.parked.take_if(|body| matches!(body, ParkedBody::Source(..)) && !is_wanted)
+        else {
+            return;
+        };
+        if let Some(predecessor) = self.flow.predecessor.upgrade() {
+            predecessor
+                .park(self.replica, ParkedNode { plan: Arc::clone(&self.plan), body, checkpoint: None });
+        }
+    }
+
     /// Leaves what the node has in memory to the next version of the flow.
     async fn park(&mut self) {
         let Some(body) = self.parked.take() else { return };
@@ -127,6 +148,7 @@ impl NodeTask {
     pub(super) fn mark_started(&mut self) {
         if std::mem::take(&mut self.is_starting) {
             self.errors.counters.activity.starting.fetch_sub(1, Relaxed);
+            self.errors.counters.peer.locked().first_pull = FirstPull::Over;
         }
     }
 
@@ -443,6 +465,27 @@ impl NodeTask {
         }
         self.cx.set_unit(unit, 1, None);
     }
+}
+
+/// How often a flow that stops looks for nodes that have lost their peer.
+const CUT_OFF_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Waits until the flow stops while the node at `index` has lost its peer, and would only wait for a timeout. It never
+/// returns for a node that would lose items by giving up: one with a link in memory, or a source that has connected.
+async fn wait_until_cut_off(flow: &FlowScope, index: usize, has_only_durable_links: bool) {
+    if flow.plan.members[index].has_peer && flow.drain.is_none() {
+        flow.wait_for_phase(FlowPhase::Stopping).await;
+        loop {
+            tokio::time::sleep(CUT_OFF_INTERVAL).await;
+            let counters = &flow.counters[index];
+            let is_connecting =
+                counters.peer.locked().first_pull != FirstPull::Over && counters.emitted() == 0;
+            if counters.peer.locked().loss().is_some() && (has_only_durable_links || is_connecting) {
+                return;
+            }
+        }
+    }
+    std::future::pending::<()>().await;
 }
 
 /// The error code with which a node defers its items to the next start of the flow.

@@ -366,6 +366,7 @@ impl FlowRuntime {
             ledger_folder,
             change,
             handover,
+            predecessor: self.predecessor.as_ref().map(Arc::downgrade).unwrap_or_default(),
             drain: self.drain.clone(),
             is_drain_over: Arc::default(),
             observer: self.test_hooks.as_ref().map(|(_, observer)| Arc::clone(observer)),

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     path::PathBuf,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, Weak,
         atomic::{AtomicBool, AtomicI64},
     },
 };
@@ -62,6 +62,8 @@ pub(super) struct FlowScope {
     pub(super) change: FlowChange,
     /// Takes the nodes that the next version continues.
     pub(super) handover: Arc<Handover>,
+    /// What the previous version has left, for as long as that may run again.
+    pub(super) predecessor: Weak<Handover>,
     /// Set if the flow has started only to drain some of its links, and whether that drain has been given up.
     pub(super) drain: Option<Arc<DrainPlan>>,
     pub(super) is_drain_over: Arc<AtomicBool>,

@@ -9,20 +9,29 @@ use async_trait::async_trait;
 use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result,
+    locks::MutexExt,
     node::{Backpressure, BoxFuture, Context, Emit, Item, Outputs, Progress, Source, SourceFactory},
 };
-use tokio::task::coop::consume_budget;
+use tokio::{
+    task::coop::consume_budget,
+    time::{sleep, timeout},
+};
 
 use super::{
     change::{ParkedBody, SourceScope},
     durable::CheckpointWriter,
     error_handling::ErrorHandler,
+    health::FirstPull,
     node_task::{NodeExit, NodeTask, catch_panic, elapsed},
     outbox::Outbox,
     reload::NodeReload,
     scope::{FlowPhase, FlowScope},
 };
 use crate::plan::FlowMember;
+
+/// How long an open source waits for the other nodes of a new version, and how often it looks. Its buffer fills meanwhile.
+const START_PATIENCE: Duration = Duration::from_secs(2);
+const START_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Why the pull loop exited.
 enum PullExit {
@@ -50,10 +59,20 @@ impl NodeTask {
             let can_resume = self.checkpoints.is_some() && source.state().is_some()
                 || source.pressure() == Backpressure::Lossy;
             self.inbox.reload.set_allowed(can_resume);
-            self.mark_started();
+            if plan.has_peer && self.is_starting {
+                self.errors.counters.peer.locked().first_pull = FirstPull::Connecting;
+            } else {
+                self.mark_started();
+            }
 
             let emitted_before = self.errors.counters.emitted();
             let exit = self.pull_until_exit(&mut *source, &mut attempt).await?;
+            if matches!(exit, PullExit::Failed(_)) {
+                self.errors.counters.peer.locked().first_pull = FirstPull::Over;
+            } else {
+                self.mark_started();
+            }
+
             let is_stopped = matches!(exit, PullExit::Stopped) && !self.inbox.reload.is_pending();
             if is_stopped && flow.handover.keeps_open(&plan.id) {
                 scope.detach();
@@ -97,6 +116,13 @@ impl NodeTask {
     ) -> Result<Option<(Box<dyn Source>, Arc<SourceScope>)>> {
         let flow = Arc::clone(&self.flow);
         let unit = self.cx.key();
+        if matches!(self.parked, Some(ParkedBody::Source(..))) {
+            self.mark_started();
+            if !wait_for_other_nodes(&flow).await {
+                return Ok(None);
+            }
+        }
+
         let position = match self.parked.take() {
             Some(ParkedBody::Source(source, scope)) => {
                 let mut source = source.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -168,6 +194,7 @@ impl NodeTask {
             };
             if std::mem::take(&mut is_first) {
                 self.errors.counters.record_pull(Ok(()));
+                self.mark_started();
             }
             if let Some(checkpoints) = &mut self.checkpoints {
                 checkpoints.record_changes(source.state());
@@ -185,6 +212,21 @@ impl NodeTask {
             consume_budget().await;
         }
         Ok(PullExit::Stopped)
+    }
+}
+
+/// Holds back a source that is still open, so that the previous version can have it back if another node cannot start.
+/// Returns false if the flow stops meanwhile.
+async fn wait_for_other_nodes(flow: &FlowScope) -> bool {
+    let have_started = async {
+        while flow.counters.iter().any(|node| node.is_starting()) {
+            sleep(START_POLL_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = flow.wait_for_phase(FlowPhase::Stopping) => false,
+        _ = timeout(START_PATIENCE, have_started) => true,
     }
 }
 

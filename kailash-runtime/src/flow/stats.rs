@@ -17,7 +17,7 @@ use kailash_core::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    health::{NodeActivity, NodeHealth, PeerStatus},
+    health::{FirstPull, NodeActivity, NodeHealth, PeerStatus},
     recent_items::RecentItems,
     tap::Taps,
     video::FirstItems,
@@ -114,7 +114,7 @@ impl NodeCounters {
     }
 
     pub(super) fn is_starting(&self) -> bool {
-        self.activity.starting.load(Relaxed) > 0
+        self.activity.starting.load(Relaxed) > 0 && self.peer.locked().first_pull != FirstPull::Reported
     }
 
     /// Records what the node, or the check of its peer, says about its connection.

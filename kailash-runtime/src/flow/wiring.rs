@@ -84,8 +84,10 @@ impl ReplicaEndpoints {
         let parked_at = known.as_ref().map_or(0, RecoveredCheckpoint::next_record);
         let inputs = if member.ports.is_empty() { member.inputs_debug() } else { String::new() };
         let checkpoints = store.open_checkpoints(ledger, member.outputs.len(), &inputs, known)?;
-        // The ledger is right if anything has written to it since.
-        parked.take_if(|_| checkpoints.next_record() != parked_at);
+        // The ledger is right if anything has written to it since. Nothing but an open source itself moves its position.
+        parked.take_if(|body| {
+            !matches!(body, ParkedBody::Source(..)) && checkpoints.next_record() != parked_at
+        });
         Ok(Self { checkpoints: Some(checkpoints), parked, ..Self::default() })
     }
 

@@ -199,11 +199,8 @@ impl LaunchedFlow {
         }
     }
 
-    /// Returns whether all nodes are ready for items, or one keeps trying after an error, such as a setup step.
     pub(super) fn has_started(&self) -> bool {
-        let health = self.health();
-        health.iter().all(|node| !node.is_starting)
-            || health.iter().any(|node| node.is_failing && !node.is_starting)
+        NodeHealth::have_started(&self.health())
     }
 
     /// Cancels all work in flight.

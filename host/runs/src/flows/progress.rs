@@ -73,9 +73,12 @@ impl FlowProgress {
     }
 
     /// Records a start or a restart of the flow.
-    pub(super) fn record_start(&mut self, control: LaunchedFlow, serving: JoinSet<()>) {
+    pub(super) fn record_start(&mut self, control: LaunchedFlow, serving: JoinSet<()>, version: u32) {
         self.serving = serving;
         self.previous_stats = accumulate(self.nodes(), &self.previous_stats);
+        if control.change().is_notable() {
+            self.append_log(format!("changed to version {version}"));
+        }
         for sentence in control.change().outcome() {
             self.append_log(sentence);
         }

@@ -230,7 +230,8 @@ impl SupervisedFlow {
             (LaunchedFlow::InProcess(control), Some(peers)) => peers.serve(control),
             _ => JoinSet::new(),
         };
-        self.progress.locked().record_start(control.clone(), serving);
+        let version = self.definition().deployment.version;
+        self.progress.locked().record_start(control.clone(), serving, version);
         self.set_status(FlowStatus::Running, "");
         let result = tokio::select! {
             result = &mut completion => result,

@@ -138,6 +138,9 @@ impl FlowRuntime {
         let mut drain = DrainPlan::default();
         let mut waiting = 0;
         for (link, consumer) in links {
+            if self.predecessor().is_some_and(|handover| handover.is_cut_off(&consumer.id)) {
+                continue;
+            }
             waiting += census.waiting_in(link, consumer)?;
             drain.nodes.push(consumer.id.clone());
             drain.links.extend(link.feeds.iter().map(|feed| (consumer.id.clone(), feed.id.clone())));

@@ -28,6 +28,8 @@ pub(in crate::flow) struct Handover {
     wanted: Mutex<HashMap<Text, Text>>,
     /// The sources that stay open for it.
     kept_open: Mutex<Vec<Text>>,
+    /// The nodes that had lost their peer at the stop, so that a drain would wait for them in vain.
+    cut_off: Mutex<Vec<Text>>,
     /// By the successor's id of the node, and the replica.
     parked: Mutex<HashMap<(Text, usize), ParkedNode>>,
 }
@@ -55,6 +57,7 @@ impl Handover {
             layout: Mutex::new(layout),
             wanted: Mutex::default(),
             kept_open: Mutex::default(),
+            cut_off: Mutex::default(),
             parked: Mutex::default(),
         }
     }
@@ -73,6 +76,10 @@ impl Handover {
 
     pub(in crate::flow) fn keeps_open(&self, source: &Text) -> bool {
         self.kept_open.locked().contains(source)
+    }
+
+    pub(super) fn is_cut_off(&self, node: &Text) -> bool {
+        self.cut_off.locked().contains(node)
     }
 
     fn next_id(&self, node: &Text) -> Text {
@@ -117,6 +124,14 @@ impl FlowControl {
     pub fn stop_for(&self, change: &FlowChange) {
         *self.scope.handover.wanted.locked() = change.handed_over.iter().cloned().collect();
         self.scope.handover.kept_open.locked().clone_from(&change.kept_open);
+
+        let mut cut_off = Vec::new();
+        for (member, counters) in self.scope.plan.members.iter().zip(&self.scope.counters) {
+            if counters.peer.locked().loss().is_some() {
+                cut_off.push(member.id.clone());
+            }
+        }
+        *self.scope.handover.cut_off.locked() = cut_off;
         self.stop();
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! its consumer still exists       a backlog, which that node takes before the items of its new links
-//! the change undoes the last one  backlogs of the links that return in its place
+//! the change undoes the last one  backlogs of the links that return in its place; see `undo`
 //! otherwise                       dead letters of the consumer
 //! ```
 
@@ -84,14 +84,13 @@ impl Leftovers<'_> {
         }
 
         // The version that returns would have received these items, had it never been replaced.
-        let is_undo = old.earlier_links == Some(self.next.links_hash());
-        let Some((producer, output)) = link.from.as_ref().filter(|_| is_undo) else { return Vec::new() };
-        let producer = self.transition.successor(producer);
+        if old.earlier_links != Some(self.next.links_hash()) {
+            return Vec::new();
+        }
 
         let mut recipients = Vec::new();
         for ((planned, continued), layout) in links.iter().zip(&self.next.links) {
-            let is_same_output = layout.from.as_ref().is_some_and(|(_, name)| name == output);
-            if continued.is_none() && Some(planned.from) == producer && is_same_output {
+            if continued.is_none() && self.transition.returns_in_place_of(planned, link) {
                 let LinkLayout { to, input, path, .. } = layout.clone();
                 // They are younger than the items that have already passed the removed node.
                 recipients.push(Recipient { node: to, input, path, rank: rank + 1 });

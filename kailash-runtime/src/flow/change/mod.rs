@@ -22,6 +22,7 @@ mod report;
 mod shape;
 mod source_scope;
 mod transition;
+mod undo;
 mod waiting_items;
 
 use kailash_core::{Result, Workflow, validate::Issues, workflow::Params};

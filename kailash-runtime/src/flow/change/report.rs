@@ -83,7 +83,7 @@ impl NodeFate {
 }
 
 impl FlowChange {
-    pub(super) fn of_new_flow(plan: &FlowPlan) -> Self {
+    pub(in crate::flow) fn of_new_flow(plan: &FlowPlan) -> Self {
         let nodes = plan.members.iter().map(|member| NodeChange::new(&member.id, NodeFate::New)).collect();
         Self { nodes, is_first: true, ..Self::default() }
     }

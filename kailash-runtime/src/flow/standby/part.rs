@@ -46,6 +46,12 @@ impl MovablePart {
         Self { layout: FlowLayout::of_heir(&self.plan), ..self }
     }
 
+    /// Returns what a start without any earlier state means for the nodes of the whole flow.
+    #[must_use]
+    pub fn first_start(&self) -> FlowChange {
+        FlowChange::of_new_flow(&self.plan)
+    }
+
     /// Returns the names of the part's ledgers.
     #[must_use]
     pub fn ledgers(&self) -> Vec<Text> {

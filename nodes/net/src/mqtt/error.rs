@@ -24,9 +24,10 @@ pub(super) fn from_connection(error: &ConnectionError, broker: &str) -> Error {
         ConnectionError::MqttState(StateError::Io(error)) | ConnectionError::Io(error) => {
             unavailable("mqtt.connect", format!("connection failed: {error}"))
         }
-        ConnectionError::MqttState(
-            StateError::ConnectionAborted | StateError::AwaitPingResp | StateError::CollisionTimeout,
-        )
+        ConnectionError::MqttState(StateError::AwaitPingResp) => {
+            unavailable("mqtt.connect", "connection failed: the broker does not answer pings")
+        }
+        ConnectionError::MqttState(StateError::ConnectionAborted | StateError::CollisionTimeout)
         | ConnectionError::Timeout(_) => unavailable("mqtt.connect", format!("connection failed: {error}")),
         other => unavailable("mqtt.protocol", format!("protocol error from the broker: {other}"))
             .with_hint("check that the broker supports MQTT 5 or 3.1.1"),

@@ -69,3 +69,25 @@ fn items_stay_with_a_node_that_cannot_take_them_and_come_before_those_of_its_new
         [(); 4].map(|()| Wait::new("a request").logs(|| flow.log()).blocking(|| requests.try_recv().ok()));
     assert_eq!(paths, ["/0", "/1", "/2", "/11"]);
 }
+
+#[test]
+fn undo_gives_no_node_the_waiting_items_of_a_side_branch_that_it_has_got_already() {
+    let plain = BLOCKED.split_once("  store:").unwrap().0;
+    let filtered = BLOCKED.replace("JSONLinesWriter, from: read", "JSONLinesWriter, from: all")
+        + "  all: {type: Filter, from: read, config: {condition: n >= 0}}\n";
+    let folder = Folder::new();
+
+    for (n, document) in [plain, &filtered, plain].into_iter().enumerate() {
+        folder.write("flow.yaml", document.replace("ADDRESS", &kailash_test_support::free_address()));
+        send(&folder, [json!({"n": n})]);
+        let flow = start(&folder);
+
+        let is_seen = || written(&folder, "seen.jsonl").contains(&json!({"n": n})).then_some(());
+        Wait::new("the item is seen").logs(|| flow.log()).blocking(is_seen);
+        if n == 2 {
+            wait_for_log(&flow, "1 item that `store` could not take became dead letters");
+        }
+    }
+
+    assert_eq!(written(&folder, "seen.jsonl"), [0, 1, 2].map(|n| json!({"n": n})));
+}
