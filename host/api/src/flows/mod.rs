@@ -17,7 +17,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use hyper_util::rt::TokioIo;
-use kailash_core::{Error, ErrorKind, Map, Retry, Text, workflow::PlaceSection};
+use kailash_core::{Error, ErrorKind, Map, Retry, Text, Workflow, workflow::PlaceSection};
 use kailash_host::lifecycle::Host;
 use kailash_host_base::keys::Scope::{Manage, Read};
 use kailash_host_fleet::placement::{PartState, PlacedFlow};
@@ -201,6 +201,7 @@ impl FlowReport {
         let health = host.flows.health(&flow.name).unwrap_or_default();
         let mut report = Self::new(flow, None, health);
         report.links = host.flows.link_states(&report.flow.name).unwrap_or_default();
+        report.outcome = host.flows.last_change(&report.flow.name).unwrap_or_default().outcome();
         // Only running nodes count their letters.
         if report.flow.standing != FlowStatus::Running
             && let Ok(letters) = host.flows.dead_letters(&report.flow.name)
@@ -209,12 +210,6 @@ impl FlowReport {
             report.dead_letters = ids.len() as u64;
         }
         report
-    }
-
-    /// Reports a flow of this host that has just been deployed.
-    async fn deployed(host: &Host, flow: FlowState) -> Self {
-        let outcome = host.flows.last_change(&flow.name).unwrap_or_default().outcome();
-        Self { outcome, ..Self::local(host, flow).await }
     }
 }
 
@@ -267,15 +262,22 @@ async fn deploy(
         return Err(held_by_set(&set, &name).into());
     }
     let (workflow, version) = find_workflow(&app, &name, version)?;
-    let remove_first = format!("remove it first: `kailash flow remove {name}`");
+    let continued = continued_placed_flow(host, &workflow);
+    if let Some(former) = &continued
+        && let Some((set, _)) = host.sets.holding_document(former)
+    {
+        return Err(held_by_set(&set, former).into());
+    }
+
+    let remove_first = |name: &str| format!("remove it first: `kailash flow remove {name}`");
     if place.is_none() && workflow.document().place.is_none() {
-        if is_placed(host, &name) {
-            let hint = format!("update it with `--place`, or {remove_first}");
-            return Err(placement_conflict(format!("the cluster places the flow `{name}`"), hint));
+        if let Some(placed) = continued {
+            let hint = format!("update it with `--place`, or {}", remove_first(&placed));
+            return Err(placement_conflict(format!("the cluster places the flow `{placed}`"), hint));
         }
         let placement = NodePlacement { elsewhere: RemoteNodes { hosts, secret }, isolate };
         let flow = host.flows.deploy(&name, Some(version), parameters, placement).await?;
-        return flow_response(&FlowReport::deployed(host, flow).await);
+        return flow_response(&FlowReport::local(host, flow).await);
     }
     if !hosts.is_empty() || isolate.is_some() {
         let message = format!("the cluster places the flow `{name}`, so it cannot have `hosts` or `isolate`");
@@ -283,7 +285,7 @@ async fn deploy(
     }
     if host.flows.get(&name).is_ok() {
         let message = format!("this host already has a flow `{name}` that is not placed");
-        return Err(placement_conflict(message, remove_first));
+        return Err(placement_conflict(message, remove_first(&name)));
     }
     flow_response(&host.placement.deploy(&workflow, parameters, place.unwrap_or_default()).await?.into())
 }
@@ -293,7 +295,7 @@ async fn update(State(app): State<App>, PathParams(name): PathParams<String>) ->
     host.workflows.check_owner(&name, None)?;
     flow_response(&match is_placed(host, &name) {
         true => host.placement.update(&host.workflows.newest(&name)?.workflow).await?.into(),
-        false => FlowReport::deployed(host, host.flows.update(&name).await?).await,
+        false => FlowReport::local(host, host.flows.update(&name).await?).await,
     })
 }
 
@@ -323,6 +325,11 @@ async fn remove(State(app): State<App>, PathParams(name): PathParams<String>) ->
         false => host.flows.remove(&name).await?,
     }
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Returns the name of the placed flow that `workflow` would continue, unless this host has a flow of its own name.
+fn continued_placed_flow(host: &Host, workflow: &Workflow) -> Option<Text> {
+    host.placement.continued_flow(workflow).filter(|_| host.flows.get(workflow.name()).is_err())
 }
 
 /// Returns whether `name` means a placed flow. Another member may have placed a flow under the name of one of this host.

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::is_placed;
+use super::continued_placed_flow;
 use crate::{
     access::Visibility::ByWorkflow, audit::Audit, body::RequestBody, draft::read_draft,
     openapi::workflow_in_path, path::PathParams, problem::Problem, route::Route, run_response::json_response,
@@ -103,7 +103,7 @@ async fn plan(
 
     let host = &app.0.host;
     let workflow = host.workflows.build(document)?;
-    let change = if is_placed(host, &name) {
+    let change = if continued_placed_flow(host, &workflow).is_some() {
         host.placement.plan(&workflow, parameters).await?
     } else {
         host.flows.plan(&workflow, parameters).await?

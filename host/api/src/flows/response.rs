@@ -140,7 +140,7 @@ pub struct FlowResponse {
     /// The nodes on this host whose keys `/flows/{name}/nodes/{node}/keys` lists. Only `GET` names them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     stateful: Vec<Text>,
-    /// After a deployment: a sentence for each node that could not take the items of a link that went away.
+    /// After a change: a sentence for each node that could not take the items of a link that went away.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outcome: Vec<String>,
 }

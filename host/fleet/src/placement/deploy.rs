@@ -1,4 +1,4 @@
-//! Deploys, stops and removes placed flows by writing their records.
+//! Deploys placed flows by writing their records.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,32 +20,31 @@ use kailash_edge::{
 };
 use kailash_host_runs::flows::FlowStatus;
 use kailash_runtime::{FlowChange, FlowRuntime, task};
-use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    PartState, PartStatus, PlacedFlow, Placement,
+    PlacedFlow, Placement,
     client::ClusterClient,
     conflict,
+    flow_control::{change, started},
     part::FlowBuilder,
     protocol::StreamRequest,
     status::{placed_flow, reports_of},
-    succession::{check_can_begin, origins_of, wait_for_heir},
+    succession::{check_can_begin, check_not_leaving, continued_flow, origins_of, wait_for_heir},
 };
 
 /// The maximum number of parts of all placed flows. Each has a thread and files on its owner and its standbys.
 const MAX_PARTS: usize = 1000;
 
-/// How long a change waits for the parts to follow. It takes effect either way.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(15);
-
 /// How long a deployment waits for a member to say whether it has a flow of that name.
 const NAME_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a stop waits for parts that have just started.
-const START_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The interval at which a change checks the parts.
-const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How a version relates to the flow that it continues.
+#[derive(Default)]
+struct Comparison {
+    change: FlowChange,
+    /// The deployment of that flow, if it has ended. The version then starts from the beginning.
+    ended: Option<RunId>,
+}
 
 impl Placement {
     /// Deploys `workflow` as a placed flow, and waits until its parts have started. `overrides` replace rules of the
@@ -66,53 +65,37 @@ impl Placement {
         let cluster = self.0.cluster()?;
         let name = workflow.name();
         let spec = flow_spec(&self.0.agent()?.parts.builder, workflow, parameters, &overrides).await?;
-        let deployed = cluster.fresh_view().await?.flows.get(name).cloned();
-        let mut ended = None;
-        if let Some(current) = &deployed {
-            let state = placed_flow(cluster, name).await?;
-            if state.flow.standing == FlowStatus::Ended {
-                ended = Some(current.value.id);
-            } else {
-                self.compare(&state, &current.value, &spec).await?;
-            }
-        } else {
-            check_name_is_free(cluster, workflow).await?;
-        }
+        let Comparison { ended, .. } = self.compare(workflow, &spec).await?;
 
         let decide = |view: &ClusterView| {
-            let current = view.flows.get(name);
-            let continued = current.filter(|current| Some(current.value.id) != ended);
-            let next = match continued {
-                Some(current) => updated(&current.value, spec.clone()),
-                None => spec.clone(),
+            let continued = continued_flow(view, workflow).filter(|(_, flow)| Some(flow.value.id) != ended);
+            let Some((present_name, present)) = continued else {
+                check_fits(view, name, &spec)?;
+                return Ok((None, change(view, name, spec.clone())?));
             };
-            let others = view.flows.iter().filter(|(other, _)| *other != name);
-            if others.map(|(_, flow)| flow.value.parts.len()).sum::<usize>() + next.parts.len() > MAX_PARTS {
-                let message = format!("the placed flows of a cluster may have {MAX_PARTS} nodes together");
-                return Err(Error::new(ErrorKind::Limit, "flow.limit", message)
-                    .with_retry(Retry::Never)
-                    .with_fixed_limit("remove a flow that is no longer needed"));
-            }
-            place_flow(view, name, &next)?.values().try_for_each(|decision| decision.require().map(drop))?;
 
-            let Some(present) = continued.filter(|current| current.value.id != next.id) else {
-                return Ok((false, change(view, name, next)));
-            };
-            let succession = ViewChange::Succession {
-                name: name.clone(),
+            check_fits(view, present_name, &spec)?;
+            if present_name == name && present.value.has_topology_of(&spec) {
+                return Ok((None, change(view, name, updated(&present.value, spec.clone()))?));
+            }
+
+            check_not_leaving(view, present_name)?;
+            let mut succession =
+                Succession::new(&present.value, spec.clone(), origins_of(&present.value, workflow));
+            succession.new_name = Some(name.clone()).filter(|name| name != present_name);
+            let change = ViewChange::Succession {
+                name: present_name.clone(),
                 expected: present.revision,
                 present: FlowSpec::clone(&present.value),
-                value: Succession::new(&present.value, next, origins_of(&present.value, workflow)),
+                value: succession,
             };
-            Ok((true, Some(succession)))
+            Ok((Some(present_name.clone()), Some(change)))
         };
-        let (is_succession, _) = cluster.update(decide).await?;
-        if !is_succession {
-            return settled(cluster, name).await;
-        }
+        let (succeeded, _) = cluster.update(decide).await?;
+        let Some(former_name) = succeeded else { return started(cluster, name).await };
 
-        wait_for_heir(cluster, name, spec.id).await?;
-        let mut state = settled(cluster, name).await?;
+        wait_for_heir(cluster, (&former_name, name), spec.id).await?;
+        let mut state = started(cluster, name).await?;
         let reports = reports_of(cluster, name, spec.id).await;
         state.outcome = reports.into_iter().flat_map(|report| report.outcome).collect();
         Ok(state)
@@ -137,54 +120,79 @@ impl Placement {
         self.deploy(workflow, current.parameters.clone(), rules).await
     }
 
-    /// Returns what deploying `workflow` would do to each node of its placed flow. Changes nothing.
+    /// Returns the name of the placed flow that `workflow` would continue, as far as this host knows.
+    #[must_use]
+    pub fn continued_flow(&self, workflow: &Workflow) -> Option<Text> {
+        let view = self.0.cluster().ok()?.view();
+        continued_flow(&view, workflow).map(|(name, _)| name.clone())
+    }
+
+    /// Returns what deploying `workflow` would do to each node of the placed flow that it continues. Changes nothing.
+    ///
+    /// Without `parameters`, those of that flow apply.
     ///
     /// # Errors
-    /// As [`Placement::deploy`]; kind `Missing`, code `flow.unknown`.
+    /// As [`Placement::deploy`].
     pub async fn plan(&self, workflow: &Workflow, parameters: Option<Map>) -> Result<FlowChange> {
         let view = self.0.cluster()?.fresh_view().await?;
-        let current = &find_flow(&view, workflow.name())?.value;
-        let parameters = parameters.unwrap_or_else(|| current.parameters.clone());
+        let deployed = continued_flow(&view, workflow).map(|(_, flow)| flow.value.parameters.clone());
+        let parameters = parameters.or(deployed).unwrap_or_default();
 
         let spec =
             flow_spec(&self.0.agent()?.parts.builder, workflow, parameters, &PlaceSection::default()).await?;
-        self.compare(&placed_flow(self.0.cluster()?, workflow.name()).await?, current, &spec).await
+        let Comparison { change, ended } = self.compare(workflow, &spec).await?;
+        if ended.is_none() && continued_flow(&view, workflow).is_some() {
+            return Ok(change);
+        }
+
+        let builder = Arc::clone(&self.0.agent()?.parts.builder);
+        task::blocking(move || builder.first_start(&spec)).await
     }
 
-    /// Compares two versions of the flow that is in `state`, so that a change that cannot work is refused before a part stops.
-    async fn compare(&self, state: &PlacedFlow, current: &FlowSpec, next: &FlowSpec) -> Result<FlowChange> {
-        if !current.has_topology_of(next) {
-            check_can_begin(self.0.cluster()?, state).await?;
+    /// Compares `workflow`, whose record is `next`, with the flow that it continues. A change that cannot work is thus
+    /// refused before a part stops.
+    async fn compare(&self, workflow: &Workflow, next: &FlowSpec) -> Result<Comparison> {
+        let cluster = self.0.cluster()?;
+        let view = cluster.fresh_view().await?;
+        if !view.flows.contains_key(workflow.name()) {
+            check_name_is_free(cluster, workflow).await?;
+        }
+        let Some((name, present)) = continued_flow(&view, workflow) else { return Ok(Comparison::default()) };
+
+        let state = placed_flow(cluster, name).await?;
+        let former_name = Some(name.clone()).filter(|name| name != workflow.name());
+        if former_name.is_none() && state.flow.standing == FlowStatus::Ended {
+            return Ok(Comparison { ended: Some(present.value.id), ..Comparison::default() });
+        }
+        if former_name.is_some() || !present.value.has_topology_of(next) {
+            check_can_begin(cluster, &state).await?;
         }
 
         let mut nodes = Vec::new();
-        for stats in &state.flow.nodes {
+        for stats in state.flow.nodes {
             if let Some(health) = state.health.get(&stats.node) {
-                nodes.push((stats.clone(), health.clone()));
+                nodes.push((stats, health.clone()));
             }
         }
 
-        let next = next.clone();
         let builder = Arc::clone(&self.0.agent()?.parts.builder);
-        let current = current.clone();
-        task::blocking(move || builder.compare(&nodes, &current, &next)).await
+        let present = present.clone();
+        let next = next.clone();
+        let mut change = task::blocking(move || builder.compare(&nodes, &present.value, &next)).await?;
+        change.former_name = former_name;
+        Ok(Comparison { change, ended: None })
     }
 
-    /// Checks that [`Placement::deploy`] would accept `workflow`.
+    /// Checks that [`Placement::deploy`] would accept `workflow`, and returns what it would do to each node.
     #[doc(hidden)]
-    pub async fn check_deployable(&self, workflow: &Workflow, parameters: Map) -> Result<()> {
-        let name = workflow.name();
+    pub async fn check_deployable(&self, workflow: &Workflow, parameters: Map) -> Result<FlowChange> {
         let spec =
             flow_spec(&self.0.agent()?.parts.builder, workflow, parameters, &PlaceSection::default()).await?;
-        let view = self.0.cluster()?.fresh_view().await?;
-        let next = match view.flows.get(name) {
-            Some(current) => {
-                self.compare(&placed_flow(self.0.cluster()?, name).await?, &current.value, &spec).await?;
-                updated(&current.value, spec)
-            }
-            None => check_name_is_free(self.0.cluster()?, workflow).await.map(|()| spec)?,
-        };
-        place_flow(&view, name, &next)?.values().try_for_each(|decision| decision.require().map(drop))
+        let change = self.compare(workflow, &spec).await?.change;
+
+        let view = self.0.cluster()?.view();
+        check_fits(&view, change.former_name.as_ref().unwrap_or(workflow.name()), &spec)?;
+        Ok(change)
     }
 
     /// Returns the document and the parameters of the placed flow `name`, as far as this host knows.
@@ -213,94 +221,37 @@ impl Placement {
         }
         place_flow(&view, workflow.name(), &spec)
     }
-
-    /// Stops a placed flow until it is restarted or deployed again. Its state and its standbys remain.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `flow.unknown`; kind `Unavailable` without a majority.
-    pub async fn stop(&self, name: &str) -> Result<PlacedFlow> {
-        let cluster = self.0.cluster()?;
-        cluster.fresh_view().await?;
-        // A consumer waits only for producers that are recorded as running. The items of others would stay in their links.
-        timeout(START_TIMEOUT, starts_recorded(cluster, name)).await.unwrap_or(Ok(()))?;
-        self.modify(name, |flow| flow.is_stopped = true).await
-    }
-
-    /// Starts a placed flow that was stopped, or restarts the parts of a running one, one at a time.
-    ///
-    /// # Errors
-    /// As [`Placement::stop`].
-    pub async fn restart(&self, name: &str) -> Result<PlacedFlow> {
-        let has_ended = self.flow(name).await?.flow.standing == FlowStatus::Ended;
-        let id = RunId::generate();
-        self.modify(name, |flow| {
-            flow.version += u32::from(!flow.is_stopped);
-            flow.is_stopped = false;
-            if has_ended {
-                flow.id = id;
-                flow.forget_inheritance();
-            }
-        })
-        .await
-    }
-
-    /// Deletes a placed flow, with its state, the items in its links and its dead letters.
-    ///
-    /// # Errors
-    /// As [`Placement::stop`].
-    pub async fn remove(&self, name: &str) -> Result<()> {
-        let this = self.clone();
-        let name = Text::from(name);
-        // To its end, even if the caller is cancelled.
-        let removal = task::spawn(async move { this.stop_and_delete(&name).await });
-        removal.await.unwrap_or_else(|error| Err(Error::internal(format!("cannot remove a flow: {error}"))))
-    }
-
-    async fn stop_and_delete(&self, name: &str) -> Result<()> {
-        self.stop(name).await?;
-        let decide = |view: &ClusterView| {
-            let expected = view.flows.get(name).map(|flow| flow.revision);
-            Ok(((), Some(ViewChange::Flow { name: name.into(), expected, value: None })))
-        };
-        let cluster = self.0.cluster()?;
-        cluster.update(decide).await?;
-        cluster.fresh_view().await.map(drop)
-    }
-
-    async fn modify(&self, name: &str, modify: impl Fn(&mut FlowSpec) + Sync) -> Result<PlacedFlow> {
-        let cluster = self.0.cluster()?;
-        cluster.fresh_view().await?;
-        let decide = |view: &ClusterView| {
-            let current = find_flow(view, name)?;
-            let mut next = FlowSpec::clone(&current.value);
-            modify(&mut next);
-            Ok(((), change(view, name, next)))
-        };
-        cluster.update(decide).await?;
-        settled(cluster, name).await
-    }
 }
 
-/// Rejects a new flow if a member that answers has a flow of its own under that name, or if it has the former name of a
-/// placed flow. Both flows would do the same work.
+/// Rejects a new flow if a member that answers has a flow of its own under its name or its former name. Both flows would do
+/// the same work.
 async fn check_name_is_free(cluster: &ClusterClient, workflow: &Workflow) -> Result<()> {
-    let name = workflow.name();
     let view = cluster.view();
-    if let Some(former) = workflow.document().former_name().filter(|former| view.flows.contains_key(*former))
-    {
-        let error = conflict("flow.changed", format!("the placed flow `{former}` cannot be renamed"));
-        return Err(error.with_hint("keep its name, or remove `former_name` to start without its state"));
-    }
-
     let hosts: Vec<_> = view.hosts.keys().filter(|host| view.is_available(host)).cloned().collect();
-    let request = StreamRequest::HasFlow(name.clone());
-    let replies =
-        join_all(hosts.iter().map(|host| cluster.peers.call::<bool>(host, &request, NAME_TIMEOUT))).await;
-    let Some((host, _)) = hosts.iter().zip(replies).find(|(_, reply)| matches!(reply, Ok(true))) else {
-        return Ok(());
-    };
-    Err(conflict("flow.placed", format!("the host `{host}` has a flow `{name}` that is not placed"))
-        .with_hint(format!("remove it there first: `kailash flow remove {name}`")))
+
+    for name in std::iter::once(workflow.name().as_str()).chain(workflow.document().former_name()) {
+        let request = StreamRequest::HasFlow(name.into());
+        let replies =
+            join_all(hosts.iter().map(|host| cluster.peers.call::<bool>(host, &request, NAME_TIMEOUT))).await;
+        if let Some((host, _)) = hosts.iter().zip(replies).find(|(_, reply)| matches!(reply, Ok(true))) {
+            let error =
+                conflict("flow.placed", format!("the host `{host}` has a flow `{name}` that is not placed"));
+            return Err(error.with_hint(format!("remove it there first: `kailash flow remove {name}`")));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the cluster has room and hosts for the parts of `next`, in place of those of the flow `name`.
+fn check_fits(view: &ClusterView, name: &Text, next: &FlowSpec) -> Result<()> {
+    let others = view.flows.iter().filter(|(other, _)| *other != name);
+    if others.map(|(_, flow)| flow.value.parts.len()).sum::<usize>() + next.parts.len() > MAX_PARTS {
+        let message = format!("the placed flows of a cluster may have {MAX_PARTS} nodes together");
+        return Err(Error::new(ErrorKind::Limit, "flow.limit", message)
+            .with_retry(Retry::Never)
+            .with_fixed_limit("remove a flow that is no longer needed"));
+    }
+    place_flow(view, name, next)?.values().try_for_each(|decision| decision.require().map(drop))
 }
 
 /// Builds the record of a new deployment, and checks that its nodes can run as a flow.
@@ -326,44 +277,8 @@ async fn flow_spec(
     .await
 }
 
-/// Waits until each part of a flow that starts or runs has written that to its assignment.
-async fn starts_recorded(cluster: &ClusterClient, name: &str) -> Result<()> {
-    let is_unrecorded = |part: &PartState| {
-        matches!(part.status, PartStatus::Starting | PartStatus::Running) && part.version.is_none()
-    };
-    while placed_flow(cluster, name).await?.parts.iter().any(is_unrecorded) {
-        sleep(SETTLE_POLL_INTERVAL).await;
-    }
-    Ok(())
-}
-
-/// Waits until the parts of a flow do what its record says or have failed, and returns its state.
-async fn settled(cluster: &ClusterClient, name: &str) -> Result<PlacedFlow> {
-    let deadline = Instant::now() + SETTLE_TIMEOUT;
-    cluster.fresh_view().await?;
-    loop {
-        let view = cluster.view();
-        let state = placed_flow(cluster, name).await?;
-        let flow = &find_flow(&view, name)?.value;
-        let has_followed = state.parts.iter().all(|part| match part.status {
-            PartStatus::Running => !flow.is_stopped && part.version == Some(flow.version),
-            PartStatus::Stopped => flow.is_stopped,
-            PartStatus::Starting => false,
-            _ => true,
-        });
-        if has_followed || state.flow.standing == FlowStatus::Failed || Instant::now() > deadline {
-            return Ok(state);
-        }
-        sleep(SETTLE_POLL_INTERVAL).await;
-    }
-}
-
-/// Returns the next version of the deployment `current`. With other nodes or links, `new` stays a deployment of its own.
+/// Returns the next version of the deployment `current`, which has the same nodes and links.
 fn updated(current: &FlowSpec, new: FlowSpec) -> FlowSpec {
-    if !current.has_topology_of(&new) {
-        return new;
-    }
-
     // New rules alone need no restart.
     let without_rules = |flow: &FlowSpec| {
         flow.document.as_map().map(|document| {
@@ -377,14 +292,6 @@ fn updated(current: &FlowSpec, new: FlowSpec) -> FlowSpec {
     let is_same = without_rules(current) == without_rules(&new) && current.parameters == new.parameters;
     let version = current.version + u32::from(!is_same);
     FlowSpec { id: current.id, version, topology: current.topology.clone(), ..new }
-}
-
-/// Returns the write that makes `next` the flow `name`, without a succession, unless it is that already.
-fn change(view: &ClusterView, name: &str, next: FlowSpec) -> Option<ViewChange> {
-    let current = view.flows.get(name);
-    let expected = current.map(|current| current.revision);
-    let is_new = current.is_none_or(|current| *current.value != next) || view.successions.contains_key(name);
-    is_new.then(|| ViewChange::Flow { name: name.into(), expected, value: Some(next) })
 }
 
 /// Splits a workflow into parts, each with the rules of its nodes.

@@ -16,6 +16,7 @@ mod controller;
 mod data_links;
 mod deploy;
 mod files;
+mod flow_control;
 mod function_streams;
 mod lease;
 mod measure;

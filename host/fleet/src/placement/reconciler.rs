@@ -3,10 +3,10 @@
 use std::{collections::BTreeSet, convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use kailash_core::{Error, Result, RunId, Value, folders::readable_paths};
+use kailash_core::{Error, Result, RunId, Text, Value, folders::readable_paths};
 use kailash_edge::{
     desired::{DesiredState, Reconciler, reconcile},
-    orchestration::ClusterView,
+    orchestration::{ClusterView, FlowSpec},
 };
 use kailash_runtime::task;
 use tokio::task::JoinSet;
@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use super::{
     members::MemberWatcher,
     part::{FlowBuilder, LocalParts, copy_folder, remove_copy, run_part},
+    succession::stated_former_name,
 };
 
 /// The interval at which the view is rebuilt while flows run. A change of the membership causes no event.
@@ -50,7 +51,7 @@ impl Reconciler for PartReconciler {
         }
         let known = cluster.view();
         if (previous.is_none() || deployments(&known) != deployments(&view)) && !view.has_unreadable_flows {
-            tidy_letters(Arc::clone(&self.parts.builder), &view).await;
+            tidy_letters(Arc::clone(&self.parts.builder), &known, &view).await;
         }
         for (name, flow) in &view.flows {
             if previous.is_none()
@@ -87,22 +88,28 @@ fn deployments(view: &ClusterView) -> Vec<(RunId, Option<RunId>)> {
 }
 
 /// Gives each flow the dead letters that it has inherited, and deletes those of removed flows and withdrawn heirs.
-async fn tidy_letters(builder: Arc<FlowBuilder>, view: &ClusterView) {
+async fn tidy_letters(builder: Arc<FlowBuilder>, known: &ClusterView, view: &ClusterView) {
     let mut needed = BTreeSet::new();
+    let mut waiting_heirs = Vec::new();
     for succession in view.successions.values() {
+        waiting_heirs.push(succession.heir.value.id);
         needed.insert(builder.inherited_letters_folder(succession.heir.value.id));
     }
 
     for (name, flow) in &view.flows {
         let deployment = flow.value.id;
         needed.extend([builder.letters_folder(name), builder.inherited_letters_folder(deployment)]);
-        if !flow.value.is_heir() {
+        if !flow.value.is_heir() || waiting_heirs.contains(&deployment) {
             continue;
         }
 
+        let former_name =
+            former_name_of(known, &flow.value).filter(|former| !view.flows.contains_key(former));
+        needed.extend(former_name.iter().map(|former| builder.letters_folder(former)));
         let builder = Arc::clone(&builder);
         let flow = name.clone();
-        if let Err(error) = task::blocking(move || builder.take_inherited_letters(&flow, deployment)).await {
+        let take = move || builder.take_inherited_letters(&flow, former_name.as_deref(), deployment);
+        if let Err(error) = task::blocking(take).await {
             tracing::warn!(
                 target: "kailash::host::placement::reconciler",
                 flow = %name,
@@ -112,6 +119,14 @@ async fn tidy_letters(builder: Arc<FlowBuilder>, view: &ClusterView) {
         }
     }
     remove_copies_except(builder.letters.clone(), needed).await;
+}
+
+/// Returns the name of the flow that `heir` has replaced. A host that has missed the succession has only the document.
+fn former_name_of(known: &ClusterView, heir: &FlowSpec) -> Option<Text> {
+    match known.successions.iter().find(|(_, succession)| succession.heir.value.id == heir.id) {
+        Some((name, _)) => Some(name.clone()),
+        None => stated_former_name(heir).map(Text::from),
+    }
 }
 
 async fn copy_artifacts(builder: Arc<FlowBuilder>, document: Value) {

@@ -1,12 +1,15 @@
-//! Starts and follows the succession by which a placed flow gets other nodes or links.
+//! Starts and follows the succession by which a placed flow gets other nodes or links, or another name.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
 use kailash_core::{Error, ErrorKind, Result, RunId, Text, Workflow};
-use kailash_edge::orchestration::{ClusterView, FlowSpec, ViewChange};
+use kailash_edge::{
+    desired::Revised,
+    orchestration::{ClusterView, FlowSpec, Succession, ViewChange},
+};
 use kailash_runtime::FlowRuntime;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::{
     PartStatus, PlacedFlow,
@@ -22,6 +25,38 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The interval at which the new parts are asked for failures.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Returns the placed flow that `workflow` continues, with its name: that of the same name, or else of its former name.
+pub(super) fn continued_flow<'v>(
+    view: &'v ClusterView,
+    workflow: &Workflow,
+) -> Option<(&'v Text, &'v Revised<FlowSpec>)> {
+    let name = workflow.name();
+    let stated = || view.flows.get_key_value(workflow.document().former_name()?);
+    // The version that undoes a renaming does not know the later name.
+    let renamed_back = || {
+        view.flows
+            .iter()
+            .find(|(_, flow)| flow.value.is_heir() && stated_former_name(&flow.value) == Some(name))
+    };
+    view.flows.get_key_value(name).or_else(stated).or_else(renamed_back)
+}
+
+/// Returns the `former_name` of the document of `flow`.
+pub(super) fn stated_former_name(flow: &FlowSpec) -> Option<&str> {
+    flow.document.get("former_name")?.as_str()
+}
+
+/// Refuses to write the record of the flow `name` while the controller replaces it with that of a new name.
+pub(super) fn check_not_leaving(view: &ClusterView, name: &str) -> Result<()> {
+    match view.successions.get(name) {
+        Some(Succession { is_decided: true, new_name: Some(new_name), .. }) => {
+            let message = format!("the flow `{name}` is being renamed to `{new_name}`");
+            Err(Error::new(ErrorKind::Unavailable, "flow.away", message))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// Refuses a succession of `flow` that could not complete, before any of its parts stops.
 pub(super) async fn check_can_begin(cluster: &ClusterClient, flow: &PlacedFlow) -> Result<()> {
@@ -71,14 +106,19 @@ pub(super) fn origins_of(present: &FlowSpec, workflow: &Workflow) -> BTreeMap<Te
     origins
 }
 
-/// Waits until the deployment `heir` has replaced that of the flow `name`. Withdraws it if one of its parts cannot inherit.
+/// Waits until the deployment `heir` of `new_name` has replaced the flow `name`. Withdraws it if a part cannot inherit.
 ///
 /// # Errors
-/// Code `flow.unfit` if the present deployment remains.
-pub(super) async fn wait_for_heir(cluster: &ClusterClient, name: &Text, heir: RunId) -> Result<()> {
+/// Code `flow.unfit` if a part cannot inherit; `flow.changed` if the succession was withdrawn for another reason.
+pub(super) async fn wait_for_heir(
+    cluster: &ClusterClient,
+    (name, new_name): (&Text, &Text),
+    heir: RunId,
+) -> Result<()> {
     let is_waiting = |view: &ClusterView| {
         view.successions.get(name).is_some_and(|succession| succession.heir.value.id == heir)
     };
+    let began = Instant::now();
     let mut failure = None;
 
     cluster.fresh_view().await?;
@@ -86,7 +126,7 @@ pub(super) async fn wait_for_heir(cluster: &ClusterClient, name: &Text, heir: Ru
         .await
         .is_err()
     {
-        for report in reports_of(cluster, name, heir).await {
+        for report in reports_of(cluster, new_name, heir).await {
             if let PartActivity::Failed(reported) = report.activity {
                 failure = Some(Error::from(reported));
             }
@@ -94,21 +134,27 @@ pub(super) async fn wait_for_heir(cluster: &ClusterClient, name: &Text, heir: Ru
 
         if failure.as_ref().is_some_and(|error| error.kind() != ErrorKind::Unavailable) {
             let withdraw = |view: &ClusterView| {
+                if !is_waiting(view) || check_not_leaving(view, name).is_err() {
+                    return Ok(((), None));
+                }
                 let present = find_flow(view, name)?;
                 let value = Some(FlowSpec::clone(&present.value));
                 let change = ViewChange::Flow { name: name.clone(), expected: Some(present.revision), value };
-                Ok(((), is_waiting(view).then_some(change)))
+                Ok(((), Some(change)))
             };
             cluster.update(withdraw).await?;
         }
     }
 
-    if find_flow(&cluster.view(), name)?.value.id == heir {
+    if cluster.view().flows.get(new_name).is_some_and(|flow| flow.value.id == heir) {
         return Ok(());
     }
     let Some(failure) = failure else {
-        let message = "the change did not complete within two minutes, or another command has replaced it";
-        return Err(conflict("flow.unfit", message).with_hint(format!("see `kailash flow status {name}`")));
+        let message = match began.elapsed() < Succession::MAX_DURATION / 2 {
+            true => "another command has changed the flow meanwhile, in place of this one",
+            false => "the change did not complete within two minutes, so the previous version stays",
+        };
+        return Err(conflict("flow.changed", message).with_hint(format!("see `kailash flow status {name}`")));
     };
     let error =
         conflict("flow.unfit", format!("the new version cannot start, so the previous one stays: {failure}"));

@@ -7,8 +7,11 @@
 //! ```
 //! Until the last step, no new part runs and no present one is modified. That step and the withdrawal are writes to the same
 //! record, so exactly one of the two deployments continues, whichever hosts fail meanwhile.
+//!
+//! An heir with another name needs a record of its own. Its last step is therefore three writes: the succession is marked
+//! as decided, the new record is created, and the former one is deleted.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use kailash_core::{Result, RunId, Text, Value, from_value, to_ordered_value};
 use serde::{Deserialize, Serialize};
@@ -27,14 +30,22 @@ pub struct Succession {
     pub heir: Revised<FlowSpec>,
     /// For each new part that continues a present one, the name of that part.
     pub origins: BTreeMap<Text, Text>,
+    /// The name of the heir, if it is not that of the present flow.
+    pub new_name: Option<Text>,
+    /// Whether an heir with a new name has inherited everything. Nothing but the controller may write the record then.
+    pub is_decided: bool,
 }
 
 impl Succession {
+    /// How long a succession may take before the controller withdraws it. The sources of the flow are off meanwhile.
+    pub const MAX_DURATION: Duration = Duration::from_secs(120);
+
     /// Lets `next`, which has an id of its own, succeed the deployment `present`.
     #[must_use]
     pub fn new(present: &FlowSpec, next: FlowSpec, origins: BTreeMap<Text, Text>) -> Self {
         let topology = format!("{}{HEIR_SUFFIX}", next.own_topology()).into();
-        Self { heir: Revised::new(0, FlowSpec { version: present.version + 1, topology, ..next }), origins }
+        let heir = Revised::new(0, FlowSpec { version: present.version + 1, topology, ..next });
+        Self { heir, origins, new_name: None, is_decided: false }
     }
 }
 
@@ -69,10 +80,16 @@ impl ClusterView {
         (heir != part.deployment).then_some(heir)
     }
 
+    /// Returns the succession whose heir `part` belongs to, with the name of the flow that it replaces.
+    #[must_use]
+    pub fn succession_of(&self, part: &PartId) -> Option<(&Text, &Succession)> {
+        self.successions.iter().find(|(_, succession)| succession.heir.value.id == part.deployment)
+    }
+
     /// Returns whether `part` belongs to a deployment that does not count yet.
     #[must_use]
     pub fn is_waiting_heir(&self, part: &PartId) -> bool {
-        self.successions.get(&part.flow).is_some_and(|succession| succession.heir.value.id == part.deployment)
+        self.succession_of(part).is_some()
     }
 
     /// Returns whether `part` has stopped for its heir, and will write nothing more unless that is withdrawn.
@@ -99,23 +116,27 @@ impl ClusterView {
 struct ChangedFlow {
     present: FlowSpec,
     #[serde(default)]
-    heir: Option<FlowSpec>,
-    #[serde(default)]
+    succession: Option<StoredSuccession>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredSuccession {
+    heir: FlowSpec,
     origins: BTreeMap<Text, Text>,
+    new_name: Option<Text>,
+    is_decided: bool,
 }
 
 /// Returns the content of the record of `flow`.
 pub(super) fn encode_flow(flow: &FlowSpec, succession: Option<&Succession>) -> Result<Value> {
-    let mut changed = ChangedFlow { present: flow.clone(), heir: None, origins: BTreeMap::new() };
-    match succession {
-        Some(Succession { heir, origins }) => {
-            changed.heir = Some(FlowSpec::clone(&heir.value));
-            changed.origins.clone_from(origins);
-        }
-        None if !flow.is_heir() => return to_ordered_value(flow),
-        None => {}
+    if succession.is_none() && !flow.is_heir() {
+        return to_ordered_value(flow);
     }
-    to_ordered_value(&changed)
+
+    let succession = succession.cloned().map(|Succession { heir, origins, new_name, is_decided }| {
+        StoredSuccession { heir: FlowSpec::clone(&heir.value), origins, new_name, is_decided }
+    });
+    to_ordered_value(&ChangedFlow { present: flow.clone(), succession })
 }
 
 /// Reads the `content` of a flow's record at `revision`.
@@ -124,8 +145,13 @@ pub(super) fn decode_flow(content: &Value, revision: u64) -> Result<(Revised<Flo
         return Ok((Revised::new(revision, from_value(content)?), None));
     }
 
-    let ChangedFlow { present, heir, origins } = from_value(content)?;
-    let succession = heir.map(|heir| Succession { heir: Revised::new(revision, heir), origins });
+    let ChangedFlow { present, succession } = from_value(content)?;
+    let succession = succession.map(|StoredSuccession { heir, origins, new_name, is_decided }| Succession {
+        heir: Revised::new(revision, heir),
+        origins,
+        new_name,
+        is_decided,
+    });
     Ok((Revised::new(revision, present), succession))
 }
 

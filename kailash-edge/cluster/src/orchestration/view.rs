@@ -137,7 +137,7 @@ pub enum ViewChange {
     Host { id: Text, expected: Option<u64>, value: Option<HostProfile> },
     /// A placed flow. It ends any succession of that flow.
     Flow { name: Text, expected: Option<u64>, value: Option<FlowSpec> },
-    /// The start of a succession of the placed flow `present`.
+    /// A succession of the placed flow `present`.
     Succession { name: Text, expected: u64, present: FlowSpec, value: Succession },
     /// The assignment of a part.
     Part { id: PartId, expected: Option<u64>, value: Option<Assignment> },
@@ -305,7 +305,7 @@ impl ClusterView {
     /// Returns the deployment of a part, which may be a waiting heir, unless it was removed.
     #[must_use]
     pub fn flow_of(&self, part: &PartId) -> Option<&Revised<FlowSpec>> {
-        let heir = self.successions.get(&part.flow).map(|succession| &succession.heir);
+        let heir = self.succession_of(part).map(|(_, succession)| &succession.heir);
         self.flows.get(&part.flow).into_iter().chain(heir).find(|flow| flow.value.id == part.deployment)
     }
 

@@ -225,11 +225,12 @@ impl Fleet {
                 write(&mut self.view.migrations, id, expected, value);
             }
             ViewChange::Flow { name, expected, value } => {
-                assert!(
-                    self.view.successions.remove(&name).is_some(),
-                    "only a succession is the controller's"
-                );
+                self.view.successions.remove(&name);
                 write(&mut self.view.flows, name, expected, value);
+            }
+            ViewChange::Succession { name, expected, present, value } => {
+                self.view.successions.insert(name.clone(), value);
+                write(&mut self.view.flows, name, Some(expected), Some(present));
             }
             other => panic!("the controller wrote {other:?}"),
         }

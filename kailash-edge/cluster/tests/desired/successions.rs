@@ -45,6 +45,31 @@ fn heir_counts_once_its_parts_and_their_standbys_have_the_state() {
 }
 
 #[test]
+fn heir_with_a_new_name_replaces_the_flow_of_the_former_name() {
+    let mut fleet = changing();
+    fleet.view.successions.get_mut("f").unwrap().new_name = Some("g".into());
+
+    fleet.run();
+
+    assert_eq!(fleet.view.flows.keys().map(kailash_core::Text::as_str).collect::<Vec<_>>(), ["g"]);
+    assert_eq!(fleet.owner("g/x"), Some("c"));
+    assert_eq!(fleet.view.parts.len(), 2);
+}
+
+#[test]
+fn heir_whose_new_name_is_taken_meanwhile_is_withdrawn() {
+    let mut fleet = changing();
+    fleet.view.successions.get_mut("f").unwrap().new_name = Some("g".into());
+    fleet.deploy("g", &[("other", "")]);
+
+    fleet.run();
+
+    assert_eq!(fleet.view.flows["f"].value.version, 1);
+    assert!(fleet.view.successions.is_empty());
+    assert_eq!(fleet.view.parts.len(), 2);
+}
+
+#[test]
 fn heir_that_does_not_get_ready_is_withdrawn() {
     let mut fleet = changing();
     let present = fleet.part("f/x").clone();

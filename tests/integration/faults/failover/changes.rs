@@ -24,8 +24,9 @@ fn with_filter(scenario: &FlowScenario, version: u64) -> Json {
 
 /// Registers `document` at `host`, and deploys it there without any rules.
 async fn change(scenario: &FlowScenario, host: usize, document: &Json) -> Result<Json, Json> {
-    scenario.request(host, Method::PUT, &format!("/workflows/{FLOW}"), Some(document)).await.unwrap();
-    scenario.request(host, Method::PUT, &format!("/flows/{FLOW}"), Some(&json!({ "place": {} }))).await
+    let name = document["name"].as_str().unwrap();
+    scenario.request(host, Method::PUT, &format!("/workflows/{name}"), Some(document)).await.unwrap();
+    scenario.request(host, Method::PUT, &format!("/flows/{name}"), Some(&json!({ "place": {} }))).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -41,6 +42,15 @@ async fn change_and_its_undoing_keep_the_counts_and_repeat_nothing() {
     let after = scenario.settle().await;
     assert_eq!(scenario.server.history().version(), 2);
     assert_eq!(after["tally"].host, before["count"].host);
+
+    let mut renamed = with_filter(&scenario, 2);
+    renamed["format"] = json!("2.0");
+    renamed["name"] = json!("beats");
+    renamed["former_name"] = json!(FLOW);
+    change(&scenario, 1, &renamed).await.unwrap();
+    scenario.wait_for_new_tick().await;
+    let former = scenario.request(1, Method::GET, &format!("/flows/{FLOW}"), None).await;
+    assert_eq!(former.unwrap_err()["code"], "flow.unknown");
 
     scenario.deploy(&scenario.document(3, 2_500), &spread_over_hosts()).await;
     scenario.settle().await;

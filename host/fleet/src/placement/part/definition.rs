@@ -3,8 +3,10 @@
 use std::{collections::BTreeSet, path::PathBuf};
 
 use kailash_core::{
-    Error, Map, Result, RunId, Services, SyncBox, Text, Value, Workflow, folders::readable_paths,
-    format::document_of, workflow::Params,
+    Error, Map, Result, RunId, Services, SyncBox, Text, Value, Workflow,
+    folders::{readable_paths, rename_durably},
+    format::document_of,
+    workflow::Params,
 };
 use kailash_edge::orchestration::FlowSpec;
 use kailash_host_base::caller_params::{self, InputRights};
@@ -91,9 +93,23 @@ impl FlowBuilder {
         self.letters.join(deployment.to_string())
     }
 
-    /// Gives `flow` the dead letters that the parts of its `deployment` have inherited on this host. Blocks.
-    pub(in super::super) fn take_inherited_letters(&self, flow: &str, deployment: RunId) -> Result<()> {
-        let letters = DeadLetters::in_folder(&self.letters_folder(flow));
+    /// Gives `flow` the dead letters that it had on this host under a `former_name`, and those that the parts of its
+    /// `deployment` have inherited here. Blocks.
+    pub(in super::super) fn take_inherited_letters(
+        &self,
+        flow: &str,
+        former_name: Option<&str>,
+        deployment: RunId,
+    ) -> Result<()> {
+        let own_folder = self.letters_folder(flow);
+        if let Some(former_folder) = former_name.map(|name| self.letters_folder(name))
+            && former_folder.exists()
+            && !own_folder.exists()
+        {
+            rename_durably(&former_folder, &own_folder)?;
+        }
+
+        let letters = DeadLetters::in_folder(&own_folder);
         let folder = self.inherited_letters_folder(deployment);
         for of_part in readable_paths(&folder) {
             letters.take_inherited(&of_part)?;
@@ -123,6 +139,12 @@ impl FlowBuilder {
 
         let compared = self.runtime.compare_versions(nodes, (&current.0, &current.1), (&next.0, &next.1));
         compared.map_err(|issues| invalid_flow(&issues.into()))
+    }
+
+    /// Returns the plan of a `flow` that continues none.
+    pub(in super::super) fn first_start(&self, flow: &FlowSpec) -> Result<FlowChange> {
+        let (workflow, params) = self.build(&flow.document, flow.parameters.clone())?;
+        Ok(self.plan(&workflow, &params, &[])?.first_start())
     }
 
     /// Builds a stored document and its parameters on this host.

@@ -92,7 +92,10 @@ pub(super) fn admit(draft: &mut PlanDraft<'_>) -> BTreeMap<PartId, Explanation> 
 fn pending_parts(draft: &PlanDraft<'_>) -> Vec<PendingPart> {
     let mut queue = Vec::new();
     for (name, present) in &draft.view.flows {
-        let flow = draft.view.successions.get(name).map_or(present, |succession| &succession.heir);
+        let (name, flow) = match draft.view.successions.get(name) {
+            Some(succession) => (succession.new_name.as_ref().unwrap_or(name), &succession.heir),
+            None => (name, present),
+        };
         for (part, spec) in &flow.value.parts {
             let id = PartId { flow: name.clone(), deployment: flow.value.id, part: part.clone() };
             let may_preempt = spec.rules.policy == Some(AllocationPolicy::Priority);
@@ -170,8 +173,9 @@ fn assign_owner(draft: &mut PlanDraft<'_>, id: &PartId, request: &PlacementReque
 
 /// Returns the assignment of the present part that `id` continues, if `id` is a part of an heir.
 fn origin_of<'v>(view: &'v ClusterView, id: &PartId) -> Option<&'v Assignment> {
-    let part = view.successions.get(&id.flow)?.origins.get(&id.part)?.clone();
-    let origin = PartId { flow: id.flow.clone(), deployment: view.flows.get(&id.flow)?.value.id, part };
+    let (name, succession) = view.succession_of(id)?;
+    let part = succession.origins.get(&id.part)?.clone();
+    let origin = PartId { flow: name.clone(), deployment: view.flows.get(name)?.value.id, part };
     Some(&view.parts.get(&origin)?.value)
 }
 

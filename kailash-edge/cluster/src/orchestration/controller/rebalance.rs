@@ -92,7 +92,7 @@ impl Rebalancer {
             let history = self.histories.entry(id.clone()).or_default();
             history.left.retain(|_, at| now.saturating_since(*at) < RETURN_DELAY);
             let earlier = std::mem::take(&mut history.better_since);
-            let is_busy = draft.is_moving(id) || view.successions.contains_key(&id.flow);
+            let is_busy = draft.is_moving(id) || view.heir_of(id).is_some() || view.is_waiting_heir(id);
             let can_move = assignment.epoch > 0 && view.leases.contains_key(&assignment.owner) && !is_busy;
             let Some(request) = can_move.then(|| draft.request(id)).flatten() else {
                 continue;

@@ -1,14 +1,11 @@
 //! Completes each succession whose new parts are ready, and withdraws one that takes too long.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use kailash_core::{RunId, Text, exec::Monotonic};
 
 use super::draft::PlanDraft;
-use crate::orchestration::{CopyState, FlowSpec, PartId, ViewChange};
-
-/// How long a succession may take. The sources of the flow are off meanwhile.
-const MAX_DURATION: Duration = Duration::from_secs(120);
+use crate::orchestration::{CopyState, FlowSpec, PartId, Succession, ViewChange};
 
 /// When this controller first saw each heir.
 #[derive(Clone, Debug, Default)]
@@ -20,23 +17,52 @@ impl SuccessionTimer {
         let earlier = std::mem::take(&mut self.0);
         let mut changes = Vec::new();
         for (name, succession) in &draft.view.successions {
-            let Some(present) = draft.view.flows.get(name) else { continue };
-            let heir = &succession.heir.value;
-            let since = earlier.get(&heir.id).copied().unwrap_or(now);
-            self.0.insert(heir.id, since);
+            let heir = succession.heir.value.id;
+            let since = earlier.get(&heir).copied().unwrap_or(now);
+            self.0.insert(heir, since);
 
-            let remaining = if has_inherited(draft, name, heir) {
-                heir
-            } else if now.saturating_since(since) >= MAX_DURATION {
-                &present.value
-            } else {
-                continue;
-            };
-            let value = Some(FlowSpec::clone(remaining));
-            changes.push(ViewChange::Flow { name: name.clone(), expected: Some(present.revision), value });
+            let is_overdue = now.saturating_since(since) >= Succession::MAX_DURATION;
+            changes.extend(next_write(draft, name, succession, is_overdue));
         }
         changes
     }
+}
+
+/// Returns the write that brings the `succession` of the flow `name` closer to its end, if one is due.
+fn next_write(
+    draft: &PlanDraft<'_>,
+    name: &Text,
+    succession: &Succession,
+    is_overdue: bool,
+) -> Option<ViewChange> {
+    let present = draft.view.flows.get(name)?;
+    let heir = &*succession.heir.value;
+    let replace_with = |flow: Option<&FlowSpec>| ViewChange::Flow {
+        name: name.clone(),
+        expected: Some(present.revision),
+        value: flow.cloned(),
+    };
+    let withdraw = || replace_with(Some(&present.value));
+
+    if !succession.is_decided && !has_inherited(draft, succession.new_name.as_ref().unwrap_or(name), heir) {
+        return is_overdue.then(withdraw);
+    }
+    let Some(new_name) = &succession.new_name else { return Some(replace_with(Some(heir))) };
+
+    Some(match draft.view.flows.get(new_name) {
+        Some(renamed) if renamed.value.id == heir.id => replace_with(None),
+        // Another flow has got that name meanwhile.
+        Some(_) => withdraw(),
+        None if succession.is_decided => {
+            ViewChange::Flow { name: new_name.clone(), expected: None, value: Some(heir.clone()) }
+        }
+        None => ViewChange::Succession {
+            name: name.clone(),
+            expected: present.revision,
+            present: FlowSpec::clone(&present.value),
+            value: Succession { is_decided: true, ..succession.clone() },
+        },
+    })
 }
 
 /// Returns whether every part of `heir` has its state, also on its standbys. The former copies are deleted afterwards.

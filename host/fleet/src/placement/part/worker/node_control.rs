@@ -30,6 +30,9 @@ const PRODUCER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long nodes must run without failing before their version counts as running, and a rollout continues.
 const HEALTHY_AFTER: Duration = Duration::from_millis(300);
 
+/// The interval at which a part then checks whether its nodes are ready, such as a source that logs in.
+const START_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 impl PartWorker {
     /// Brings the nodes into the state that the situation asks for. Returns the assignment to write, if any. It may end
     /// the epoch.
@@ -62,6 +65,11 @@ impl PartWorker {
                 if since.elapsed() < HEALTHY_AFTER {
                     running = None;
                     self.decide_again_at(since + HEALTHY_AFTER);
+                } else if assignment.running != running
+                    && !self.part.control().is_some_and(|flow| flow.has_started())
+                {
+                    running = None;
+                    self.decide_again_at(Instant::now() + START_POLL_INTERVAL);
                 }
             }
             NodesState::Ended if !is_outdated || is_held => running = lead.version,

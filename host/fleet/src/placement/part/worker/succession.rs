@@ -97,11 +97,13 @@ impl PartWorker {
     /// Fills the `copy` of a new part from the present deployment. Returns false while some of its parts are not sealed.
     pub(super) async fn inherit(&mut self, view: &ClusterView, copy: &PartCopy) -> Result<bool> {
         let id = self.part.id.clone();
-        let former_parts = view.present_parts(&id.flow);
-        let (Some(former), Some(definition)) = (view.flows.get(&id.flow).cloned(), self.definition.clone())
+        let Some((former_name, _)) = view.succession_of(&id) else { return Ok(false) };
+        let (Some(former), Some(definition)) =
+            (view.flows.get(former_name).cloned(), self.definition.clone())
         else {
             return Ok(false);
         };
+        let former_parts = view.present_parts(former_name);
         if !former_parts.iter().all(|part| view.is_sealed(part)) {
             return Ok(false);
         }
@@ -129,8 +131,11 @@ impl PartWorker {
             let former = FormerDeployment { workflow, params, is_heir, unstarted, owners: Arc::new(owners) };
             definition.part.inherit(&copy, &former, &staged_letters)
         });
-        let outcome = change.await?.outcome();
+        let sentences = change.await?.outcome();
 
+        // Dead letters stay on the host that has made them.
+        let host = &self.cluster.host;
+        let outcome: Vec<_> = sentences.iter().map(|sentence| format!("on {host}, {sentence}")).collect();
         for sentence in &outcome {
             self.part.log(sentence.clone());
         }
