@@ -42,6 +42,12 @@ pub(super) struct SetDocument {
     pub(super) document: Value,
 }
 
+impl SetDocument {
+    pub(super) fn former_name(&self) -> Option<&str> {
+        self.document.get("former_name")?.as_str()
+    }
+}
+
 /// A placed flow as the cluster has it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct PlacedDefinition {

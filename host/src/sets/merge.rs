@@ -14,6 +14,14 @@ use super::{
 };
 
 impl SetContent {
+    /// Returns the flow whose renaming the new member `name` of `request` undoes. Its document does not know that name.
+    pub(super) fn renamed_from(&self, name: &str, request: &SetRequest) -> Option<&str> {
+        let mut absent = self.documents.iter().filter(|(later, _)| !request.documents.contains_key(*later));
+        let (later, _) = absent
+            .find(|(_, member)| member.kind != MemberKind::Workflow && member.former_name() == Some(name))?;
+        Some(later)
+    }
+
     /// Returns the members that the set has after `request`.
     pub(super) fn merged(&self, request: &SetRequest) -> Result<Self, Issues> {
         let mut next = if request.prunes { Self::default() } else { self.clone() };
@@ -22,7 +30,8 @@ impl SetContent {
             if document.name.is_empty() {
                 document.name = name.clone();
             }
-            let former = document.former_name().filter(|_| !self.documents.contains_key(name));
+            let former = document.former_name().or_else(|| self.renamed_from(name, request));
+            let former = former.filter(|_| !self.documents.contains_key(name));
             if let Some(former) = former.filter(|former| request.documents.contains_key(*former)) {
                 let error =
                     Error::invalid("set.invalid", format!("the folder still has a document `{former}`"));
@@ -32,7 +41,7 @@ impl SetContent {
             // A renamed flow takes the place of its former self, also without pruning.
             let earlier = self.documents.get(former.unwrap_or(name));
             let kind = earlier.map_or(MemberKind::Workflow, |member| member.kind);
-            if let Some(former) = former.filter(|_| kind == MemberKind::Flow) {
+            if let Some(former) = former.filter(|_| kind != MemberKind::Workflow) {
                 next.documents.remove(former);
             }
             next.documents

@@ -13,6 +13,7 @@ use kailash_host_fleet::{
     schedules::ScheduleDefinition,
 };
 use kailash_host_runs::workflows::{check_name, without_mark};
+use kailash_runtime::FlowChange;
 
 use super::{
     ChangeAction, SetChange, SetRequest, Sets, conflict,
@@ -181,8 +182,9 @@ impl Planner<'_> {
             .ok()
             .map(|newest| write(&without_mark(newest.workflow.document()), Dialect::Own))
             .transpose()?;
+        let mut plan = FlowChange::default();
         if member.kind == MemberKind::PlacedFlow {
-            sets.shared.check_placeable(&workflow).await?;
+            plan = sets.shared.check_placeable(&workflow).await?;
             if let Some(adopted) = sets.shared.placed_definition(name).filter(|_| own.is_none()) {
                 check_no_parameters(name, &adopted.parameters)?;
                 outside = Some(adopted.document.clone());
@@ -199,10 +201,10 @@ impl Planner<'_> {
         if change.action != ChangeAction::Unchanged {
             if member.kind == MemberKind::Flow {
                 check_no_parameters(name, &sets.flows.parameters(former.as_ref().unwrap_or(name)).await?)?;
-                let plan = sets.flows.check_rollout(&workflow, Map::new()).await?;
-                change.details.extend(
-                    plan.nodes.iter().filter(|_| plan.is_notable()).map(|node| format!("node {node}")),
-                );
+                plan = sets.flows.check_rollout(&workflow, Map::new()).await?;
+            }
+            if plan.is_notable() {
+                change.details.extend(plan.nodes.iter().map(|node| format!("node {node}")));
             }
             self.next.step.changed.insert(name.clone());
         }
@@ -224,18 +226,17 @@ impl Planner<'_> {
     /// Returns the former name of a flow that continues under `name`, and checks that the set may have that flow.
     fn former_name(&self, name: &Text, workflow: &Workflow, kind: MemberKind) -> Result<Option<Text>> {
         let is_new = !self.current.documents.contains_key(name) && !self.sets.has_flow(name);
-        let Some(former) =
-            workflow.document().former_name().filter(|former| is_new && self.sets.has_flow(former))
-        else {
-            return Ok(None);
-        };
-        if kind == MemberKind::PlacedFlow {
-            let error = conflict("flow.changed", format!("the placed flow `{former}` cannot be renamed"));
-            return Err(error.with_hint("keep its name, or remove `former_name` to start without its state"));
-        }
+        let Some(former) = self.continued_flow(name, workflow).filter(|_| is_new) else { return Ok(None) };
 
         self.check_free(former, kind)?;
         Ok(Some(former.into()))
+    }
+
+    /// Returns the existing flow that `workflow` names as its former self, or whose renaming it undoes.
+    fn continued_flow<'w>(&'w self, name: &str, workflow: &'w Workflow) -> Option<&'w str> {
+        let former =
+            workflow.document().former_name().or_else(|| self.current.renamed_from(name, self.request));
+        former.filter(|former| self.sets.has_flow(former))
     }
 
     /// Returns a source without a limit, if `workflow` has one and nothing schedules or calls it.
@@ -262,12 +263,11 @@ impl Planner<'_> {
     fn kind_of(&self, name: &Text, workflow: &Workflow) -> Result<MemberKind> {
         let before = self.current.documents.get(name).map(|member| member.kind);
         let is_new = before.is_none() && self.sets.workflows.newest(name).is_err();
-        let continues_flow =
-            || workflow.document().former_name().is_some_and(|former| self.sets.has_flow(former));
         let is_flow = self.request.flows.contains(name)
             || before.map_or_else(|| self.sets.has_flow(name), |kind| kind != MemberKind::Workflow)
             || self.sets.runs.check_not_flow(workflow, &Params::default()).is_err()
-            || is_new && (continues_flow() || self.unused_endless_source(name, workflow).is_some());
+            || before.is_none() && self.continued_flow(name, workflow).is_some()
+            || is_new && self.unused_endless_source(name, workflow).is_some();
         let kind = match (is_flow, workflow.document().place.is_some()) {
             (false, _) => MemberKind::Workflow,
             (true, false) => MemberKind::Flow,

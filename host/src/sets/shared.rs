@@ -10,6 +10,7 @@ use kailash_host_fleet::{
     schedules::{ScheduleRecord, Schedules},
 };
 use kailash_host_runs::{flows::FlowStatus, workflows::Workflows};
+use kailash_runtime::FlowChange;
 
 use super::{
     conflict,
@@ -112,7 +113,7 @@ impl SharedMembers {
             .map(|(document, parameters)| PlacedDefinition { document, parameters })
     }
 
-    pub(super) async fn check_placeable(&self, workflow: &Workflow) -> Result<()> {
+    pub(super) async fn check_placeable(&self, workflow: &Workflow) -> Result<FlowChange> {
         self.placement.check_deployable(workflow, Map::new()).await
     }
 

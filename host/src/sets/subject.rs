@@ -88,9 +88,20 @@ impl SetSubject {
         Ok(())
     }
 
+    /// Returns the flows of this host that a flow of `content` continues under another name.
+    fn renamed_flows(&self, content: &SetContent) -> Vec<Text> {
+        let mut renamed = Vec::new();
+        for (name, member) in content.documents.iter().filter(|(_, member)| member.kind == MemberKind::Flow) {
+            renamed.extend(
+                self.flows.continued_name(name, member.former_name()).filter(|former| former != name),
+            );
+        }
+        renamed
+    }
+
     /// Releases the documents of `set` that `content` lacks, and its flows that are none there. A flow with durable links
-    /// only stops, and a pruned one first processes the items in them.
-    async fn release_others(&self, set: &str, content: &SetContent) -> Result<()> {
+    /// only stops, and a pruned one first processes the items in them. The flows that are about to be `renamed` run on.
+    async fn release_others(&self, set: &str, content: &SetContent, renamed: &[Text]) -> Result<()> {
         for (name, kind) in self.subjects.plain.workflows.members_of(set) {
             let is_flow = kind == DocumentKind::Flow.as_str();
             let stays = content
@@ -101,6 +112,10 @@ impl SetSubject {
                 continue;
             }
 
+            if is_flow && renamed.contains(&name) {
+                self.flows.offer_for_renaming(&name).await.map_err(|error| within(&name, error))?;
+                continue;
+            }
             if is_flow && content.step.pruned.contains_key(&name) {
                 self.flows.drain(&name).await.map_err(|error| within(&name, error))?;
             }
@@ -136,8 +151,9 @@ impl RolloutSubject for SetSubject {
         let mut members: Vec<_> = content.documents.iter().collect();
         // A flow may start runs of the workflows.
         members.sort_by_key(|(_, member)| member.kind == MemberKind::Flow);
-        // First, because a renamed flow needs the port or the files of its former self.
-        self.release_others(set, &content).await?;
+        // First, because a new flow may need the port or the files of one that leaves.
+        let renamed = self.renamed_flows(&content);
+        self.release_others(set, &content, &renamed).await?;
         // Functions come before the documents that call them, and leave after them.
         for (name, version) in &content.functions {
             self.functions.serve(name, Some(version)).await.map_err(|error| within(name, error))?;
@@ -149,6 +165,9 @@ impl RolloutSubject for SetSubject {
                 None => self.subjects.plain.serve(name, &version).await.map(drop),
             };
             served.map_err(|error| within(name, error))?;
+        }
+        if !renamed.is_empty() {
+            self.release_others(set, &content, &[]).await?;
         }
         self.release_other_functions(set, &content).await?;
         self.judge(set, &content);

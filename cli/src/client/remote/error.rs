@@ -58,9 +58,14 @@ impl ClientError {
 
     /// Creates the error for a host that cannot be reached at `url`.
     pub(crate) fn unreachable(url: &str, error: &reqwest::Error) -> Self {
-        let error = error.root_cause_text();
-        let issue = Issue::error("host.unreachable", format!("cannot reach a host at {url}: {error}"));
-        let hint = "check that `kailash serve` is running there, or select another host with `--url`";
+        let cause = error.root_cause_text();
+        let issue = Issue::error("host.unreachable", format!("cannot reach a host at {url}: {cause}"));
+
+        let mut hint =
+            "check that `kailash serve` is running there, or select another host with `--url`".to_owned();
+        if !error.is_connect() {
+            hint.push_str(". The request may have arrived, and taken effect");
+        }
         Self::new(issue.hint(hint), true)
     }
 

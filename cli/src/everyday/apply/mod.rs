@@ -13,11 +13,15 @@ use std::{
 
 use anyhow::Result;
 use kailash_host::sets::{ChangeAction, SetChange};
-use kailash_host_api::rollouts::sets::{ApplyRequest, ApplyResponse};
+use kailash_host_api::{
+    flows::FlowResponse,
+    rollouts::sets::{ApplyRequest, ApplyResponse},
+};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use self::folder::SetFolder;
+use super::flow::plan::print_outcome;
 use crate::{
     client::remote::{HostClient, HostOptions, encode_segment},
     clusters::rollout::{OptionFlags, wait_for_version},
@@ -52,7 +56,7 @@ pub(crate) struct Args {
     /// Show the difference, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Delete what was applied before and is no longer in the folder; a flow with waiting items is refused
+    /// Delete what was applied before and is no longer in the folder; a flow that holds items only stops
     #[arg(long)]
     prune: bool,
     /// File with the secret key that signs code and files, from `kailash artifact keygen`
@@ -110,6 +114,7 @@ pub(crate) async fn deliver(set: &SetFolder, client: &HostClient, as_json: bool)
             let [kind, version] =
                 ["kind", "version"].map(|field| rollout[field].as_str().unwrap_or_default());
             let code = wait_for_version(client, kind, name, version).await?;
+            report_waiting_items(client, &response.changes).await?;
             if code == ExitCode::SUCCESS {
                 report_kept_flows(client, &response.changes).await?;
             }
@@ -119,6 +124,21 @@ pub(crate) async fn deliver(set: &SetFolder, client: &HostClient, as_json: bool)
         None => writeln!(err(), "the hosts run this already")?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Says what has become of the items that a changed flow could not process, in its change or in the rollback of that.
+async fn report_waiting_items(client: &HostClient, changes: &[SetChange]) -> Result<()> {
+    let is_changed_flow =
+        |change: &&SetChange| change.action == ChangeAction::Change && change.kind == "flow";
+    for SetChange { name, .. } in changes.iter().filter(is_changed_flow) {
+        // The set may select only other hosts than this one.
+        if let Ok(flow) =
+            client.get_json::<FlowResponse>(&format!("flows/{}", encode_segment(name)), &[]).await
+        {
+            print_outcome(&flow.outcome)?;
+        }
+    }
+    Ok(())
 }
 
 /// Names the pruned flows that the host has not deleted.

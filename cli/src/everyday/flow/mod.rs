@@ -8,7 +8,7 @@
 mod host;
 mod launch;
 mod live;
-mod plan;
+pub(super) mod plan;
 mod record;
 mod renaming;
 mod replay;

@@ -23,7 +23,7 @@ pub(super) fn print_if_notable(plan: &FlowPlan) -> io::Result<()> {
 }
 
 /// Prints what has become of the items that could not be processed during the change.
-pub(super) fn print_outcome(sentences: &[String]) -> io::Result<()> {
+pub(in crate::everyday) fn print_outcome(sentences: &[String]) -> io::Result<()> {
     for sentence in sentences {
         writeln!(err(), "{}: {}", TermPainter::stderr().yellow("note"), sanitize(sentence))?;
     }

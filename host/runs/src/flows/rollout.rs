@@ -173,6 +173,21 @@ impl Flows {
         .await
     }
 
+    /// Lets a flow of another name take over the flow `name` of a rollout, which runs on until then.
+    #[doc(hidden)]
+    pub async fn offer_for_renaming(&self, name: &str) -> Result<()> {
+        self.change(name, move |this, name| async move {
+            let Some(mut current) = this.current_deployment(&name).await? else { return Ok(()) };
+            let Some(origin) = &mut current.rollout else { return Ok(()) };
+            origin.is_unassigned = true;
+
+            this.save_deployment(&name, &current).await?;
+            this.find(&name)?.set_deployment(current);
+            Ok(())
+        })
+        .await
+    }
+
     /// Returns the counts of flow `name`.
     #[doc(hidden)]
     pub fn counts(&self, name: &str) -> FlowCounts {

@@ -28,19 +28,29 @@ pub(super) struct FormerFlow {
 }
 
 impl Flows {
-    /// Returns the flow that `version` continues: that of its name, or else of its former name.
-    pub(super) async fn former_flow(&self, version: &Version) -> Result<Option<FormerFlow>> {
-        let name = version.workflow.name();
-        let found = {
-            let flows = self.0.flows.locked();
-            let stated = || flows.get_key_value(version.workflow.document().former_name()?);
-            // The version that undoes a renaming does not know the later name.
-            let renamed_back = || flows.iter().find(|(_, flow)| flow.may_return_to(name));
-            let found = flows.get_key_value(name).or_else(stated).or_else(renamed_back);
-            found.map(|(name, flow)| (name.clone(), Arc::clone(flow)))
-        };
+    /// Returns the flow that a document continues: that of its `name`, or else of its `former_name`.
+    fn continued(&self, name: &Text, former_name: Option<&str>) -> Option<(Text, Arc<SupervisedFlow>)> {
+        let flows = self.0.flows.locked();
+        let stated = || flows.get_key_value(former_name?);
+        // The version that undoes a renaming does not know the later name.
+        let renamed_back = || flows.iter().find(|(_, flow)| flow.may_return_to(name));
+        let found = flows.get_key_value(name).or_else(stated).or_else(renamed_back);
+        found.map(|(name, flow)| (name.clone(), Arc::clone(flow)))
+    }
 
-        let Some((name, flow)) = found else { return Ok(None) };
+    /// Returns the name of the flow that a document with these names would continue.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn continued_name(&self, name: &Text, former_name: Option<&str>) -> Option<Text> {
+        self.continued(name, former_name).map(|(name, _)| name)
+    }
+
+    /// Returns the flow that `version` continues.
+    pub(super) async fn former_flow(&self, version: &Version) -> Result<Option<FormerFlow>> {
+        let workflow = &version.workflow;
+        let Some((name, flow)) = self.continued(workflow.name(), workflow.document().former_name()) else {
+            return Ok(None);
+        };
         let deployment = self.load_deployment(&name).await?;
         Ok(Some(FormerFlow { name, flow, deployment }))
     }

@@ -27,6 +27,9 @@ nodes:
 
 const FILTER: &str = "  all: {type: Filter, from: doors, config: {condition: payload >= 0}}\n";
 
+const UNFIT_WRITER: &str =
+    "  bad: {type: JSONLinesWriter, from: doors, config: {file_path: flow.yaml/log.jsonl, append: true}}\n";
+
 fn wait_for_connection(host: &HostProcess, connected: bool) {
     let is_shown =
         || (host.json("flow status doors")["nodes"][0]["connection"]["connected"] == connected).then_some(());
@@ -38,6 +41,7 @@ fn unchanged_source_misses_nothing_and_then_shows_a_frozen_broker() {
     let (broker, address) = mosquitto();
     let plain = SUBSCRIBING.replace("ADDRESS", &address);
     let filtered = plain.replace("from: doors", "from: all") + FILTER;
+    let unfit = format!("{filtered}{UNFIT_WRITER}");
     let folder = Folder::with("flow.yaml", &plain);
     let host = HostProcess::serve(&folder, &folder.command(&SERVE));
     host.ok("flow deploy flow.yaml");
@@ -59,9 +63,9 @@ fn unchanged_source_misses_nothing_and_then_shows_a_frozen_broker() {
             }
             sent
         });
-        for document in [&filtered, &plain] {
+        for (document, exit_code) in [(&filtered, 0), (&unfit, 2), (&plain, 0)] {
             folder.write("flow.yaml", document);
-            host.ok("flow deploy flow.yaml");
+            host.expect(exit_code, "flow deploy flow.yaml");
         }
         is_changing.store(false, Relaxed);
         sender.join().unwrap()
@@ -77,4 +81,43 @@ fn unchanged_source_misses_nothing_and_then_shows_a_frozen_broker() {
     wait_for_connection(&host, false);
     broker.signal("-CONT");
     wait_for_connection(&host, true);
+}
+
+#[test]
+fn source_that_cannot_log_in_fails_its_deployment() {
+    let (_broker, address) = mosquitto();
+    let plain = SUBSCRIBING.replace("ADDRESS", &address);
+    let folder = Folder::with("flow.yaml", &plain);
+    let host = HostProcess::serve(&folder, &folder.command(&SERVE));
+    host.ok("flow deploy flow.yaml");
+
+    folder.write("flow.yaml", plain.replace("format: json", "username: a, password: env:KAILASH_UNSET"));
+    let refusal = host.expect(2, "flow deploy flow.yaml").err;
+
+    assert!(refusal.contains("KAILASH_UNSET"), "{refusal}");
+    assert_eq!(host.json("flow status doors")["version"], 1);
+    wait_for_connection(&host, true);
+}
+
+#[test]
+fn apply_renames_a_flow_and_undoes_that_over_one_connection() {
+    let (broker, address) = mosquitto();
+    let plain = SUBSCRIBING.replace("ADDRESS", &address);
+    let folder = Folder::with("plant/flow.yaml", &plain);
+    let host = HostProcess::serve(&folder, &folder.command(&SERVE));
+    host.ok("apply plant");
+
+    for (name, document) in
+        [("gates", plain.replace("name: doors", "name: gates\nformer_name: doors")), ("doors", plain)]
+    {
+        folder.write("plant/flow.yaml", document);
+        host.ok("apply plant");
+
+        assert_eq!(
+            host.json("flow list").as_array().unwrap().iter().map(|flow| &flow["name"]).collect::<Vec<_>>(),
+            [name]
+        );
+        assert_eq!(host.json(&format!("flow status {name}"))["status"], "running");
+    }
+    assert_eq!(broker.log().matches("New client connected").count(), 1);
 }
