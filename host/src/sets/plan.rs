@@ -185,10 +185,11 @@ impl Planner<'_> {
         let mut plan = FlowChange::default();
         if member.kind == MemberKind::PlacedFlow {
             plan = sets.shared.check_placeable(&workflow).await?;
-            if let Some(adopted) = sets.shared.placed_definition(name).filter(|_| own.is_none()) {
-                check_no_parameters(name, &adopted.parameters)?;
+            let deployed_as = former.as_ref().unwrap_or(name);
+            if let Some(adopted) = sets.shared.placed_definition(deployed_as).filter(|_| own.is_none()) {
+                check_no_parameters(deployed_as, &adopted.parameters)?;
                 outside = Some(adopted.document.clone());
-                self.next.step.adopted_flows.insert(name.clone(), adopted);
+                self.next.step.adopted_flows.insert(deployed_as.clone(), adopted);
             }
         }
 

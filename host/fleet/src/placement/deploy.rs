@@ -15,7 +15,7 @@ use kailash_core::{
 };
 use kailash_edge::{
     desired::Revised,
-    orchestration::{ClusterView, FlowSpec, PartSpec, Succession, ViewChange, place_flow},
+    orchestration::{ClusterView, FlowSpec, PartSpec, Succession, place_flow},
     placement::Explanation,
 };
 use kailash_host_runs::flows::FlowStatus;
@@ -29,7 +29,7 @@ use super::{
     part::FlowBuilder,
     protocol::StreamRequest,
     status::{placed_flow, reports_of},
-    succession::{check_can_begin, check_not_leaving, continued_flow, origins_of, wait_for_heir},
+    succession::{check_can_begin, check_not_renaming, continued_flow, origins_of, wait_for_heir},
 };
 
 /// The maximum number of parts of all placed flows. Each has a thread and files on its owner and its standbys.
@@ -79,16 +79,11 @@ impl Placement {
                 return Ok((None, change(view, name, updated(&present.value, spec.clone()))?));
             }
 
-            check_not_leaving(view, present_name)?;
+            check_not_renaming(view, present_name)?;
             let mut succession =
                 Succession::new(&present.value, spec.clone(), origins_of(&present.value, workflow));
             succession.new_name = Some(name.clone()).filter(|name| name != present_name);
-            let change = ViewChange::Succession {
-                name: present_name.clone(),
-                expected: present.revision,
-                present: FlowSpec::clone(&present.value),
-                value: succession,
-            };
+            let change = view.write_flow(present_name, FlowSpec::clone(&present.value), Some(succession));
             Ok((Some(present_name.clone()), Some(change)))
         };
         let (succeeded, _) = cluster.update(decide).await?;

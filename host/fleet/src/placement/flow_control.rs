@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     PartState, PartStatus, PlacedFlow, Placement, client::ClusterClient, deploy::find_flow,
-    status::placed_flow, succession::check_not_leaving,
+    status::placed_flow, succession::check_not_renaming,
 };
 
 /// How long a stop or a restart waits for the parts to follow. It takes effect either way.
@@ -71,7 +71,7 @@ impl Placement {
     async fn stop_and_delete(&self, name: &str) -> Result<()> {
         self.stop(name).await?;
         let decide = |view: &ClusterView| {
-            check_not_leaving(view, name)?;
+            check_not_renaming(view, name)?;
             let expected = view.flows.get(name).map(|flow| flow.revision);
             Ok(((), Some(ViewChange::Flow { name: name.into(), expected, value: None })))
         };
@@ -96,12 +96,11 @@ impl Placement {
 
 /// Returns the write that makes `next` the flow `name`, without a succession, unless it is that already.
 pub(super) fn change(view: &ClusterView, name: &str, next: FlowSpec) -> Result<Option<ViewChange>> {
-    check_not_leaving(view, name)?;
+    check_not_renaming(view, name)?;
 
     let current = view.flows.get(name);
-    let expected = current.map(|current| current.revision);
     let is_new = current.is_none_or(|current| *current.value != next) || view.successions.contains_key(name);
-    Ok(is_new.then(|| ViewChange::Flow { name: name.into(), expected, value: Some(next) }))
+    Ok(is_new.then(|| view.write_flow(&name.into(), next, None)))
 }
 
 /// Waits until each part of a flow that starts or runs has written that to its assignment.

@@ -3,10 +3,10 @@
 use std::{collections::BTreeSet, convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use kailash_core::{Error, Result, RunId, Text, Value, folders::readable_paths};
+use kailash_core::{Error, Result, RunId, Value, folders::readable_paths};
 use kailash_edge::{
     desired::{DesiredState, Reconciler, reconcile},
-    orchestration::{ClusterView, FlowSpec},
+    orchestration::ClusterView,
 };
 use kailash_runtime::task;
 use tokio::task::JoinSet;
@@ -14,7 +14,6 @@ use tokio::task::JoinSet;
 use super::{
     members::MemberWatcher,
     part::{FlowBuilder, LocalParts, copy_folder, remove_copy, run_part},
-    succession::stated_former_name,
 };
 
 /// The interval at which the view is rebuilt while flows run. A change of the membership causes no event.
@@ -51,7 +50,7 @@ impl Reconciler for PartReconciler {
         }
         let known = cluster.view();
         if (previous.is_none() || deployments(&known) != deployments(&view)) && !view.has_unreadable_flows {
-            tidy_letters(Arc::clone(&self.parts.builder), &known, &view).await;
+            tidy_letters(&self.parts, &view).await;
         }
         for (name, flow) in &view.flows {
             if previous.is_none()
@@ -88,28 +87,13 @@ fn deployments(view: &ClusterView) -> Vec<(RunId, Option<RunId>)> {
 }
 
 /// Gives each flow the dead letters that it has inherited, and deletes those of removed flows and withdrawn heirs.
-async fn tidy_letters(builder: Arc<FlowBuilder>, known: &ClusterView, view: &ClusterView) {
-    let mut needed = BTreeSet::new();
-    let mut waiting_heirs = Vec::new();
-    for succession in view.successions.values() {
-        waiting_heirs.push(succession.heir.value.id);
-        needed.insert(builder.inherited_letters_folder(succession.heir.value.id));
-    }
-
-    for (name, flow) in &view.flows {
-        let deployment = flow.value.id;
-        needed.extend([builder.letters_folder(name), builder.inherited_letters_folder(deployment)]);
-        if !flow.value.is_heir() || waiting_heirs.contains(&deployment) {
-            continue;
-        }
-
-        let former_name =
-            former_name_of(known, &flow.value).filter(|former| !view.flows.contains_key(former));
-        needed.extend(former_name.iter().map(|former| builder.letters_folder(former)));
-        let builder = Arc::clone(&builder);
+async fn tidy_letters(parts: &LocalParts, view: &Arc<ClusterView>) {
+    for (name, _) in view.flows.iter().filter(|(_, flow)| flow.value.is_heir()) {
+        let builder = Arc::clone(&parts.builder);
+        let host = parts.cluster.host.clone();
+        let view = Arc::clone(view);
         let flow = name.clone();
-        let take = move || builder.take_inherited_letters(&flow, former_name.as_deref(), deployment);
-        if let Err(error) = task::blocking(take).await {
+        if let Err(error) = task::blocking(move || builder.collect_letters(&view, &flow, &host)).await {
             tracing::warn!(
                 target: "kailash::host::placement::reconciler",
                 flow = %name,
@@ -118,15 +102,7 @@ async fn tidy_letters(builder: Arc<FlowBuilder>, known: &ClusterView, view: &Clu
             );
         }
     }
-    remove_copies_except(builder.letters.clone(), needed).await;
-}
-
-/// Returns the name of the flow that `heir` has replaced. A host that has missed the succession has only the document.
-fn former_name_of(known: &ClusterView, heir: &FlowSpec) -> Option<Text> {
-    match known.successions.iter().find(|(_, succession)| succession.heir.value.id == heir.id) {
-        Some((name, _)) => Some(name.clone()),
-        None => stated_former_name(heir).map(Text::from),
-    }
+    remove_copies_except(parts.builder.letters.clone(), parts.builder.letter_folders(view)).await;
 }
 
 async fn copy_artifacts(builder: Arc<FlowBuilder>, document: Value) {

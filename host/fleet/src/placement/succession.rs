@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
-use kailash_core::{Error, ErrorKind, Result, RunId, Text, Workflow};
+use kailash_core::{Error, ErrorKind, Result, RunId, Text, Value, Workflow};
 use kailash_edge::{
     desired::Revised,
-    orchestration::{ClusterView, FlowSpec, Succession, ViewChange},
+    orchestration::{ClusterView, FlowSpec, Succession},
 };
 use kailash_runtime::FlowRuntime;
 use tokio::time::{Instant, timeout};
@@ -34,28 +34,22 @@ pub(super) fn continued_flow<'v>(
     let name = workflow.name();
     let stated = || view.flows.get_key_value(workflow.document().former_name()?);
     // The version that undoes a renaming does not know the later name.
-    let renamed_back = || {
-        view.flows
-            .iter()
-            .find(|(_, flow)| flow.value.is_heir() && stated_former_name(&flow.value) == Some(name))
-    };
+    let states_name =
+        |flow: &FlowSpec| flow.document.get("former_name").and_then(Value::as_str) == Some(name);
+    let renamed_back = || view.flows.iter().find(|(_, flow)| states_name(&flow.value));
     view.flows.get_key_value(name).or_else(stated).or_else(renamed_back)
 }
 
-/// Returns the `former_name` of the document of `flow`.
-pub(super) fn stated_former_name(flow: &FlowSpec) -> Option<&str> {
-    flow.document.get("former_name")?.as_str()
-}
-
-/// Refuses to write the record of the flow `name` while the controller replaces it with that of a new name.
-pub(super) fn check_not_leaving(view: &ClusterView, name: &str) -> Result<()> {
-    match view.successions.get(name) {
-        Some(Succession { is_decided: true, new_name: Some(new_name), .. }) => {
-            let message = format!("the flow `{name}` is being renamed to `{new_name}`");
-            Err(Error::new(ErrorKind::Unavailable, "flow.away", message))
+/// Refuses to write the record of the flow `name` while the controller moves a flow from or to that name.
+pub(super) fn check_not_renaming(view: &ClusterView, name: &str) -> Result<()> {
+    for (former_name, succession) in view.successions.iter().filter(|(_, succession)| succession.is_decided) {
+        let new_name = succession.new_name.as_ref().unwrap_or(former_name);
+        if former_name == name || new_name == name {
+            let message = format!("the flow `{former_name}` is being renamed to `{new_name}`");
+            return Err(Error::new(ErrorKind::Unavailable, "flow.away", message));
         }
-        _ => Ok(()),
     }
+    Ok(())
 }
 
 /// Refuses a succession of `flow` that could not complete, before any of its parts stops.
@@ -134,13 +128,11 @@ pub(super) async fn wait_for_heir(
 
         if failure.as_ref().is_some_and(|error| error.kind() != ErrorKind::Unavailable) {
             let withdraw = |view: &ClusterView| {
-                if !is_waiting(view) || check_not_leaving(view, name).is_err() {
+                if !is_waiting(view) || check_not_renaming(view, name).is_err() {
                     return Ok(((), None));
                 }
-                let present = find_flow(view, name)?;
-                let value = Some(FlowSpec::clone(&present.value));
-                let change = ViewChange::Flow { name: name.clone(), expected: Some(present.revision), value };
-                Ok(((), Some(change)))
+                let present = FlowSpec::clone(&find_flow(view, name)?.value);
+                Ok(((), Some(view.write_flow(name, present, None))))
             };
             cluster.update(withdraw).await?;
         }

@@ -321,7 +321,7 @@ impl SupervisedFlow {
         let states_name = workflow
             .as_ref()
             .is_some_and(|(workflow, _)| workflow.document().former_name() == Some(name.as_str()));
-        was_renamed && (states_name || deployment.is_unassigned())
+        states_name || was_renamed && deployment.is_unassigned()
     }
 
     /// Puts the log of the flow that this one replaces before its own.

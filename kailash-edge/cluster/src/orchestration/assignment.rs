@@ -36,6 +36,9 @@ pub struct Assignment {
     /// The [heir](super::Succession) for which the part has stopped. Every copy that may take over has all its records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sealed_for: Option<RunId>,
+    /// The host on which the part of an heir has inherited. Another one may have tried that before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited_on: Option<Text>,
 }
 
 /// The state of a standby copy.
@@ -100,6 +103,7 @@ impl Assignment {
             running: None,
             suspended: None,
             sealed_for: None,
+            inherited_on: None,
         }
     }
 

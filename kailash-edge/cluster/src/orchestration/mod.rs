@@ -32,6 +32,6 @@ pub use migration::{
 pub use migration_steps::MigrationStep;
 pub use ownership::{LocalFacts, OwnershipMachine, OwnershipStep, StandbyHealth};
 pub use service::{MigrationCommand, MigrationProgress, Orchestration, Orchestrator};
-pub use succession::Succession;
+pub use succession::{Ancestor, ChangedFlow, Succession};
 pub use view::{ClusterView, FlowSpec, HostView, PartId, PartSpec, ViewChange};
 pub use workload::Workload;

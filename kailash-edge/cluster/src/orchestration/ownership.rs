@@ -39,6 +39,7 @@ pub struct LocalFacts<'a> {
 
 /// What a host does next with a part.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "a step is used at once, and programs match on its assignment")]
 pub enum OwnershipStep {
     /// Nothing, until the facts or the assignment change.
     Wait,

@@ -5,7 +5,7 @@
 //!        │                                                                         │
 //!        └── withdrawn: the present parts run again                                └── the record names the new deployment
 //! ```
-//! Until the last step, no new part runs and no present one is modified. That step and the withdrawal are writes to the same
+//! Until the last step, no new part runs, and no sealed one writes. That step and the withdrawal are writes to the same
 //! record, so exactly one of the two deployments continues, whichever hosts fail meanwhile.
 //!
 //! An heir with another name needs a record of its own. Its last step is therefore three writes: the succession is marked
@@ -16,11 +16,36 @@ use std::{collections::BTreeMap, time::Duration};
 use kailash_core::{Result, RunId, Text, Value, from_value, to_ordered_value};
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterView, FlowSpec, PartId};
+use super::{ClusterView, FlowSpec, PartId, ViewChange};
 use crate::desired::Revised;
 
 /// Ends the topology of a deployment that inherits, because its parts have further ledgers for the items that wait.
 const HEIR_SUFFIX: &str = "+backlogs";
+
+/// How many ancestors the record of a flow lists.
+const MAX_ANCESTORS: usize = 64;
+
+/// A deployment that a flow has replaced. A host that was down meanwhile learns from it whose dead letters it has.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Ancestor {
+    /// The name that the flow had.
+    pub name: Text,
+    /// The id of the deployment.
+    pub deployment: RunId,
+}
+
+/// The record of a flow that has a succession, or has had one.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct ChangedFlow {
+    /// The deployment that counts.
+    pub present: FlowSpec,
+    /// The one that is about to replace it.
+    pub succession: Option<Succession>,
+    /// Those that it has replaced, oldest first.
+    pub ancestors: Vec<Ancestor>,
+}
 
 /// The deployment that is about to replace the present one of a flow.
 #[derive(Clone, Debug, PartialEq)]
@@ -73,6 +98,39 @@ impl FlowSpec {
 }
 
 impl ClusterView {
+    /// Returns the write that makes `present` the flow `name`, with `succession` in place of any earlier one.
+    #[must_use]
+    pub fn write_flow(&self, name: &Text, present: FlowSpec, succession: Option<Succession>) -> ViewChange {
+        self.write_with(
+            name,
+            ChangedFlow { present, succession, ancestors: self.ancestors_of(name).to_vec() },
+        )
+    }
+
+    /// Returns the write that makes the heir of the flow `former_name` the flow `name`.
+    pub(super) fn write_heir(&self, name: &Text, former_name: &Text, heir: FlowSpec) -> ViewChange {
+        let mut ancestors = self.ancestors_of(former_name).to_vec();
+        if let Some(former) = self.flows.get(former_name) {
+            ancestors.push(Ancestor { name: former_name.clone(), deployment: former.value.id });
+        }
+        ancestors.drain(..ancestors.len().saturating_sub(MAX_ANCESTORS));
+        self.write_with(name, ChangedFlow { present: heir, succession: None, ancestors })
+    }
+
+    fn write_with(&self, name: &Text, value: ChangedFlow) -> ViewChange {
+        let expected = self.flows.get(name).map(|flow| flow.revision);
+        if value.succession.is_none() && !value.present.is_heir() {
+            return ViewChange::Flow { name: name.clone(), expected, value: Some(value.present) };
+        }
+        ViewChange::ChangedFlow { name: name.clone(), expected, value: Box::new(value) }
+    }
+
+    /// Returns the deployments that the flow `name` has replaced, oldest first.
+    #[must_use]
+    pub fn ancestors_of(&self, name: &str) -> &[Ancestor] {
+        self.ancestors.get(name).map(Vec::as_slice).unwrap_or_default()
+    }
+
     /// Returns the deployment that is about to replace that of `part`.
     #[must_use]
     pub fn heir_of(&self, part: &PartId) -> Option<RunId> {
@@ -110,13 +168,15 @@ impl ClusterView {
     }
 }
 
-/// The record of a flow from its first succession on. Releases without successions cannot read it, and so keep the state of
-/// its parts without running them.
+/// The stored form of a [`ChangedFlow`]. Releases without successions cannot read it, and so keep the state of its parts
+/// without running them.
 #[derive(Serialize, Deserialize)]
-struct ChangedFlow {
+struct StoredChangedFlow {
     present: FlowSpec,
     #[serde(default)]
     succession: Option<StoredSuccession>,
+    #[serde(default)]
+    ancestors: Vec<Ancestor>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -127,32 +187,28 @@ struct StoredSuccession {
     is_decided: bool,
 }
 
-/// Returns the content of the record of `flow`.
-pub(super) fn encode_flow(flow: &FlowSpec, succession: Option<&Succession>) -> Result<Value> {
-    if succession.is_none() && !flow.is_heir() {
-        return to_ordered_value(flow);
+impl ChangedFlow {
+    /// Returns the content of the record.
+    pub(super) fn encode(&self) -> Result<Value> {
+        let Self { present, succession, ancestors } = self.clone();
+        let succession = succession.map(|Succession { heir, origins, new_name, is_decided }| {
+            StoredSuccession { heir: FlowSpec::clone(&heir.value), origins, new_name, is_decided }
+        });
+        to_ordered_value(&StoredChangedFlow { present, succession, ancestors })
     }
 
-    let succession = succession.cloned().map(|Succession { heir, origins, new_name, is_decided }| {
-        StoredSuccession { heir: FlowSpec::clone(&heir.value), origins, new_name, is_decided }
-    });
-    to_ordered_value(&ChangedFlow { present: flow.clone(), succession })
-}
+    /// Reads the `content` of any flow's record at `revision`.
+    pub(super) fn decode(content: &Value, revision: u64) -> Result<Self> {
+        if content.get("present").is_none() {
+            return Ok(Self { present: from_value(content)?, succession: None, ancestors: Vec::new() });
+        }
 
-/// Reads the `content` of a flow's record at `revision`.
-pub(super) fn decode_flow(content: &Value, revision: u64) -> Result<(Revised<FlowSpec>, Option<Succession>)> {
-    if content.get("present").is_none() {
-        return Ok((Revised::new(revision, from_value(content)?), None));
+        let StoredChangedFlow { present, succession, ancestors } = from_value(content)?;
+        let succession = succession.map(|StoredSuccession { heir, origins, new_name, is_decided }| {
+            Succession { heir: Revised::new(revision, heir), origins, new_name, is_decided }
+        });
+        Ok(Self { present, succession, ancestors })
     }
-
-    let ChangedFlow { present, succession } = from_value(content)?;
-    let succession = succession.map(|StoredSuccession { heir, origins, new_name, is_decided }| Succession {
-        heir: Revised::new(revision, heir),
-        origins,
-        new_name,
-        is_decided,
-    });
-    Ok((Revised::new(revision, present), succession))
 }
 
 #[cfg(test)]
@@ -161,37 +217,35 @@ mod tests {
 
     use super::*;
 
-    fn flow(id: u128, topology: &str) -> FlowSpec {
+    fn flow(id: u128) -> FlowSpec {
         FlowSpec {
             id: RunId::from_u128(id),
             version: 1,
             document: Value::Null,
             parameters: Map::new(),
-            topology: topology.into(),
+            topology: id.to_string().into(),
             parts: BTreeMap::new(),
             is_stopped: false,
         }
     }
 
-    #[test]
-    fn record_keeps_a_succession() {
-        let present = flow(1, "a");
-        let succession = Succession::new(&present, flow(2, "b"), [("new".into(), "old".into())].into());
-
-        let decoded = decode_flow(&encode_flow(&present, Some(&succession)).unwrap(), 0).unwrap();
-
-        assert_eq!(decoded, (Revised::new(0, present), Some(succession)));
+    fn changed_flow() -> ChangedFlow {
+        let succession = Succession::new(&flow(2), flow(3), [("new".into(), "old".into())].into());
+        let ancestors = vec![Ancestor { name: "first".into(), deployment: flow(1).id }];
+        ChangedFlow { present: flow(2), succession: Some(succession), ancestors }
     }
 
     #[test]
-    fn earlier_releases_read_a_flow_only_until_its_first_succession() {
-        let present = flow(1, "a");
-        let succession = Succession::new(&present, flow(2, "b"), BTreeMap::new());
-        let is_readable =
-            |flow, succession| from_value::<FlowSpec>(&encode_flow(flow, succession).unwrap()).is_ok();
+    fn record_keeps_the_succession_and_the_ancestors() {
+        let content = changed_flow().encode().unwrap();
 
-        assert!(is_readable(&present, None));
-        assert!(!is_readable(&present, Some(&succession)));
-        assert!(!is_readable(&succession.heir.value, None));
+        assert_eq!(ChangedFlow::decode(&content, 0).unwrap(), changed_flow());
+    }
+
+    #[test]
+    fn earlier_releases_cannot_mistake_the_record_for_a_flow_without_backlogs() {
+        let content = changed_flow().encode().unwrap();
+
+        from_value::<FlowSpec>(&content).unwrap_err();
     }
 }

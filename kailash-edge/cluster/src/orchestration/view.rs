@@ -10,10 +10,7 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{
-    Assignment, Migration, Succession,
-    succession::{decode_flow, encode_flow},
-};
+use super::{Ancestor, Assignment, ChangedFlow, Migration, Succession};
 use crate::{
     desired::{DesiredRecord, DesiredState, DesiredStore, DesiredTarget, RecordKey, Revised},
     directory::{HostLoad, HostProfile},
@@ -116,6 +113,8 @@ pub struct ClusterView {
     pub flows: BTreeMap<Text, Revised<FlowSpec>>,
     /// The deployments that are about to replace some of them, by the name of the flow.
     pub successions: BTreeMap<Text, Succession>,
+    /// The deployments that some of them have replaced.
+    pub ancestors: BTreeMap<Text, Vec<Ancestor>>,
     /// The assignments of their parts.
     pub parts: BTreeMap<PartId, Revised<Assignment>>,
     /// The planned, active and recently ended migrations, by id.
@@ -135,10 +134,10 @@ pub struct ClusterView {
 pub enum ViewChange {
     /// The profile of a host.
     Host { id: Text, expected: Option<u64>, value: Option<HostProfile> },
-    /// A placed flow. It ends any succession of that flow.
+    /// A placed flow that has never had a succession; see [`ClusterView::write_flow`].
     Flow { name: Text, expected: Option<u64>, value: Option<FlowSpec> },
-    /// A succession of the placed flow `present`.
-    Succession { name: Text, expected: u64, present: FlowSpec, value: Succession },
+    /// Any other placed flow.
+    ChangedFlow { name: Text, expected: Option<u64>, value: Box<ChangedFlow> },
     /// The assignment of a part.
     Part { id: PartId, expected: Option<u64>, value: Option<Assignment> },
     /// A migration.
@@ -158,17 +157,22 @@ impl ViewChange {
         }
         let (key, expected) = match self {
             Self::Host { id, expected, .. } => (RecordKey::new(HOST, id.clone()), *expected),
-            Self::Flow { name, expected, .. } => (RecordKey::new(FLOW, name.clone()), *expected),
-            Self::Succession { name, expected, .. } => (RecordKey::new(FLOW, name.clone()), Some(*expected)),
+            Self::Flow { name, expected, .. } | Self::ChangedFlow { name, expected, .. } => {
+                (RecordKey::new(FLOW, name.clone()), *expected)
+            }
             Self::Part { id, expected, .. } => (RecordKey::new(PART, id.record_name()), *expected),
             Self::Migration { id, expected, .. } => (RecordKey::new(MIGRATION, id.clone()), *expected),
             Self::Migrator { expected, .. } => (RecordKey::new(SETTING, MIGRATOR), *expected),
         };
         let record = match self {
             Self::Host { value, .. } => record(&key, value.as_ref())?,
-            Self::Flow { value: None, .. } => None,
-            Self::Flow { value: Some(flow), .. } => Some(flow_record(&key, flow, None)?),
-            Self::Succession { present, value, .. } => Some(flow_record(&key, present, Some(value))?),
+            Self::Flow { value, .. } => record(&key, value.as_ref())?
+                .zip(value.as_ref())
+                .map(|(record, flow)| record.with_version(flow.version.to_string())),
+            Self::ChangedFlow { value, .. } => Some(
+                DesiredRecord::new(key.clone(), value.encode()?)
+                    .with_version(value.present.version.to_string()),
+            ),
             Self::Part { value, .. } => {
                 record(&key, value.as_ref())?.zip(value.as_ref()).map(|(record, part)| {
                     record
@@ -187,16 +191,13 @@ impl ViewChange {
     }
 }
 
-fn flow_record(key: &RecordKey, flow: &FlowSpec, succession: Option<&Succession>) -> Result<DesiredRecord> {
-    Ok(DesiredRecord::new(key.clone(), encode_flow(flow, succession)?).with_version(flow.version.to_string()))
-}
-
 impl ClusterView {
     /// Replaces the records of the view with those of `state`. `previous` is the state of the last call: records that are
     /// the same in both are not decoded again. Only hosts that are already in the view get a profile.
     pub fn update(&mut self, state: &DesiredState, previous: &DesiredState) {
         let flows = std::mem::take(&mut self.flows);
         let mut successions = std::mem::take(&mut self.successions);
+        let mut ancestors = std::mem::take(&mut self.ancestors);
         let parts = std::mem::take(&mut self.parts);
         let migrations = std::mem::take(&mut self.migrations);
         self.migrator = None;
@@ -211,13 +212,16 @@ impl ClusterView {
                     }
                 }
                 FLOW => {
-                    let decoded = match flows.get(name).filter(|_| is_same) {
-                        Some(known) => Ok((known.clone(), successions.remove(name))),
-                        None => decode_flow(&record.value.parameters, record.revision),
-                    };
-                    if let Ok((flow, succession)) = decoded {
-                        self.flows.insert(name.clone(), flow);
-                        self.successions.extend(succession.map(|succession| (name.clone(), succession)));
+                    if let Some(known) = flows.get(name).filter(|_| is_same) {
+                        self.flows.insert(name.clone(), known.clone());
+                        self.successions.extend(successions.remove_entry(name));
+                        self.ancestors.extend(ancestors.remove_entry(name));
+                    } else if let Ok(flow) = ChangedFlow::decode(&record.value.parameters, record.revision) {
+                        self.flows.insert(name.clone(), Revised::new(record.revision, flow.present));
+                        self.successions.extend(flow.succession.map(|succession| (name.clone(), succession)));
+                        if !flow.ancestors.is_empty() {
+                            self.ancestors.insert(name.clone(), flow.ancestors);
+                        }
                     } else if !is_same {
                         tracing::warn!(target: "kailash_edge::orchestration", flow = %name, "cannot read a placed flow");
                     }

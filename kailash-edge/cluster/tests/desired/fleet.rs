@@ -228,9 +228,11 @@ impl Fleet {
                 self.view.successions.remove(&name);
                 write(&mut self.view.flows, name, expected, value);
             }
-            ViewChange::Succession { name, expected, present, value } => {
-                self.view.successions.insert(name.clone(), value);
-                write(&mut self.view.flows, name, Some(expected), Some(present));
+            ViewChange::ChangedFlow { name, expected, value } => {
+                self.view.successions.remove(&name);
+                self.view.successions.extend(value.succession.map(|succession| (name.clone(), succession)));
+                self.view.ancestors.insert(name.clone(), value.ancestors);
+                write(&mut self.view.flows, name, expected, Some(value.present));
             }
             other => panic!("the controller wrote {other:?}"),
         }

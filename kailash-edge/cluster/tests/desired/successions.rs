@@ -52,6 +52,7 @@ fn heir_with_a_new_name_replaces_the_flow_of_the_former_name() {
     fleet.run();
 
     assert_eq!(fleet.view.flows.keys().map(kailash_core::Text::as_str).collect::<Vec<_>>(), ["g"]);
+    assert_eq!(fleet.view.ancestors_of("g")[0].name, "f");
     assert_eq!(fleet.owner("g/x"), Some("c"));
     assert_eq!(fleet.view.parts.len(), 2);
 }

@@ -138,7 +138,7 @@ impl Inheritance<'_> {
         Ok(of_closed_links)
     }
 
-    /// Makes dead letters of the items that have no backlog. The first part does that for the nodes that are removed.
+    /// Makes dead letters of the items that have no backlog. The part of the first node does that for removed nodes.
     fn write_letters(
         &self,
         transition: &Transition<'_>,

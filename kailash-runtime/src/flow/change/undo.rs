@@ -37,7 +37,7 @@ impl Transition<'_> {
             }
         }
 
-        // With several ways, an item that waits on one may have arrived on another.
+        // With several durable ways, an item that waits on one may have arrived on another.
         matches!(&carriers[..], [(only, reached)] if *only == closed && reached.is_superset(&wanted))
     }
 

@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use kailash_core::{RunId, Text, Workflow, validate::Issues, workflow::Params};
+use kailash_core::{
+    RunId, Text, Workflow,
+    validate::Issues,
+    workflow::{Params, Qos},
+};
 
 use super::Primary;
 use crate::{
@@ -50,6 +54,13 @@ impl MovablePart {
     #[must_use]
     pub fn first_start(&self) -> FlowChange {
         FlowChange::of_new_flow(&self.plan)
+    }
+
+    /// Returns whether items wait for a node of the part in a link that is not durable.
+    #[must_use]
+    pub fn has_inputs_in_memory(&self) -> bool {
+        let mut in_memory = self.plan.links.iter().filter(|link| link.link.qos != Qos::Durable);
+        in_memory.any(|link| self.nodes.contains(&self.plan.members[link.to].id))
     }
 
     /// Returns the names of the part's ledgers.

@@ -3,10 +3,7 @@
 use std::{collections::BTreeSet, path::PathBuf};
 
 use kailash_core::{
-    Error, Map, Result, RunId, Services, SyncBox, Text, Value, Workflow,
-    folders::{readable_paths, rename_durably},
-    format::document_of,
-    workflow::Params,
+    Error, Map, Result, Services, SyncBox, Text, Value, Workflow, format::document_of, workflow::Params,
 };
 use kailash_edge::orchestration::FlowSpec;
 use kailash_host_base::caller_params::{self, InputRights};
@@ -14,7 +11,7 @@ use kailash_host_runs::{flows::invalid_flow, workflows::Workflows};
 use kailash_nodes_kit::artifacts::NodeArtifacts;
 use kailash_runtime::{DeadLetters, FlowChange, FlowRuntime, NodeHealth, NodeStats, standby::MovablePart};
 
-use super::{super::conflict, remove_copy};
+use super::super::conflict;
 
 /// A part in one version of its flow.
 pub(super) struct PartDefinition {
@@ -86,35 +83,6 @@ impl FlowBuilder {
     /// Returns the folder in which `flow` has its dead letters on this host.
     pub(in super::super) fn letters_folder(&self, flow: &str) -> PathBuf {
         self.letters.join(&blake3::hash(flow.as_bytes()).to_hex()[..16])
-    }
-
-    /// Returns the folder in which the dead letters that `deployment` inherits wait until it replaces the former one.
-    pub(in super::super) fn inherited_letters_folder(&self, deployment: RunId) -> PathBuf {
-        self.letters.join(deployment.to_string())
-    }
-
-    /// Gives `flow` the dead letters that it had on this host under a `former_name`, and those that the parts of its
-    /// `deployment` have inherited here. Blocks.
-    pub(in super::super) fn take_inherited_letters(
-        &self,
-        flow: &str,
-        former_name: Option<&str>,
-        deployment: RunId,
-    ) -> Result<()> {
-        let own_folder = self.letters_folder(flow);
-        if let Some(former_folder) = former_name.map(|name| self.letters_folder(name))
-            && former_folder.exists()
-            && !own_folder.exists()
-        {
-            rename_durably(&former_folder, &own_folder)?;
-        }
-
-        let letters = DeadLetters::in_folder(&own_folder);
-        let folder = self.inherited_letters_folder(deployment);
-        for of_part in readable_paths(&folder) {
-            letters.take_inherited(&of_part)?;
-        }
-        remove_copy(&folder)
     }
 
     /// Returns what replacing `current` with `next` does to the `nodes`, whose statistics are given as far as known.

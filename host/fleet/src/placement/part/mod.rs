@@ -6,6 +6,7 @@
 mod definition;
 mod handle;
 mod leadership;
+mod letters;
 mod local;
 mod mover;
 mod nodes;

@@ -177,7 +177,12 @@ impl PartWorker {
             };
             let wanted_write = match self.machine.decide(assignment, revision, &facts) {
                 OwnershipStep::Wait => None,
-                OwnershipStep::Write(next) => Some(next),
+                OwnershipStep::Write(mut next) => {
+                    if assignment.epoch == 0 && view.is_waiting_heir(&self.part.id) {
+                        next.inherited_on = Some(self.cluster.host.clone());
+                    }
+                    Some(next)
+                }
                 OwnershipStep::Lead(epoch) => {
                     let copy = self.copy.as_ref().ok_or_else(|| Error::internal("a part has no copy"))?;
                     self.lead =

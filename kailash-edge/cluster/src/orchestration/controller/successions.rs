@@ -35,37 +35,32 @@ fn next_write(
     succession: &Succession,
     is_overdue: bool,
 ) -> Option<ViewChange> {
-    let present = draft.view.flows.get(name)?;
+    let view = draft.view;
+    let present = view.flows.get(name)?;
     let heir = &*succession.heir.value;
-    let replace_with = |flow: Option<&FlowSpec>| ViewChange::Flow {
-        name: name.clone(),
-        expected: Some(present.revision),
-        value: flow.cloned(),
-    };
-    let withdraw = || replace_with(Some(&present.value));
+    let new_name = succession.new_name.as_ref().unwrap_or(name);
+    let with = |succession| view.write_flow(name, FlowSpec::clone(&present.value), succession);
 
-    if !succession.is_decided && !has_inherited(draft, succession.new_name.as_ref().unwrap_or(name), heir) {
-        return is_overdue.then(withdraw);
+    if !succession.is_decided && !has_inherited(draft, new_name, heir) {
+        return is_overdue.then(|| with(None));
     }
-    let Some(new_name) = &succession.new_name else { return Some(replace_with(Some(heir))) };
+    if new_name == name {
+        return Some(view.write_heir(name, name, heir.clone()));
+    }
 
-    Some(match draft.view.flows.get(new_name) {
-        Some(renamed) if renamed.value.id == heir.id => replace_with(None),
-        // Another flow has got that name meanwhile.
-        Some(_) => withdraw(),
-        None if succession.is_decided => {
-            ViewChange::Flow { name: new_name.clone(), expected: None, value: Some(heir.clone()) }
+    Some(match view.flows.get(new_name) {
+        Some(renamed) if renamed.value.id == heir.id => {
+            ViewChange::Flow { name: name.clone(), expected: Some(present.revision), value: None }
         }
-        None => ViewChange::Succession {
-            name: name.clone(),
-            expected: present.revision,
-            present: FlowSpec::clone(&present.value),
-            value: Succession { is_decided: true, ..succession.clone() },
-        },
+        // Another flow has got that name meanwhile.
+        Some(_) => with(None),
+        None if succession.is_decided => view.write_heir(new_name, name, heir.clone()),
+        None => with(Some(Succession { is_decided: true, ..succession.clone() })),
     })
 }
 
-/// Returns whether every part of `heir` has its state, also on its standbys. The former copies are deleted afterwards.
+/// Returns whether every part of `heir` has its state, and no standby still copies that. The former copies are deleted
+/// afterwards.
 fn has_inherited(draft: &PlanDraft<'_>, name: &Text, heir: &FlowSpec) -> bool {
     heir.parts.keys().all(|part| {
         let id = PartId { flow: name.clone(), deployment: heir.id, part: part.clone() };

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use kailash_core::{Result, locks::MutexExt};
-use kailash_edge::orchestration::{Assignment, MigrationPhase, MigrationStrategy, PartId};
+use kailash_edge::orchestration::{Assignment, MigrationPhase, MigrationStrategy, PartId, Succession};
 use tokio::time::Instant;
 
 use super::{
@@ -23,6 +23,9 @@ use super::{
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 const GRACEFUL_STOP: StopRequest = StopRequest { limit: STOP_TIMEOUT, forces: false };
+
+/// A stop that outlasts a succession, which is thus withdrawn instead.
+const PATIENT_STOP: StopRequest = StopRequest { limit: Succession::MAX_DURATION, forces: false };
 
 /// The interval at which a part checks whether its producers on a host that stops have exited.
 const PRODUCER_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -59,8 +62,11 @@ impl PartWorker {
             }
             NodesState::Running { since, .. } => {
                 running = lead.version;
+                // A cancellation would lose items, and the change would complete without them.
+                let must_finish =
+                    definition.part.has_inputs_in_memory() && situation.view.heir_of(&self.part.id).is_some();
                 if is_held || is_outdated {
-                    lead.stop_nodes(GRACEFUL_STOP);
+                    lead.stop_nodes(if must_finish { PATIENT_STOP } else { GRACEFUL_STOP });
                 }
                 if since.elapsed() < HEALTHY_AFTER {
                     running = None;

@@ -16,7 +16,6 @@ use tokio::time::Instant;
 use super::{
     super::{
         super::{client::ClusterClient, protocol::StreamRequest},
-        copy_folder,
         leadership::NodesState,
         remove_copy,
     },
@@ -122,7 +121,7 @@ impl PartWorker {
         let builder = Arc::clone(&self.parts.builder);
         let copy = copy.clone();
         let change = task::blocking(move || {
-            let staged_letters = copy_folder(&builder.inherited_letters_folder(id.deployment), &id);
+            let staged_letters = builder.staged_letters(&id);
             remove_copy(&staged_letters)?;
 
             let (workflow, params) =
