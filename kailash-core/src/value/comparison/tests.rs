@@ -133,8 +133,31 @@ fn keys_are_equal_across_numbers_and_their_plain_text() {
     let key = |value: Value| key_text(&value).unwrap();
     assert_eq!(key(value!(7)), key(value!("7")));
     assert_eq!(key(value!(7.0)), key(value!("7")));
+    assert_eq!(key(value!(7)), key(value!("7.0")));
     assert_ne!(key(value!(7)), key(value!("007")));
     assert_ne!(key(value!(null)), key(value!("null")));
+}
+
+#[test]
+fn matching_form_is_the_same_for_all_spellings_of_a_number() {
+    let form = |value: Value| matching_form(&value).map(|form| form.to_json().unwrap());
+    for spelling in [value!(1.0), value!("1"), value!("1.0")] {
+        assert_eq!(form(spelling).unwrap(), "1");
+    }
+    assert_eq!(form(value!(["a", "2.50", {"id": 1.0}])).unwrap(), r#"["a",2.5,{"id":1}]"#);
+
+    for unchanged in
+        [value!(1), value!(2.5), value!("01"), value!("1E5"), value!("10.100.200"), value!(["a", 1])]
+    {
+        assert_eq!(form(unchanged), None);
+    }
+}
+
+#[test]
+fn point_in_a_key_puts_no_decimal_comma_in_doubt() {
+    let mut warnings = DataWarnings::default();
+    warnings.collect(|| (matching_form(&value!("1.250")), parse_number("7,5")));
+    assert!(warnings.find("compare.separators").is_none());
 }
 
 fn any_value() -> impl Strategy<Value = Value> {

@@ -1,0 +1,146 @@
+//! A saved state with one entry for each key, which is named by the JSON of that key.
+
+use std::collections::HashMap;
+
+use kailash_core::{
+    Error, Result, Text, Value,
+    comparison::matching_form,
+    node::{Context, StageState},
+};
+
+/// The entries of a stage by key. An entry keeps the spelling of the first item, and every spelling finds it.
+#[derive(Default)]
+pub struct KeyEntries {
+    /// Change it only through [`KeyEntries::set`] and [`KeyEntries::remove`], or call [`KeyEntries::take_over`] afterwards.
+    pub state: StageState,
+    /// The names that are not in matching form, by the JSON of that form.
+    respelled: HashMap<String, Text>,
+}
+
+impl KeyEntries {
+    /// Reads the names in a restored state. Where a key has several entries, it keeps one, and returns each other value
+    /// with the name of that one.
+    pub fn take_over(&mut self) -> Vec<(Text, Value)> {
+        let mut names = Vec::new();
+        for (name, _) in self.state.iter() {
+            names.extend(other_form_of(name).map(|matched| (name.clone(), matched)));
+        }
+        names.sort_unstable();
+
+        self.respelled.clear();
+        let mut surplus = Vec::new();
+        for (name, matched) in names {
+            match self.find(&matched) {
+                Some(kept) => surplus.extend(self.state.remove(&name).map(|value| (kept, value))),
+                None => drop(self.respelled.insert(matched, name)),
+            }
+        }
+        surplus
+    }
+
+    /// Like [`KeyEntries::take_over`], for values that only the user's code could unite. It warns of those that it drops.
+    pub fn take_over_or_warn(&mut self, cx: &Context) {
+        for (kept, _) in self.take_over() {
+            cx.warn("state.spellings", 1, || {
+                let message = format!(
+                    "several spellings of the key {kept} had a state each, and only that of {kept} continues"
+                );
+                Error::invalid("state.spellings", message).with_hint("check the results for this key")
+            });
+        }
+    }
+
+    /// Returns the name of the entry that `key` has, or would get.
+    pub fn name_of(&self, key: &Value) -> Result<Text> {
+        let Some(matched) = matching_form(key) else {
+            let json = key.to_json()?;
+            return Ok(self.respelled.get(&json).cloned().unwrap_or_else(|| json.into()));
+        };
+
+        let json = matched.to_json()?;
+        match (self.find(&json), key) {
+            (Some(name), _) => Ok(name),
+            (None, Value::Float(_)) => Ok(json.into()),
+            (None, _) => Ok(key.to_json()?.into()),
+        }
+    }
+
+    /// Sets the entry `name`, which [`KeyEntries::name_of`] has returned.
+    pub fn set(&mut self, name: Text, value: impl Into<Value>) {
+        if self.state.get(&name).is_none()
+            && let Some(matched) = other_form_of(&name)
+        {
+            self.respelled.insert(matched, name.clone());
+        }
+        self.state.set(name, value);
+    }
+
+    /// Removes the entry `name`, and returns its value.
+    pub fn remove(&mut self, name: &str) -> Option<Value> {
+        let value = self.state.remove(name)?;
+        if let Some(matched) = other_form_of(name) {
+            self.respelled.remove(&matched);
+        }
+        Some(value)
+    }
+
+    /// Returns the name of the entry whose key has the JSON `matched` in its matching form.
+    fn find(&self, matched: &str) -> Option<Text> {
+        match self.state.get(matched) {
+            Some(_) => Some(matched.into()),
+            None => self.respelled.get(matched).cloned(),
+        }
+    }
+}
+
+/// Returns the JSON of the matching form of the key in `name`, if that is not the name itself.
+fn other_form_of(name: &str) -> Option<String> {
+    // A flow pads a name with spaces if two replicas had it. The other tests spare a large state most of the parsing.
+    let starts_number = |pair: &[u8]| matches!(pair, [b'"', b'-' | b'0'..=b'9']);
+    if !name.ends_with(' ') && !name.contains('.') && !name.as_bytes().windows(2).any(starts_number) {
+        return None;
+    }
+
+    let key = Value::from_json(name).ok()?;
+    matching_form(&key).unwrap_or(key).to_json().ok().filter(|matched| matched != name)
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::value;
+
+    use super::*;
+
+    fn restored(entries: &[(&str, i64)]) -> KeyEntries {
+        let state = entries.iter().map(|(name, value)| (Text::from(*name), Value::Int(*value))).collect();
+        KeyEntries { state, ..KeyEntries::default() }
+    }
+
+    #[test]
+    fn every_spelling_finds_the_entry_of_the_first_until_it_is_removed() {
+        let mut entries = KeyEntries::default();
+        entries.set(entries.name_of(&value!("1")).unwrap(), 5);
+        for key in [value!(1), value!(1.0), value!("1"), value!("1.0")] {
+            assert_eq!(entries.name_of(&key).unwrap(), r#""1""#);
+        }
+        assert_eq!(entries.name_of(&value!("01")).unwrap(), r#""01""#);
+
+        entries.remove(r#""1""#);
+        assert_eq!(entries.name_of(&value!(1.0)).unwrap(), "1");
+    }
+
+    #[test]
+    fn stored_entries_keep_their_names() {
+        let mut entries = restored(&[(r#"["a","2"]"#, 1), ("format", 1)]);
+        assert_eq!(entries.take_over(), []);
+        assert_eq!(entries.name_of(&value!(["a", 2])).unwrap(), r#"["a","2"]"#);
+        assert_eq!(entries.state.take_changes(), []);
+    }
+
+    #[test]
+    fn further_entries_of_one_key_are_returned() {
+        let mut entries = restored(&[("1", 10), (r#""1""#, 20), ("1 ", 30), (r#""01""#, 40)]);
+        assert_eq!(entries.take_over(), [(Text::from("1"), value!(20)), (Text::from("1"), value!(30))]);
+        assert_eq!(entries.state.len(), 2);
+    }
+}
