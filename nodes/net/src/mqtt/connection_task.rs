@@ -99,7 +99,7 @@ impl ConnectionTask {
                 // Otherwise a flood of QoS 0 messages starves the node that drains the queue on this thread.
                 tokio::task::yield_now().await;
             }
-            self.set_ping_interval();
+            self.assign_keep_alive();
             let event = tokio::select! {
                 event = self.next_event() => event,
                 _ = &mut stopped => return self.disconnect().await,
@@ -122,12 +122,16 @@ impl ConnectionTask {
         }
     }
 
-    /// rumqttc gives up when a ping is still unanswered at the time of the next. With two pings in the keep-alive time, a
-    /// frozen broker thus shows within that time. A paused socket reads no answers, and a CONNECT states the whole time.
-    fn set_ping_interval(&mut self) {
-        let is_listening = self.connected_at.is_some() && !self.transport.socket.is_paused();
-        let seconds = if is_listening { self.keep_alive_s.div_ceil(2) } else { self.keep_alive_s };
-        self.events.options.set_keep_alive(seconds);
+    /// Lets rumqttc state the keep-alive time in its CONNECT, and then leaves the pings to the
+    /// [`PingStream`](super::pings::PingStream).
+    fn assign_keep_alive(&mut self) {
+        if self.connected_at.is_some() {
+            self.events.options.set_keep_alive(0);
+            self.transport.socket.set_keep_alive(self.keep_alive_s);
+        } else {
+            self.events.options.set_keep_alive(self.keep_alive_s);
+            self.transport.socket.set_keep_alive(0);
+        }
     }
 
     /// Polls the event loop. Until the version is settled, each attempt tries MQTT 5 and then 3.1.1.

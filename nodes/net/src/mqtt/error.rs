@@ -24,8 +24,10 @@ pub(super) fn from_connection(error: &ConnectionError, broker: &str) -> Error {
         ConnectionError::MqttState(StateError::Io(error)) | ConnectionError::Io(error) => {
             unavailable("mqtt.connect", format!("connection failed: {error}"))
         }
-        ConnectionError::MqttState(StateError::AwaitPingResp) => {
-            unavailable("mqtt.connect", "connection failed: the broker does not answer pings")
+        ConnectionError::MqttState(StateError::Deserialization(mqttbytes::Error::Io(error)))
+            if error.kind() == std::io::ErrorKind::TimedOut =>
+        {
+            unavailable("mqtt.connect", format!("connection failed: {error}"))
         }
         ConnectionError::MqttState(StateError::ConnectionAborted | StateError::CollisionTimeout)
         | ConnectionError::Timeout(_) => unavailable("mqtt.connect", format!("connection failed: {error}")),

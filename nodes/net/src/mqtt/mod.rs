@@ -11,6 +11,7 @@ mod inbox;
 mod linger;
 mod message;
 mod payload;
+mod pings;
 mod publish;
 mod reply;
 mod session_store;

@@ -9,7 +9,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicUsize, Ordering::Relaxed},
     },
     task::{Context, Poll, ready},
     time::Duration,
@@ -35,6 +35,8 @@ pub(super) struct SocketControl {
     awaits_replies: AtomicBool,
     /// How long the next read waits, in ms.
     linger_ms: AtomicU8,
+    /// The keep-alive time of the connection. It is 0 until the broker has accepted that.
+    keep_alive_s: AtomicU16,
     is_paused: AtomicBool,
     /// The reader that waits for the end of a pause.
     reader: AtomicWaker,
@@ -61,6 +63,16 @@ impl SocketControl {
     /// Delays the next read, but no write.
     pub(super) fn linger(&self, millis: u8) {
         self.linger_ms.store(millis, Relaxed);
+    }
+
+    pub(super) fn set_keep_alive(&self, seconds: u16) {
+        self.keep_alive_s.store(seconds, Relaxed);
+    }
+
+    /// Returns the time between two pings, or zero for none. A ping is missed when the next is due, so a frozen broker
+    /// shows within the keep-alive time.
+    pub(super) fn ping_interval(&self) -> Duration {
+        Duration::from_secs(self.keep_alive_s.load(Relaxed).into()) / 2
     }
 
     /// Stops reading, so that TCP slows the broker down. Acknowledgements and pings are still sent.

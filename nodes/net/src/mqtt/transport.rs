@@ -1,4 +1,4 @@
-//! Opens the byte stream to a broker: TCP, then TLS, then the translation to MQTT 3.1.1.
+//! Opens the byte stream to a broker: TCP, then TLS, then the translation to MQTT 3.1.1, then the pings.
 
 use std::{io, sync::Arc};
 
@@ -15,6 +15,7 @@ use tokio_util::{
 
 use super::{
     address::BrokerAddress,
+    pings::PingStream,
     socket::{CoalescingSocket, SocketControl},
     v311::TranslationCodec,
 };
@@ -50,8 +51,11 @@ impl BrokerTransport {
         options.set_socket_connector(move |_, _| {
             let transport = transport.clone();
             async move {
-                let stream = transport.open(Arc::clone(&transport.socket)).await;
-                stream.map(|stream| if is_v311 { transport.translate(stream) } else { stream })
+                let mut stream = transport.open(Arc::clone(&transport.socket)).await?;
+                if is_v311 {
+                    stream = transport.translate(stream);
+                }
+                Ok(PingStream::new(stream, transport.socket))
             }
         });
     }

@@ -96,6 +96,23 @@ async fn messages_held_by_the_receive_maximum_are_sent_in_one_write() {
 mod needs_mosquitto {
     use super::*;
 
+    #[tokio::test]
+    async fn idle_connection_is_kept_by_its_pings() {
+        let broker = TestBroker::start().await;
+        let idle = async |version: &str| {
+            let config = value!({"protocol_version": version, "client_id": version, "keep_alive_s": 2});
+            let answer = format!("Sending PINGRESP to {version}");
+            tokio::select! {
+                ended = collect(&broker, config, "t") => panic!("{ended:?}"),
+                () = broker.wait_for_new_log(&answer, 1) => {}
+            }
+        };
+
+        tokio::join!(idle("5"), idle("3.1.1"));
+
+        assert_eq!(broker.count_log_lines("New client connected"), 2);
+    }
+
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_batch_does_not_wait_for_a_delayed_tcp_acknowledgement() {
