@@ -38,6 +38,8 @@ pub(super) struct SubscriptionInbox {
     receive_maximum: u16,
     /// How long the connection waits between reads at a high message rate.
     pub(super) linger_ms: u8,
+    /// When a broker of MQTT 5 sends its retained messages.
+    pub(super) retained: RetainForwardRule,
     socket: Arc<SocketControl>,
     cx: Context,
     state: Mutex<InboxState>,
@@ -66,17 +68,19 @@ impl SubscriptionInbox {
     ) -> Self {
         let state = Mutex::default();
         let changed = Notify::new();
-        Self { filters, qos, receive_maximum, linger_ms: 0, socket, cx, state, changed }
+        let retained = RetainForwardRule::OnNewSubscribe;
+        Self { filters, qos, receive_maximum, linger_ms: 0, retained, socket, cx, state, changed }
     }
 
-    /// Returns the filters to subscribe with. The broker sends retained messages only for a new subscription.
+    /// Returns the filters to subscribe with.
     pub(super) fn filters(&self) -> Vec<SubscribeFilter> {
         let filter = |filter: &String| SubscribeFilter {
             path: filter.clone(),
             qos: self.qos,
             nolocal: false,
+            // The flag `retain` then marks only what the broker had stored, and no live message.
             preserve_retain: false,
-            retain_forward_rule: RetainForwardRule::OnNewSubscribe,
+            retain_forward_rule: self.retained.clone(),
         };
         self.filters.iter().map(filter).collect()
     }

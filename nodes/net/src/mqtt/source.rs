@@ -13,7 +13,7 @@ use kailash_core::{
     node::{Backpressure, Context, Emit, Item, Outputs, Progress, Source},
 };
 use kailash_nodes_kit::pull::within_pull;
-use rumqttc::QoS;
+use rumqttc::{QoS, RetainForwardRule};
 use tokio::time::{Instant, timeout_at};
 
 use super::{
@@ -39,11 +39,20 @@ pub(super) struct SubscriberSettings {
     pub(super) format: PayloadFormat,
     pub(super) encoding: Option<PayloadEncoding>,
     pub(super) skip_invalid: bool,
+    pub(super) skip_retained: bool,
     pub(super) max_messages: Option<u64>,
     pub(super) duration: Option<Duration>,
     pub(super) timeout: Duration,
     pub(super) max_message_bytes: u32,
     pub(super) linger_ms: u8,
+}
+
+impl SubscriberSettings {
+    /// Returns whether `inbound` is only acknowledged, and counted nowhere. A broker of 3.1.1 cannot be asked to leave
+    /// retained messages out, and a resumed session may hold some from before that was asked.
+    fn ignores(&self, inbound: &InboundMessage) -> bool {
+        self.skip_retained && inbound.message.retain
+    }
 }
 
 /// Reads the messages of a subscription. Dropping it closes its connection.
@@ -59,7 +68,7 @@ pub(super) struct MqttSource {
 
 /// A received message that is not acknowledged yet.
 struct PendingMessage {
-    /// `None` for an undecodable message.
+    /// `None` for an undecodable or ignored message.
     message: Option<Value>,
     /// The message with its raw payload, and the decoding error; `None` with `skip_invalid`.
     invalid: Option<(Value, Error)>,
@@ -130,6 +139,9 @@ impl MqttSource {
         let socket = Arc::clone(&connect.transport.socket);
         let mut inbox = SubscriptionInbox::new(filters, qos, self.receive_maximum, socket, cx.clone());
         inbox.linger_ms = self.request.linger_ms;
+        if self.request.skip_retained {
+            inbox.retained = RetainForwardRule::Never;
+        }
         let inbox = Arc::new(inbox);
         let connection = MqttConnection::open(connect, self.request.session, Some(Arc::clone(&inbox)));
         let capabilities = connection.ready(deadline).await?;
@@ -183,6 +195,7 @@ impl MqttSource {
                 self.request.encoding,
                 ERROR_CODE,
             ) {
+                _ if self.request.ignores(&inbound) => {}
                 _ if v311::is_oversized(&inbound.message) => {
                     self.skipped += 1;
                     cx.warn("mqtt.too_large", 1, || oversized(&inbound, self.request.max_message_bytes));
@@ -221,7 +234,7 @@ impl MqttSource {
         held.retain(|PendingMessage { message, inbound, .. }| {
             let is_redelivered =
                 inbound.message.qos != QoS::AtMostOnce && redelivered.contains(&inbound.connection);
-            if is_redelivered {
+            if is_redelivered && !self.request.ignores(inbound) {
                 *(if message.is_some() { &mut *count } else { &mut *skipped }) -= 1;
             }
             !is_redelivered

@@ -73,6 +73,10 @@ pub struct MqttSubscribe {
     /// run. A flow applies `flow.on_error`, which by default counts the message as failed and continues.
     #[serde(default)]
     skip_invalid: bool,
+    /// Whether to skip the retained messages that a broker repeats for each new subscription, such as at the start of a
+    /// flow. Messages that are published later still arrive, also if the broker retains them.
+    #[serde(default)]
+    skip_retained: bool,
     /// The number of messages after which the node ends. Default: unlimited for a stream, otherwise 1000.
     #[serde(default)]
     max_messages: Option<u64>,
@@ -172,7 +176,7 @@ impl NodeType for MqttSubscribe {
                 Output::new(
                     "messages",
                     Kind::List,
-                    "Maps of topic, payload, qos, retain (whether it is a retained message) and received_at (RFC 3339).",
+                    "Maps of topic, payload, qos, retain (whether the broker had stored it before the subscription) and received_at (RFC 3339).",
                 )
                 .streaming(),
                 Output::new("count", Kind::Int, "The number of messages received."),
@@ -251,6 +255,7 @@ impl NodeType for MqttSubscribe {
             format: self.format,
             encoding: self.encoding,
             skip_invalid: self.skip_invalid,
+            skip_retained: self.skip_retained,
             max_messages: self.max_messages,
             duration: self.duration_s.map(seconds).transpose()?,
             timeout: seconds(self.timeout_s)?,

@@ -8,6 +8,7 @@ use std::{
 };
 
 use kailash_core::testing::reserve_address;
+use kailash_test_support::wait::wait_until;
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::{Child, Command},
@@ -80,6 +81,13 @@ impl TestBroker {
     /// Counts the log lines that contain `pattern`.
     pub(super) fn count_log_lines(&self, pattern: &str) -> usize {
         self.log.lines.lock().unwrap().iter().filter(|line| line.contains(pattern)).count()
+    }
+
+    /// Makes a broker with `persistence` write its state to the disk.
+    pub(super) async fn save(&self) {
+        let id = self.process.id().unwrap().to_string();
+        assert!(Command::new("kill").args(["-USR1", &id]).status().await.unwrap().success());
+        wait_until("the state is saved", || self.folder.path().join("mosquitto.db").exists()).await;
     }
 
     /// Kills the broker, as a power loss would.

@@ -6,6 +6,7 @@ mod connection;
 mod peer;
 mod publish;
 mod reply;
+mod retained;
 mod security;
 mod subscribe;
 mod versions;
