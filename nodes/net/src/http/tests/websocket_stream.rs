@@ -333,8 +333,29 @@ async fn missing_pong_fails_the_connection() {
             |mut socket: ServerSocket| async move { while let Some(Ok(_)) = socket.next().await {} },
         )
         .await;
-    let collected = stream(value!({"url": (url), "heartbeat_s": 0.05, "duration_s": 0.5})).await.unwrap();
+    let collected = stream(value!({"url": (url), "heartbeat_s": 0.2, "duration_s": 0.5})).await.unwrap();
     assert_eq!(output(&collected, "close_code"), 1000);
+}
+
+#[tokio::test]
+async fn frozen_server_is_noticed_within_the_heartbeat() {
+    let (url, _) = start_ws_server(|mut socket: ServerSocket| async move {
+        socket.send(Message::text("last words")).await.unwrap();
+        wait_for_close(&mut socket.into_inner()).await;
+    })
+    .await;
+    let mut source = source::<WebSocket>(&value!({"url": (url), "heartbeat_s": 30}), &context()).unwrap();
+    let mut out = FlowOutput::default();
+    while out.items.is_empty() {
+        source.pull(&context(), &mut out).await.unwrap();
+    }
+
+    tokio::time::pause();
+    let frozen_at = Instant::now();
+    while source.pull(&context(), &mut out).await.is_ok() {}
+
+    let seconds = frozen_at.elapsed().as_secs();
+    assert!((20..=30).contains(&seconds), "noticed after {seconds} s");
 }
 
 #[tokio::test]

@@ -76,8 +76,7 @@ pub struct WebSocket {
     /// The maximum total size in bytes of the messages of an exchange, or of the buffered messages of a stream.
     #[serde(default = "max_total_bytes")]
     max_total_bytes: usize,
-    /// The idle time in seconds after which the node pings the server. If no reply arrives within the same time, the
-    /// connection counts as lost. 0 disables pings.
+    /// Seconds within which the node notices a silent server. It pings after half that time. 0 disables pings.
     #[serde(default = "heartbeat_s")]
     heartbeat_s: f64,
     /// The reconnect policy of a stream. It applies if a connection fails, is lost, or is closed because the server

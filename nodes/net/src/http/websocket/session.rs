@@ -51,20 +51,22 @@ pub(super) struct WebSocketSession {
     /// Whether the `Sent` event has yet to be returned.
     sent_event_pending: bool,
     has_sent: bool,
-    heartbeat: Option<Duration>,
+    /// The silence after which a ping is sent, and then the wait for its reply.
+    ping_interval: Option<Duration>,
     next_heartbeat: Instant,
     /// Whether a ping is outstanding.
     awaiting_pong: bool,
 }
 
 impl WebSocketSession {
-    /// Creates a session with `messages` queued for sending.
+    /// Creates a session with `messages` queued for sending. It fails once the server is silent for `heartbeat`.
     pub(super) fn new(
         socket: UpgradedSocket,
         messages: Vec<Message>,
         format: MessageFormat,
         heartbeat: Option<Duration>,
     ) -> Self {
+        let ping_interval = heartbeat.map(|heartbeat| heartbeat / 2);
         Self {
             socket,
             format,
@@ -72,8 +74,8 @@ impl WebSocketSession {
             unflushed: false,
             sent_event_pending: true,
             has_sent: false,
-            heartbeat,
-            next_heartbeat: Instant::now() + heartbeat.unwrap_or_default(),
+            ping_interval,
+            next_heartbeat: Instant::now() + ping_interval.unwrap_or_default(),
             awaiting_pong: false,
         }
     }
@@ -86,7 +88,7 @@ impl WebSocketSession {
     pub(super) async fn next(&mut self) -> Result<SessionEvent> {
         loop {
             let deadline = self.next_heartbeat;
-            let heartbeat = self.heartbeat;
+            let sends_pings = self.ping_interval.is_some();
             tokio::select! {
                 biased;
                 step = poll_fn(|cx| self.poll_step(cx)) => {
@@ -94,7 +96,7 @@ impl WebSocketSession {
                         return Ok(event);
                     }
                 }
-                () = sleep_until(deadline), if heartbeat.is_some() => self.on_heartbeat()?,
+                () = sleep_until(deadline), if sends_pings => self.on_heartbeat()?,
             }
         }
     }
@@ -119,7 +121,7 @@ impl WebSocketSession {
             }
         };
         self.awaiting_pong = false;
-        self.next_heartbeat = Instant::now() + self.heartbeat.unwrap_or_default();
+        self.next_heartbeat = Instant::now() + self.ping_interval.unwrap_or_default();
         if let Message::Close(frame) = &received {
             let code = frame.as_ref().map_or(NO_STATUS_CODE, |frame| u16::from(frame.code));
             return Poll::Ready(Ok(Some(SessionEvent::Closed(code))));
@@ -160,7 +162,7 @@ impl WebSocketSession {
 
     /// Sends a ping, or fails if the previous ping is still outstanding.
     fn on_heartbeat(&mut self) -> Result<()> {
-        let interval = self.heartbeat.unwrap_or_default();
+        let interval = self.ping_interval.unwrap_or_default();
         if self.awaiting_pong {
             let message = format!("the server did not reply to a ping within {interval:?}");
             let retry = if self.has_sent { Retry::Never } else { Retry::After(Duration::ZERO) };
@@ -174,7 +176,7 @@ impl WebSocketSession {
 
     /// Closes the connection. Returns the server's close code if it arrives in time.
     pub(super) async fn close(mut self) -> Option<u16> {
-        self.heartbeat = None;
+        self.ping_interval = None;
         let frame = CloseFrame { code: CloseCode::Normal, reason: tungstenite::Utf8Bytes::default() };
         self.outgoing.push_back(Message::Close(Some(frame)));
         let acknowledged = async {
