@@ -9,7 +9,8 @@ use std::{
     sync::Mutex,
 };
 
-use kailash_core::{Path, exec::Distinct, locks::MutexExt, node::Item};
+use kailash_core::{Path, comparison::matching_form, exec::Distinct, locks::MutexExt, node::Item};
+use serde::Serialize;
 
 use super::codec;
 
@@ -64,30 +65,49 @@ impl Deduplicator {
         let before = items.len();
         let mut window = self.window.locked();
         let mut bytes = Vec::new();
-        items.retain(|item| match self.fingerprint(input, item, &mut bytes) {
-            Some(fingerprint) => window.insert(fingerprint).map(&mut admit).is_some(),
+        items.retain(|item| match self.fingerprints(input, item, &mut bytes) {
+            Some((_, Some(as_written))) if window.fingerprints.contains(&as_written) => false,
+            Some((fingerprint, _)) => window.insert(fingerprint).map(&mut admit).is_some(),
             None => true,
         });
         (before - items.len()) as u64
     }
 
     /// Hashes the key or the origin of an item. Returns `None` if the item has none. `bytes` is a scratch buffer.
-    fn fingerprint(&self, input: usize, item: &Item, bytes: &mut Vec<u8>) -> Option<u64> {
-        bytes.clear();
-        let encoded = match &self.key {
-            Some((name, path)) => codec::encode(bytes, &(input, name, path.resolve(&item.value).ok()?)),
+    ///
+    /// A key such as `"1"` has a second fingerprint, of its spelling, which ledgers before format 1.2 hold.
+    fn fingerprints(&self, input: usize, item: &Item, bytes: &mut Vec<u8>) -> Option<(u64, Option<u64>)> {
+        let Some((name, path)) = &self.key else {
             // Ids alone can repeat after a restart with the clock set back.
-            None => codec::encode(bytes, &(input, codec::metadata(item).0?)),
+            return Some((hash(&(input, codec::metadata(item).0?), bytes)?, None));
         };
-        encoded.ok()?;
-        #[expect(
-            deprecated,
-            reason = "fingerprints are stored, and `DefaultHasher` may change with the compiler"
-        )]
-        let mut hasher = std::hash::SipHasher::new();
-        hasher.write(bytes);
-        Some(hasher.finish())
+
+        let key = path.resolve(&item.value).ok()?;
+        // An empty cell identifies nothing, so such items are no duplicates of each other.
+        if key.is_null() || key.as_str() == Some("") {
+            return None;
+        }
+
+        let as_written = hash(&(input, name, &key), bytes)?;
+        match matching_form(&key) {
+            Some(matched) => Some((hash(&(input, name, matched), bytes)?, Some(as_written))),
+            None => Some((as_written, None)),
+        }
     }
+}
+
+/// Hashes the encoding of `content`. `bytes` is a scratch buffer.
+fn hash(content: &impl Serialize, bytes: &mut Vec<u8>) -> Option<u64> {
+    bytes.clear();
+    codec::encode(bytes, content).ok()?;
+
+    #[expect(
+        deprecated,
+        reason = "fingerprints are stored, and `DefaultHasher` may change with the compiler"
+    )]
+    let mut hasher = std::hash::SipHasher::new();
+    hasher.write(bytes);
+    Some(hasher.finish())
 }
 
 impl FingerprintWindow {
@@ -111,7 +131,7 @@ impl FingerprintWindow {
 mod tests {
     use std::iter::empty;
 
-    use kailash_core::{exec::Timestamp, node::Origin, value};
+    use kailash_core::{Value, exec::Timestamp, node::Origin, value};
 
     use super::*;
 
@@ -154,7 +174,32 @@ mod tests {
     #[test]
     fn stored_fingerprints_stay_valid() {
         let dedup = Deduplicator::new(Some(&Distinct::Key("id".into())), empty()).unwrap();
-        let fingerprint = dedup.fingerprint(0, &value!({"id": "a"}).into(), &mut Vec::new());
-        assert_eq!(fingerprint, Some(0x1ec8_5f45_2363_e86c));
+        let fingerprints = dedup.fingerprints(0, &value!({"id": "a"}).into(), &mut Vec::new());
+        assert_eq!(fingerprints, Some((0x1ec8_5f45_2363_e86c, None)));
+    }
+
+    /// Returns the JSON of those `ids` that pass a node which has stored the fingerprints `saved`.
+    fn passing(saved: &[u64], ids: &Value) -> String {
+        let saved = (0..).zip(saved.iter().copied());
+        let dedup = Deduplicator::new(Some(&Distinct::Key("id".into())), saved).unwrap();
+        let mut items = Item::all(ids.as_list().unwrap().iter().map(|id| value!({"id": (id.clone())})));
+        dedup.retain_new(0, &mut items, drop);
+        items.iter().map(|item| item.value["id"].clone()).collect::<Value>().to_json().unwrap()
+    }
+
+    #[test]
+    fn spellings_of_a_number_are_one_id() {
+        assert_eq!(passing(&[], &value!(["1", 1, 1.0, "01", 2, "2"])), r#"["1","01",2]"#);
+    }
+
+    #[test]
+    fn items_with_an_empty_id_pass() {
+        assert_eq!(passing(&[], &value!([null, null, "", ""])), r#"[null,null,"",""]"#);
+    }
+
+    #[test]
+    fn stored_fingerprint_of_a_number_as_text_stays_valid() {
+        let stored = hash(&(0, "id", "7"), &mut Vec::new()).unwrap();
+        assert_eq!(passing(&[stored], &value!(["7", "8"])), r#"["8"]"#);
     }
 }

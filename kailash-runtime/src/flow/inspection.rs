@@ -23,7 +23,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{FlowControl, node_task::NodeTask, partitioning::partition_of, reload::NodeReloader};
+use super::{FlowControl, node_task::NodeTask, reload::NodeReloader};
 use crate::plan::FlowMember;
 
 /// How long a request waits for a replica that is in a call.
@@ -201,8 +201,8 @@ impl FlowControl {
         let target = self.running_node(node)?;
         let member = Arc::clone(&target.plan());
         let port = linked_input(&member, input)?;
-        let replica = match &member.partition_by {
-            Some(key) => partition_of(key, &value, member.replicas),
+        let replica = match &target.partition_key {
+            Some(key) => key.replica_of(&value, member.replicas),
             None => 0,
         };
 

@@ -15,27 +15,85 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use kailash_core::{Path, Value, locks::MutexExt, node::Item, workflow::Link as LinkConfig};
+use kailash_core::{
+    Path, Value, comparison::matching_form, locks::MutexExt, node::Item, workflow::Link as LinkConfig,
+};
 use tokio::sync::Notify;
 
-use super::{batch_sizer::MAX_BATCH_ITEMS, codec, inbox::MemoryReceiver};
+use super::{batch_sizer::MAX_BATCH_ITEMS, codec, durable::CheckpointWriter, inbox::MemoryReceiver};
+use crate::plan::FlowMember;
 
-/// Returns which of `count` replicas receives `value`, by its part at `key`. The result is stable across processes and
-/// restarts.
-pub(super) fn partition_of(key: &Path, value: &Value, count: usize) -> usize {
-    let mut bytes = Vec::new();
-    let key = key.resolve(value).unwrap_or_default();
-    // A key that cannot be encoded maps to the first replica. A missing key counts as null.
-    if codec::encode(&mut bytes, &key).is_err() {
-        return 0;
+/// How the keys of a node are divided among its replicas. Each checkpoint records it, because the saved state and the
+/// offsets of a replica mean something else under another rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PartitionRule {
+    /// `1`, `1.0` and `"1"` reach the same replica.
+    Matching,
+    /// They may reach three replicas. Only ledgers before format 1.2 start with this rule.
+    Spelling,
+}
+
+impl PartitionRule {
+    /// Returns the rule of a node from those that its replicas have `stored`. One without a checkpoint has none.
+    pub(super) fn of_replicas(stored: impl IntoIterator<Item = Option<Self>>) -> Self {
+        if stored.into_iter().any(|rule| rule == Some(Self::Spelling)) {
+            Self::Spelling
+        } else {
+            Self::Matching
+        }
     }
-    crc32fast::hash(&bytes) as usize % count
+
+    /// Returns which of `count` replicas has `key`. The result is stable across processes and restarts.
+    pub(super) fn replica_of(self, key: &Value, count: usize) -> usize {
+        let matched = match self {
+            Self::Matching => matching_form(key),
+            Self::Spelling => None,
+        };
+
+        let mut bytes = Vec::new();
+        // A key that cannot be encoded maps to the first replica.
+        if codec::encode(&mut bytes, matched.as_ref().unwrap_or(key)).is_err() {
+            return 0;
+        }
+        crc32fast::hash(&bytes) as usize % count
+    }
+}
+
+/// The option `partition_by` of a node, with the rule that its replicas follow.
+#[derive(Clone, Debug)]
+pub(super) struct PartitionKey {
+    pub(super) path: Path,
+    pub(super) rule: PartitionRule,
+}
+
+impl PartitionKey {
+    /// Returns the key of `member`, if it has several replicas, and lets their `ledgers` record its rule.
+    pub(super) fn settle(member: &FlowMember, ledgers: Vec<&mut CheckpointWriter>) -> Option<Self> {
+        let path = member.partition_by.clone().filter(|_| member.replicas > 1)?;
+        let rule = PartitionRule::of_replicas(ledgers.iter().map(|ledger| ledger.partition_rule));
+        for ledger in ledgers {
+            ledger.partition_rule = Some(rule);
+        }
+
+        if rule == PartitionRule::Spelling {
+            tracing::info!(
+                node = %member.id,
+                "the replicas keep the partitions of an earlier release, in which 1 and \"1\" may be apart"
+            );
+        }
+        Some(Self { path, rule })
+    }
+
+    /// Returns which of `count` replicas receives `item`. A missing key counts as null.
+    pub(super) fn replica_of(&self, item: &Value, count: usize) -> usize {
+        self.rule.replica_of(&self.path.resolve(item).unwrap_or_default(), count)
+    }
 }
 
 /// Distributes the items of an in-memory link to one queue for each replica.
 pub(super) struct Partitioner {
     link: MemoryReceiver,
-    key: Path,
+    key: PartitionKey,
     partitions: Mutex<Vec<Partition>>,
     capacity: usize,
     is_blocking: bool,
@@ -48,13 +106,15 @@ struct Partition {
     items: VecDeque<Item>,
     /// The number of items dropped since the last `take`.
     dropped: u64,
+    /// The number of items that were ever put into it.
+    received: u64,
 }
 
 impl Partitioner {
     /// Creates the partitions of `link` for `count` replicas that wait on `wakeup`.
     pub(super) fn new(
         (link, config): (MemoryReceiver, LinkConfig),
-        key: &Path,
+        key: &PartitionKey,
         count: usize,
         wakeup: &Arc<Notify>,
     ) -> Arc<Self> {
@@ -103,7 +163,9 @@ impl Partitioner {
     fn distribute(&self, partitions: &mut [Partition], items: Vec<Item>) {
         let count = partitions.len();
         for item in items {
-            partitions[partition_of(&self.key, &item.value, count)].items.push_back(item);
+            let partition = &mut partitions[self.key.replica_of(&item.value, count)];
+            partition.items.push_back(item);
+            partition.received += 1;
         }
         for partition in partitions.iter_mut().filter(|_| !self.is_blocking) {
             let surplus = partition.items.len().saturating_sub(self.capacity);
@@ -116,6 +178,12 @@ impl Partitioner {
     pub(super) fn len(&self) -> usize {
         let partitions = self.partitions.locked();
         partitions.iter().map(|partition| partition.items.len()).sum()
+    }
+
+    /// Returns the number of items that wait in the partition of `replica`, and the number that have left it.
+    pub(super) fn progress(&self, replica: usize) -> (usize, u64) {
+        let partition = &self.partitions.locked()[replica];
+        (partition.items.len(), partition.received - partition.items.len() as u64)
     }
 
     /// Whether the producer is on the same cycle.
@@ -137,6 +205,28 @@ mod tests {
     use super::*;
     use crate::flow::memory_link::{LinkConsumer, LinkProducer, MemoryLink};
 
+    fn key_at(path: &[&str]) -> PartitionKey {
+        PartitionKey { path: Path::new(path.iter().copied()), rule: PartitionRule::Matching }
+    }
+
+    #[test]
+    fn spellings_of_a_number_reach_the_replica_that_the_integer_always_had() {
+        for number in 0..50 {
+            let replica = PartitionRule::Spelling.replica_of(&value!(number), 7);
+            for key in [value!(number), Value::from(f64::from(number)), number.to_string().into()] {
+                assert_eq!(PartitionRule::Matching.replica_of(&key, 7), replica, "{key}");
+            }
+        }
+    }
+
+    #[test]
+    fn other_keys_have_the_same_replica_under_both_rules() {
+        for key in [value!("press"), value!("01"), value!(2.5), value!(null), value!(["a", 1])] {
+            let former = PartitionRule::Spelling.replica_of(&key, 61);
+            assert_eq!(PartitionRule::Matching.replica_of(&key, 61), former, "{key}");
+        }
+    }
+
     #[tokio::test]
     async fn items_with_the_same_key_reach_the_same_replica_in_order() {
         let config = LinkConfig { qos: Qos::Reliable, capacity: Some(100) };
@@ -144,7 +234,7 @@ mod tests {
         let link = MemoryLink::new(config, false, &wakeup);
         let producer = LinkProducer::new(&link);
         let receiver = MemoryReceiver::Local(LinkConsumer::new(&link));
-        let partitioner = Partitioner::new((receiver, config), &Path::new(["k"]), 3, &wakeup);
+        let partitioner = Partitioner::new((receiver, config), &key_at(&["k"]), 3, &wakeup);
         let items = (0..60).map(|n| Item::from(value!({"k": (n % 7), "n": n}))).collect();
         producer.send(items).await.unwrap();
         drop(producer);
@@ -172,9 +262,9 @@ mod tests {
             let link = MemoryLink::new(config, false, &wakeup);
             let producer = LinkProducer::new(&link);
             let receiver = MemoryReceiver::Local(LinkConsumer::new(&link));
-            let partitioner = Partitioner::new((receiver, config), &Path::new([]), 2, &wakeup);
+            let partitioner = Partitioner::new((receiver, config), &key_at(&[]), 2, &wakeup);
             let [slow, quick] =
-                [0, 1].map(|replica| (0..).find(|n| partition_of(&Path::new([]), &value!(*n), 2) == replica));
+                [0, 1].map(|replica| (0..).find(|n| key_at(&[]).replica_of(&value!(*n), 2) == replica));
             let [slow, quick] = [slow, quick].map(|n: Option<i64>| n.unwrap());
             producer.send(vec![slow.into(), slow.into()]).await.unwrap();
             assert!(partitioner.take(1, 9).is_none());

@@ -23,7 +23,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::inspection::Mailbox;
+use super::{inspection::Mailbox, partitioning::PartitionKey};
 use crate::plan::FlowMember;
 
 /// The pending reload of one replica, which takes effect before its next batch.
@@ -78,6 +78,7 @@ pub(super) struct NodeReloader {
     wakeup: Arc<Notify>,
     replicas: Vec<Arc<NodeReload>>,
     pub(super) mailboxes: Vec<Arc<Mailbox>>,
+    pub(super) partition_key: Option<PartitionKey>,
 }
 
 impl NodeReloader {
@@ -87,8 +88,9 @@ impl NodeReloader {
         wakeup: Arc<Notify>,
         replicas: Vec<Arc<NodeReload>>,
         mailboxes: Vec<Arc<Mailbox>>,
+        partition_key: Option<PartitionKey>,
     ) -> Self {
-        Self { node_index, plan: Mutex::new(Arc::clone(plan)), wakeup, replicas, mailboxes }
+        Self { node_index, plan: Mutex::new(Arc::clone(plan)), wakeup, replicas, mailboxes, partition_key }
     }
 
     /// Lets the replicas that wait for items look again.

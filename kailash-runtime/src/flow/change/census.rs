@@ -6,8 +6,9 @@ use kailash_core::{Result, Text, node::is_runtime_entry};
 
 use super::layout::{FlowLayout, LinkFeed, LinkLayout, NodeLayout};
 use crate::flow::{
-    NodeHealth, NodeStats,
-    durable::{ClosedLedger, LedgerOffset, LedgerStore},
+    FlowRuntime, NodeHealth, NodeStats,
+    durable::{ClosedLedger, LedgerOffset, LedgerStore, SavedState},
+    partitioning::PartitionRule,
 };
 
 pub(super) trait Census {
@@ -19,6 +20,10 @@ pub(super) trait Census {
 
     /// Returns the number of items that wait for `node`.
     fn waiting(&self, layout: &FlowLayout, node: &NodeLayout) -> Result<u64>;
+
+    /// Returns the states of the replicas of `node`, if they follow [`PartitionRule::Spelling`] and this start may change
+    /// that.
+    fn states_by_spelling(&self, node: &NodeLayout) -> Result<Option<Vec<SavedState>>>;
 }
 
 /// The census of a flow that runs, from its statistics. A node without any is taken to hold state.
@@ -45,17 +50,40 @@ impl Census for LiveCensus<'_> {
     fn waiting(&self, _: &FlowLayout, node: &NodeLayout) -> Result<u64> {
         Ok(self.find(node).map_or(0, |(stats, _)| stats.waiting as u64))
     }
+
+    fn states_by_spelling(&self, _: &NodeLayout) -> Result<Option<Vec<SavedState>>> {
+        Ok(None)
+    }
 }
 
 /// The census of a stopped flow, from its ledgers. It opens each one when it is first needed, and locks it from then on.
 pub(super) struct StoredCensus<'s> {
     pub(super) store: &'s LedgerStore,
     opened: RefCell<HashMap<Text, Rc<ClosedLedger>>>,
+    keeps_partition_rules: bool,
 }
 
 impl<'s> StoredCensus<'s> {
     pub(super) fn new(store: &'s LedgerStore) -> Self {
-        Self { store, opened: RefCell::default() }
+        Self { store, opened: RefCell::default(), keeps_partition_rules: false }
+    }
+
+    /// Creates the census for a start by `runtime`. Another partition rule needs new links, but a drain must read the
+    /// stored ones, and a standalone part shares them with other hosts.
+    pub(super) fn for_start(store: &'s LedgerStore, runtime: &FlowRuntime) -> Self {
+        Self { keeps_partition_rules: runtime.is_draining() || runtime.is_standalone(), ..Self::new(store) }
+    }
+
+    pub(super) fn partition_rule(&self, node: &NodeLayout) -> Result<PartitionRule> {
+        let mut stored = Vec::new();
+        for name in node.ledgers.iter().filter(|_| node.partition_by.is_some()) {
+            stored.push(self.ledger(name)?.partition_rule);
+        }
+        Ok(PartitionRule::of_replicas(stored))
+    }
+
+    pub(super) fn states_of(&self, node: &NodeLayout) -> Result<Vec<SavedState>> {
+        node.ledgers.iter().map(|name| self.ledger(name)?.read_state()).collect()
     }
 
     pub(super) fn ledger(&self, name: &Text) -> Result<Rc<ClosedLedger>> {
@@ -129,5 +157,12 @@ impl Census for StoredCensus<'_> {
 
     fn waiting(&self, layout: &FlowLayout, node: &NodeLayout) -> Result<u64> {
         layout.inputs_of(&node.id).map(|link| self.waiting_in(link, node)).sum()
+    }
+
+    fn states_by_spelling(&self, node: &NodeLayout) -> Result<Option<Vec<SavedState>>> {
+        if self.keeps_partition_rules || self.partition_rule(node)? == PartitionRule::Matching {
+            return Ok(None);
+        }
+        self.states_of(node).map(Some)
     }
 }

@@ -24,6 +24,7 @@ use crate::{
     flow::{
         dead_letters::{LetterBatch, stage_renamings},
         durable::{BacklogWriter, CheckpointStore, RecoveredCheckpoint, SavedState},
+        partitioning::PartitionRule,
         standby::RecordRange,
     },
     plan::FlowPlan,
@@ -209,6 +210,14 @@ impl FormerCensus<'_> {
         Ok(fetched)
     }
 
+    fn partition_rule(&self, node: &NodeLayout) -> Result<PartitionRule> {
+        let mut stored = Vec::new();
+        for ledger in node.ledgers.iter().filter(|_| node.partition_by.is_some()) {
+            stored.push(self.last_record(node, ledger)?.partition_rule);
+        }
+        Ok(PartitionRule::of_replicas(stored))
+    }
+
     fn states_of(&self, node: &NodeLayout) -> Result<Vec<SavedState>> {
         let state_in = |ledger| Ok(self.fetch(node, ledger, RecordRange::State)?.into_saved_state());
         node.ledgers.iter().map(state_in).collect()
@@ -230,13 +239,14 @@ impl FormerCensus<'_> {
             visit(part)
         };
 
+        let rule = self.partition_rule(consumer)?;
         for feed in &link.feeds {
             let mut offsets = Vec::new();
             for ledger in &consumer.ledgers {
                 offsets.push(self.last_record(consumer, ledger)?.offset(&feed.id).unwrap_or(feed.start));
             }
 
-            let mut reader = FeedReader::new(self.layout, (link, feed), consumer, &offsets);
+            let mut reader = FeedReader::new(self.layout, (link, feed), (consumer, rule), &offsets);
             let range = RecordRange::From(reader.first_record);
             self.ledgers
                 .read(holder, &feed.ledger, range, &mut |record, _| reader.read(record, &mut visit_part))?;
@@ -262,5 +272,12 @@ impl Census for FormerCensus<'_> {
 
     fn waiting(&self, layout: &FlowLayout, node: &NodeLayout) -> Result<u64> {
         layout.inputs_of(&node.id).map(|link| self.for_each_waiting(link, node, |_| Ok(()))).sum()
+    }
+
+    fn states_by_spelling(&self, node: &NodeLayout) -> Result<Option<Vec<SavedState>>> {
+        match self.partition_rule(node)? {
+            PartitionRule::Matching => Ok(None),
+            PartitionRule::Spelling => self.states_of(node).map(Some),
+        }
     }
 }

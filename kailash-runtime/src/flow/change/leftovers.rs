@@ -63,7 +63,9 @@ impl Leftovers<'_> {
         consumer: &NodeLayout,
         mut visit: impl FnMut(WaitingItem) -> Result<()>,
     ) -> Result<()> {
-        let mut reader = FeedReader::new(layout, (link, feed), consumer, &census.offsets(feed, consumer)?);
+        let rule = census.partition_rule(consumer)?;
+        let offsets = census.offsets(feed, consumer)?;
+        let mut reader = FeedReader::new(layout, (link, feed), (consumer, rule), &offsets);
         census
             .ledger(&feed.ledger)?
             .for_each_record(reader.first_record, |record| reader.read(record, &mut visit))

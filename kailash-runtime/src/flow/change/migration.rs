@@ -22,6 +22,7 @@ use crate::{
         dead_letters::LetterBatch,
         durable::{CheckpointStore, LedgerStore, SavedState},
         input_join::renumber_inputs,
+        partitioning::PartitionRule,
     },
     plan::{FlowMember, FlowPlan},
 };
@@ -55,7 +56,7 @@ impl FlowRuntime {
             return Ok((next, change));
         }
 
-        if stored.is_some_and(|stored| stored.generation != next.generation) {
+        if stored.as_ref().is_some_and(|stored| stored.generation != next.generation) {
             store.mark_changed()?;
             next.write(store.folder())?;
             complete_change(store, &next, &letters)?;
@@ -64,6 +65,9 @@ impl FlowRuntime {
         } else if let Err(error) = next.write(store.folder()) {
             // The ledgers still mean the same, and a flow on a full disk must be able to start and drain.
             tracing::warn!(%error, "cannot store the layout of the flow");
+        } else if stored.is_none() && has_partitions_by_spelling(store, &next)? {
+            // A release without layouts has written these ledgers. They can change now that a layout describes them.
+            return self.migrate(store, plan, (workflow, params));
         }
         Ok((next, change))
     }
@@ -75,7 +79,7 @@ impl FlowRuntime {
         stored: &FlowLayout,
         plan: &FlowPlan,
     ) -> Result<(FlowLayout, FlowChange)> {
-        let census = StoredCensus::new(store);
+        let census = StoredCensus::for_start(store, self);
         let transition = Transition::between(stored, plan, &census, true)?;
         let mut change = transition.describe_fates();
         // The durable links of a part are those of its first start, and the other ends of some are on other hosts.
@@ -98,6 +102,21 @@ impl FlowRuntime {
         let resets = transition.steps.iter().any(|step| matches!(step.fit, StateFit::Reset(_)));
         (!resets && !transition.is_structural()).then(|| transition.next_layout())
     }
+}
+
+fn has_partitions_by_spelling(store: &LedgerStore, layout: &FlowLayout) -> Result<bool> {
+    // The other nodes of a part have their ledgers on other hosts.
+    if layout.is_part {
+        return Ok(false);
+    }
+
+    let census = StoredCensus::new(store);
+    for node in &layout.nodes {
+        if census.partition_rule(node)? == PartitionRule::Spelling {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Does what follows the switch to `layout`, and deletes what it does not need. Repeating it is harmless.
@@ -133,7 +152,10 @@ pub(super) fn converted_states(
         renumber_inputs(&mut state.entries, &earlier.inputs, &step.next.inputs)?;
     }
 
-    if earlier.replicas != member.replicas || earlier.partition_by != step.next.partition_by {
+    if earlier.replicas != member.replicas
+        || earlier.partition_by != step.next.partition_by
+        || step.changes_rule
+    {
         return redistribute(states, earlier, member);
     }
     Ok(states)
@@ -193,14 +215,10 @@ impl Migration<'_> {
         Ok(())
     }
 
-    fn read_states(&self, node: &NodeLayout) -> Result<Vec<SavedState>> {
-        node.ledgers.iter().map(|name| self.census.ledger(name)?.read_state()).collect()
-    }
-
     /// Writes the state that `earlier` has saved to the new ledgers of `member`.
     fn rewrite_ledgers(&self, step: &NodeStep<'_>, earlier: &NodeLayout, member: &FlowMember) -> Result<()> {
         let has_ended = self.census.end_of(earlier)?.is_some();
-        let states = converted_states(step, (earlier, member), self.read_states(earlier)?, has_ended)?;
+        let states = converted_states(step, (earlier, member), self.census.states_of(earlier)?, has_ended)?;
         for (name, state) in step.next.ledgers.iter().zip(states) {
             state.write(self.census.store.open_checkpoints(name, 0, "", None)?)?;
         }
@@ -213,7 +231,7 @@ impl Migration<'_> {
         next.removed.retain(|node| !steps.iter().any(|step| step.next.id == node.id));
 
         for node in self.transition.removed_nodes() {
-            let states = self.read_states(node)?;
+            let states = self.census.states_of(node)?;
             let has_state =
                 states.iter().any(|state| state.entries.keys().any(|name| !is_runtime_entry(name)));
             // A source keeps its position even at its end, so that it does not emit its items again if it returns.

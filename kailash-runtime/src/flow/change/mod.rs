@@ -62,7 +62,7 @@ impl FlowRuntime {
             return Ok(self.describe_change(&plan, &LiveCensus::UNKNOWN)?);
         };
 
-        match self.describe_change(&plan, &StoredCensus::new(&store)) {
+        match self.describe_change(&plan, &StoredCensus::for_start(&store, self)) {
             // Another process runs the flow, and only that one can read its ledgers.
             Err(error) if error.code() == "log.locked" => {
                 Ok(self.describe_change(&plan, &LiveCensus::UNKNOWN)?)

@@ -223,6 +223,7 @@ fn can_hand_over(step: &NodeStep<'_>, member: &FlowMember) -> bool {
 
     let is_keyed = member.state.as_ref().is_some_and(|state| state.key.is_some());
     is_keyed
+        && !step.changes_rule
         && earlier.digest == step.next.digest
         && earlier.replicas == step.next.replicas
         && earlier.partition_by == step.next.partition_by
@@ -259,8 +260,12 @@ fn describe_node(step: &NodeStep<'_>, member: &FlowMember) -> NodeChange {
     if earlier.replicas != member.replicas {
         change.details.push(format!("its replicas change from {} to {}", earlier.replicas, member.replicas));
     }
-    let is_repartitioned =
-        earlier.replicas != member.replicas || earlier.partition_by != step.next.partition_by;
+    if step.changes_rule {
+        change.details.push("keys such as 1 and \"1\" now reach the same replica".to_owned());
+    }
+    let is_repartitioned = step.changes_rule
+        || earlier.replicas != member.replicas
+        || earlier.partition_by != step.next.partition_by;
     if is_repartitioned && member.state.is_some() {
         change.fate = NodeFate::Converted;
     }

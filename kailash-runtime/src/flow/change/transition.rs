@@ -8,7 +8,7 @@ use kailash_core::{Result, Text, workflow::Qos};
 use super::{
     census::Census,
     layout::{FlowLayout, LinkLayout, NodeLayout},
-    redistribution::KeyRouter,
+    redistribution::{KeyRouter, can_change_rule},
     shape::{StateFit, refusal},
 };
 use crate::{
@@ -25,6 +25,8 @@ pub(super) struct NodeStep<'l> {
     pub(super) fit: StateFit,
     /// Whether the node had ended, and gets items again.
     pub(super) is_revived: bool,
+    /// Whether the same replicas get their keys by matching form from now on, and no longer by spelling.
+    pub(super) changes_rule: bool,
     pub(super) keeps_ledgers: bool,
     pub(super) next: NodeLayout,
 }
@@ -84,6 +86,7 @@ impl<'l> Transition<'l> {
             is_returning: false,
             fit: StateFit::Kept,
             is_revived: false,
+            changes_rule: false,
             keeps_ledgers: false,
             next: NodeLayout::of(self.plan, index, Vec::new()),
         };
@@ -111,6 +114,10 @@ impl<'l> Transition<'l> {
             return Err(refusal(member, obstacle));
         }
 
+        if !is_repartitioned && let Some(states) = census.states_by_spelling(earlier)? {
+            step.changes_rule = can_change_rule(&states, earlier, member, is_reset);
+        }
+
         let is_changed_source = member.ports.is_empty() && (is_reset || earlier.digest != step.next.digest);
         if is_changed_source && let Some(inputs_hash) = census.end_of(earlier)? {
             if !is_reset && inputs_hash.as_str() != hash_of(&member.inputs_debug()) {
@@ -123,7 +130,7 @@ impl<'l> Transition<'l> {
 
         // The incomplete joins of a node name its inputs by their index.
         let rejoins = earlier.inputs.len() > 1 && earlier.inputs != step.next.inputs;
-        step.keeps_ledgers = !is_repartitioned && !rejoins && !step.is_revived;
+        step.keeps_ledgers = !is_repartitioned && !step.changes_rule && !rejoins && !step.is_revived;
         step.next.is_behind_durable_link |= earlier.is_behind_durable_link && member.state.is_some();
         Ok(step)
     }

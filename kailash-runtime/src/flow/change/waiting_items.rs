@@ -9,7 +9,10 @@ use kailash_core::{Result, Step, Text, UnitId, Value, node::Item};
 
 use super::layout::{FlowLayout, LinkFeed, LinkLayout, NodeLayout, path_of};
 use crate::{
-    flow::durable::{ItemFilter, LedgerOffset, decode_record},
+    flow::{
+        durable::{ItemFilter, LedgerOffset, decode_record},
+        partitioning::{PartitionKey, PartitionRule},
+    },
     plan::replica_name,
 };
 
@@ -65,16 +68,17 @@ struct ReplicaPosition {
 }
 
 impl FeedReader {
-    /// Creates the reader of a `feed` of `link` in `layout`, whose `consumer` has its replicas at `offsets`.
+    /// Creates the reader of a `feed` of `link` in `layout`, whose `consumer` has its replicas at `offsets`. They have
+    /// passed the items that `rule` gives them.
     pub(super) fn new(
         layout: &FlowLayout,
         (link, feed): (&LinkLayout, &LinkFeed),
-        consumer: &NodeLayout,
+        (consumer, rule): (&NodeLayout, PartitionRule),
         offsets: &[LedgerOffset],
     ) -> Self {
         let mut replicas = Vec::new();
         for (replica, offset) in offsets.iter().enumerate() {
-            let key = consumer.partition_by.as_deref().map(path_of);
+            let key = consumer.partition_by.as_deref().map(|path| PartitionKey { path: path_of(path), rule });
             replicas.push(ReplicaPosition {
                 name: replica_name(&consumer.id, replica, consumer.replicas),
                 share: ItemFilter {

@@ -23,6 +23,7 @@ use crate::flow::{
     change::SHAPE_KEY,
     codec,
     dedup::{DEDUP_WINDOW, DedupEntry},
+    partitioning::PartitionRule,
 };
 
 /// The number of record bytes after which a small state gets a new snapshot. Records before a snapshot can be purged.
@@ -60,6 +61,8 @@ pub(in crate::flow) struct CheckpointWriter {
     final_outputs: Option<Outputs>,
     /// The hash of a source's inputs. A recorded end is valid only for the same inputs.
     inputs_hash: Text,
+    /// The rule of the last checkpoint, which the next ones record too. A new ledger has none.
+    pub(in crate::flow) partition_rule: Option<PartitionRule>,
 }
 
 impl CheckpointWriter {
@@ -95,6 +98,7 @@ impl CheckpointWriter {
             last_epoch: _,
             emitted,
             next_record,
+            partition_rule,
         } = recovered;
         Self {
             ledger,
@@ -112,6 +116,7 @@ impl CheckpointWriter {
             offsets,
             final_outputs,
             inputs_hash,
+            partition_rule,
         }
     }
 
@@ -140,6 +145,7 @@ impl CheckpointWriter {
             bytes_since_snapshot: self.bytes_since_snapshot,
             emitted: self.emitted,
             next_record: self.next_record,
+            partition_rule: self.partition_rule,
             ..RecoveredCheckpoint::default()
         }
     }
@@ -209,6 +215,11 @@ impl CheckpointWriter {
         self.state.keys()
     }
 
+    /// Returns the keys that the next checkpoint sets or removes.
+    pub(in crate::flow) fn changed_keys(&self) -> impl Iterator<Item = &Text> {
+        self.changes.iter().map(|(key, _)| key)
+    }
+
     /// Returns one entry of that state.
     pub(in crate::flow) fn entry(&self, key: &str) -> Option<&Value> {
         self.state.get(key)
@@ -260,8 +271,7 @@ impl CheckpointWriter {
             return Ok(());
         }
         let final_outputs = final_outputs.map(|outputs| self.spill(outputs)).transpose()?;
-        let mut encoder =
-            RecordEncoder::new(self.emitted.clone()).written_in(self.ledger.epoch(), self.session);
+        let mut encoder = self.encoder();
         let mut entries = std::mem::take(&mut self.changes);
         let mut first_to_write = self.admitted.len() - std::mem::take(&mut self.unwritten_admitted);
         let is_snapshot = self.state.is_empty() && self.admitted.is_empty()
@@ -302,8 +312,7 @@ impl CheckpointWriter {
     /// # Errors
     /// The error that failed the ledger.
     pub(in crate::flow) fn commit_entry(&mut self, key: &Text, value: Option<Value>) -> Result<()> {
-        let mut encoder =
-            RecordEncoder::new(self.emitted.clone()).written_in(self.ledger.epoch(), self.session);
+        let mut encoder = self.encoder();
         encoder.add_entry(&(key.clone(), value.clone()))?;
         match value {
             Some(value) => self.state.insert(key.clone(), value),
@@ -312,6 +321,12 @@ impl CheckpointWriter {
         let records = encoder.finish(self.snapshot_record, self.offsets.clone(), Vec::new(), None)?;
         self.count(&records);
         self.ledger.append(records, self.snapshot_record, false, Vec::new())
+    }
+
+    fn encoder(&self) -> RecordEncoder {
+        RecordEncoder::new(self.emitted.clone())
+            .written_in(self.ledger.epoch(), self.session)
+            .partitioned_by(self.partition_rule)
     }
 
     fn count(&mut self, records: &[EncodedRecord]) {

@@ -13,7 +13,7 @@ use super::{
     record::{self, DurableLinkId, LedgerOffset},
     recovery::{RecoveredCheckpoint, last_checkpoint_end, read_record},
 };
-use crate::flow::{dedup::DedupEntry, input_join::estimate_bytes};
+use crate::flow::{dedup::DedupEntry, input_join::estimate_bytes, partitioning::PartitionRule};
 
 /// The approximate size of a checkpoint of a backlog.
 const BACKLOG_BATCH_BYTES: usize = 1 << 20;
@@ -26,6 +26,10 @@ pub(in crate::flow) struct SavedState {
     pub(in crate::flow) admitted: Vec<DedupEntry>,
     /// The final outputs, if the node has ended.
     pub(in crate::flow) end: Option<Outputs>,
+    /// `None` if the replica has no checkpoint.
+    pub(in crate::flow) partition_rule: Option<PartitionRule>,
+    /// How many items of its durable links the replica has passed, its own and those of other replicas.
+    pub(in crate::flow) passed_items: u64,
 }
 
 /// A ledger to which no node writes, with the facts of its last checkpoint.
@@ -38,17 +42,28 @@ pub(in crate::flow) struct ClosedLedger {
     emitted: Vec<u64>,
     /// The hash of the node's inputs, if it has ended.
     end: Option<Text>,
+    /// `None` if it has no checkpoint.
+    pub(in crate::flow) partition_rule: Option<PartitionRule>,
 }
 
 impl ClosedLedger {
     pub(super) fn new(log: SegmentLog, flow: RunId) -> Result<Self> {
         let next_record = last_checkpoint_end(&log)?;
-        let mut this = Self { flow, log, next_record, offsets: Vec::new(), emitted: Vec::new(), end: None };
+        let mut this = Self {
+            flow,
+            log,
+            next_record,
+            offsets: Vec::new(),
+            emitted: Vec::new(),
+            end: None,
+            partition_rule: None,
+        };
         if next_record == this.log.first() {
             return Ok(this);
         }
 
         let mut last = record::decode(&read_record(&this.log, next_record - 1)?)?;
+        this.partition_rule = Some(last.header.partition_rule());
         this.end = last.header.take_final_outputs().map(|_| last.header.inputs_hash.clone());
         this.offsets = last.header.offsets;
         this.emitted = last.header.emitted_before;
@@ -107,6 +122,7 @@ impl SavedState {
     pub(in crate::flow) fn write(self, mut ledger: CheckpointWriter) -> Result<()> {
         let mut entries: StageState = self.entries.into_iter().collect();
         entries.mark_all_changed();
+        ledger.partition_rule = self.partition_rule;
         ledger.record_changes(Some(&mut entries));
         for entry in self.admitted {
             ledger.admit(entry);

@@ -2,7 +2,7 @@
 
 use kailash_core::{Path, node::Item};
 
-use crate::flow::partitioning::partition_of;
+use crate::flow::partitioning::PartitionKey;
 
 /// Selects the items for one replica of a node. It is deterministic, so a redelivered item reaches the same replica.
 pub(in crate::flow) struct ItemFilter {
@@ -10,7 +10,7 @@ pub(in crate::flow) struct ItemFilter {
     /// The part of each value that the link carries. An item without it is left out.
     pub(in crate::flow) path: Option<Path>,
     /// The partition key. Without it, items are assigned round-robin.
-    pub(in crate::flow) key: Option<Path>,
+    pub(in crate::flow) key: Option<PartitionKey>,
     pub(in crate::flow) replicas: usize,
     /// The index of this replica.
     pub(in crate::flow) replica: usize,
@@ -29,7 +29,7 @@ impl ItemFilter {
         let item = part.as_ref().unwrap_or(item);
         let replica = match &self.key {
             _ if self.replicas == 1 => 0,
-            Some(key) => partition_of(key, &item.value, self.replicas),
+            Some(key) => key.replica_of(&item.value, self.replicas),
             None => usize::try_from(position % self.replicas as u64).unwrap_or(0),
         };
         (replica == self.replica).then(|| item.clone())

@@ -13,10 +13,10 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 
-use crate::flow::{codec, dedup::DedupEntry};
+use crate::flow::{codec, dedup::DedupEntry, partitioning::PartitionRule};
 
-/// The version of the record format. 1.1 adds the session, and checksums to positions.
-const FORMAT: FormatVersion = FormatVersion::new(1, 1);
+/// The version of the record format. 1.1 adds the session, and checksums to positions. 1.2 adds the partition rule.
+const FORMAT: FormatVersion = FormatVersion::new(1, 2);
 
 /// The record size at which the rest of a checkpoint continues in the next record.
 const SPLIT_THRESHOLD_BYTES: usize = 1 << 20;
@@ -131,6 +131,9 @@ pub(super) struct RecordHeader {
     /// The start of the node that wrote the items. A restored ledger uses its offsets again, but in another session.
     #[serde(rename = "w", default, skip_serializing_if = "Option::is_none")]
     pub(super) session: Option<RunId>,
+    /// Whether the node is a replica that has got its items by [`PartitionRule::Matching`].
+    #[serde(rename = "k", default, skip_serializing_if = "std::ops::Not::not")]
+    matches_keys: bool,
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -147,6 +150,11 @@ pub(super) struct StateChanges {
 }
 
 impl RecordHeader {
+    /// Returns the rule by which the node has got its items, if it is a replica with a partition key.
+    pub(super) fn partition_rule(&self) -> PartitionRule {
+        if self.matches_keys { PartitionRule::Matching } else { PartitionRule::Spelling }
+    }
+
     /// Returns the final outputs, if the node has ended.
     pub(super) fn take_final_outputs(&mut self) -> Option<Outputs> {
         self.final_outputs.take().map(decode_outputs)
@@ -203,6 +211,12 @@ impl RecordEncoder {
     pub(super) fn written_in(mut self, epoch: u64, session: RunId) -> Self {
         self.header.epoch = epoch;
         self.header.session = Some(session);
+        self
+    }
+
+    /// Marks the records as those of a replica that gets its items by `rule`.
+    pub(super) fn partitioned_by(mut self, rule: Option<PartitionRule>) -> Self {
+        self.header.matches_keys = rule == Some(PartitionRule::Matching);
         self
     }
 

@@ -16,7 +16,10 @@ use super::{
     SavedState,
     record::{self, DecodedRecord, DurableLinkId, LedgerOffset},
 };
-use crate::flow::dedup::{DEDUP_WINDOW, DedupEntry};
+use crate::flow::{
+    dedup::{DEDUP_WINDOW, DedupEntry},
+    partitioning::PartitionRule,
+};
 
 /// The last complete checkpoint of a node, as recovered from its ledger.
 #[derive(Default)]
@@ -42,6 +45,8 @@ pub(in crate::flow) struct RecoveredCheckpoint {
     pub(super) next_record: u64,
     /// The epoch of the record before it.
     pub(super) last_epoch: u64,
+    /// `None` if the ledger has no checkpoint.
+    pub(in crate::flow) partition_rule: Option<PartitionRule>,
 }
 
 impl RecoveredCheckpoint {
@@ -107,11 +112,18 @@ impl RecoveredCheckpoint {
     }
 
     pub(in crate::flow) fn into_saved_state(self) -> SavedState {
-        SavedState { entries: self.state, admitted: self.admitted.into(), end: self.final_outputs }
+        SavedState {
+            entries: self.state,
+            admitted: self.admitted.into(),
+            end: self.final_outputs,
+            partition_rule: self.partition_rule,
+            passed_items: self.offsets.iter().map(|(_, offset)| offset.consumed).sum(),
+        }
     }
 
     /// Takes from the `last` record of a checkpoint what only that one has.
     fn end_with(&mut self, mut last: DecodedRecord) {
+        self.partition_rule = Some(last.header.partition_rule());
         self.final_outputs = last.header.take_final_outputs();
         self.inputs_hash = last.header.inputs_hash;
         self.offsets = last.header.offsets;

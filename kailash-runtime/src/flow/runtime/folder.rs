@@ -57,6 +57,11 @@ impl FlowRuntime {
         Ok((Some(store), launch))
     }
 
+    /// Returns whether the flow starts only to drain the links that it has stored.
+    pub(in crate::flow) fn is_draining(&self) -> bool {
+        self.drain.is_some()
+    }
+
     /// Returns the stored flow that `plan` would continue, without locking it.
     ///
     /// # Errors
