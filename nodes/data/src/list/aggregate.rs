@@ -278,7 +278,7 @@ mod tests {
         assert_eq!((error.code(), error.place()), ("aggregate.number", Some("item 1")));
         assert_eq!(error.message(), "field `v` is `x`, not a number");
         let config = value!({"group_by": ["g"], "max_groups": 1, "metrics": {"n": {"op": "count"}}});
-        let error = aggregate(config, value!([{"g": 1}, {"g": 1.0}, {"g": "1"}])).await.unwrap_err();
+        let error = aggregate(config, value!([{"g": 1.0}, {"g": "1"}, {"g": "01"}])).await.unwrap_err();
         assert_eq!((error.code(), error.place()), ("aggregate.groups", Some("item 2")));
         assert!(config_error(value!({"metrics": {}})).message().contains("no metric"));
         assert!(

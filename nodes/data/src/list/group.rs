@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use kailash_core::{
     Error, ErrorKind, Map, Result, Retry, Text, Value,
     columns::Cell,
-    comparison::{Comparison, SortKey, canonical_time},
+    comparison::{Comparison, SortKey, canonical_time, key_number, matching_form},
     data_warnings::{DataWarnings, SEPARATORS},
     node::Context,
 };
@@ -156,6 +156,18 @@ impl GroupTable {
 }
 
 impl GroupState {
+    /// Adds all that `later` holds, a group of the same key that has begun after this one.
+    fn merge(&mut self, plan: &AggregatePlan, later: Self) {
+        let pairs = self.accumulators.iter_mut().zip(later.accumulators);
+        for (pair, (_, field, _)) in pairs.zip(&plan.metrics) {
+            match pair {
+                (Accumulator::First(own @ None), Accumulator::First(value))
+                | (Accumulator::Last(own), Accumulator::Last(value @ Some(_))) => *own = value,
+                (own, later) => own.merge(field.as_ref(), later),
+            }
+        }
+    }
+
     fn finish(self, plan: &AggregatePlan) -> Value {
         let keys = plan.group_by.iter().map(|field| Text::from(field.name())).zip(self.keys);
         let metrics = plan.metrics.iter().zip(self.accumulators);
@@ -169,8 +181,8 @@ fn new_accumulators(plan: &AggregatePlan) -> Vec<Accumulator> {
     plan.metrics.iter().map(|(_, _, accumulator)| accumulator.clone()).collect()
 }
 
-/// Encodes `keys` as text that is identical exactly for equal keys. 1 and 1.0 are equal, and so are two spellings of
-/// a time.
+/// Encodes `keys` as text that is identical exactly for equal keys. `1`, `1.0` and `"1"` are equal, and so are two
+/// spellings of a time.
 fn encode_keys(keys: &[Value]) -> Result<Text> {
     let mut text = String::new();
     keys.iter().try_for_each(|key| push_encoded_key(&mut text, key.into()))?;
@@ -180,9 +192,11 @@ fn encode_keys(keys: &[Value]) -> Result<Text> {
 fn push_encoded_key(text: &mut String, key: Cell<'_>) -> Result<()> {
     match key {
         Cell::Float(x) => Value::Float(x).as_i64().map_or(key, Cell::Int).push_json(text)?,
-        Cell::Text(written) => {
-            Cell::Text(canonical_time(written).as_deref().unwrap_or(written)).push_json(text)?;
-        }
+        Cell::Text(written) => match key_number(written) {
+            Some(number) => Cell::from(&number).push_json(text)?,
+            None => Cell::Text(canonical_time(written).as_deref().unwrap_or(written)).push_json(text)?,
+        },
+        Cell::Other(value) => Cell::from(matching_form(value).as_ref().unwrap_or(value)).push_json(text)?,
         _ => key.push_json(text)?,
     }
     text.push(',');

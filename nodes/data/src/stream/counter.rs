@@ -8,7 +8,10 @@ use kailash_core::{
         Output, Outputs, Setup, Spec, Stage, StageState, StateSpec, is_runtime_entry,
     },
 };
-use kailash_nodes_kit::field::{CANCEL_CHECK_ITEMS, Field, UnseenFields, at_item};
+use kailash_nodes_kit::{
+    field::{CANCEL_CHECK_ITEMS, Field, UnseenFields, at_item},
+    key::KeyEntries,
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -99,8 +102,7 @@ struct CounterStage {
     field: Text,
     max_keys: usize,
     unseen: UnseenFields,
-    /// The count of each key, under the key's JSON. Nothing is derived from it, so resuming takes no work.
-    counts: StageState,
+    counts: KeyEntries,
 }
 
 impl CounterStage {
@@ -112,15 +114,16 @@ impl CounterStage {
             field: config.field.clone(),
             max_keys: config.max_keys,
             unseen,
-            counts: StageState::default(),
+            counts: KeyEntries::default(),
         }
     }
 
     /// Counts `item`, and returns the new count of its key.
     fn increment(&mut self, item: &Value) -> Result<u64> {
-        let key = entry_name(&self.key.as_ref().and_then(|key| key.get(item)).unwrap_or_default())?;
-        let previous = self.counts.get(&key).and_then(Value::as_u64);
-        if previous.is_none() && self.counts.len() >= self.max_keys {
+        let key =
+            self.counts.name_of(&self.key.as_ref().and_then(|key| key.get(item)).unwrap_or_default())?;
+        let previous = self.counts.state.get(&key).and_then(Value::as_u64);
+        if previous.is_none() && self.counts.state.len() >= self.max_keys {
             let message = format!("there are more than {} keys", self.max_keys);
             let error = Error::new(ErrorKind::Limit, "counter.keys", message).with_retry(Retry::Never);
             return Err(error.with_hint("count by a field with fewer values, or raise `max_keys`"));
@@ -138,33 +141,32 @@ impl CounterStage {
     }
 }
 
-/// Returns the name under which the count of `key` is stored.
-fn entry_name(key: &Value) -> Result<String> {
-    // 1 and 1.0 are equal values.
-    match key.as_i64() {
-        Some(number) => Value::Int(number).to_json(),
-        None => key.to_json(),
-    }
-}
-
 impl KeyedState for CounterStage {
     fn for_each_key(&self, visit: &mut dyn FnMut(Value)) {
-        let names = self.counts.iter().map(|(name, _)| name).filter(|name| !is_runtime_entry(name));
+        let names = self.counts.state.iter().map(|(name, _)| name).filter(|name| !is_runtime_entry(name));
         names.filter_map(|name| Value::from_json(name).ok()).for_each(visit);
     }
 
     fn describe(&self, key: &Value) -> Option<KeyState> {
-        let count = self.counts.get(&entry_name(key).ok()?)?;
+        let count = self.counts.state.get(&self.counts.name_of(key).ok()?)?;
         Some(KeyState::new(key.clone(), count.clone(), None))
     }
 
     fn forget(&mut self, key: &Value, _: &Context) -> Result<bool> {
-        Ok(self.counts.remove(&entry_name(key)?).is_some())
+        Ok(self.counts.remove(&self.counts.name_of(key)?).is_some())
     }
 }
 
 #[async_trait]
 impl Stage for CounterStage {
+    async fn resume(&mut self, _: &Context) -> Result<()> {
+        for (name, more) in self.counts.take_over() {
+            let count = self.counts.state.get(&name).and_then(Value::as_u64).unwrap_or(0);
+            self.counts.set(name, count.saturating_add(more.as_u64().unwrap_or(0)));
+        }
+        Ok(())
+    }
+
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         self.unseen.observe(&items, cx);
         let mut counted = Vec::with_capacity(items.len());
@@ -178,7 +180,7 @@ impl Stage for CounterStage {
     }
 
     fn state(&mut self) -> Option<&mut StageState> {
-        Some(&mut self.counts)
+        Some(&mut self.counts.state)
     }
 
     fn keys(&mut self) -> Option<&mut dyn KeyedState> {
@@ -241,8 +243,8 @@ mod tests {
         let data = value!([{"at": {"id": 1}}, {"at": {"id": "1"}}, {"at": {"id": 1.0}}, {"n": 9}, 7]);
         let expected = value!([
             {"at": {"id": 1}, "n": 1},
-            {"at": {"id": "1"}, "n": 1},
-            {"at": {"id": 1.0}, "n": 2},
+            {"at": {"id": "1"}, "n": 2},
+            {"at": {"id": 1.0}, "n": 3},
             {"n": 1},
             {"value": 7, "n": 2}
         ]);
@@ -275,6 +277,19 @@ mod tests {
         second.process(0, keyed(&["a"]), &cx, &mut sink).await.unwrap();
         assert_eq!(sink.counts(), [1, 1, 2, 3]);
         assert_eq!(second.state().unwrap().take_changes(), [(Text::from("\"a\""), Some(Value::Int(3)))]);
+    }
+
+    #[tokio::test]
+    async fn counter_adds_the_saved_counts_of_all_spellings_of_a_key() {
+        let cx = testing::context(1);
+        let mut sink = RecordingSink::default();
+        let mut counter = stage(&value!({"key": "k"}));
+        let saved = [("1", 10), ("1 ", 20), ("\"1\"", 30), ("\"01\"", 40)];
+        *counter.state().unwrap() = saved.into_iter().map(|(key, n)| (key.into(), Value::Int(n))).collect();
+
+        counter.resume(&cx).await.unwrap();
+        counter.process(0, keyed(&["1", "01"]), &cx, &mut sink).await.unwrap();
+        assert_eq!(sink.counts(), [61, 41]);
     }
 
     #[tokio::test]

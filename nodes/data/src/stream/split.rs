@@ -3,14 +3,17 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, Kind, Result, Value,
+    Error, Kind, Map, Result, Text, Value,
     expr::Expr,
     node::{
         Body, BuildContext, Context, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter,
         TextSyntax,
     },
 };
-use kailash_nodes_kit::field::{Field, at_item, eval};
+use kailash_nodes_kit::{
+    field::{Field, at_item, eval},
+    key::distinct_names,
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -24,9 +27,50 @@ pub(super) struct Split {
     /// and null as an empty one. If omitted, an item that is a list is split, and any other passes.
     #[serde(default)]
     list: Option<String>,
-    /// The fields or dot paths of the item that each element gets too, under their last name.
+    /// The fields or dot paths of the item that each element gets too, under their last name. An element that has such
+    /// a field keeps its own, with a warning. A map such as `{order: id}` names them, and replaces fields of those names.
     #[serde(default)]
-    keep: Vec<String>,
+    keep: Option<KeptFields>,
+}
+
+/// Several fields, or several by name.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected a list of fields, or a map of them by name")]
+enum KeptFields {
+    Listed(Vec<String>),
+    Named(#[schemars(with = "std::collections::BTreeMap<String, String>")] Map),
+}
+
+/// A field of the item that each element gets.
+struct KeptField {
+    name: Text,
+    field: Field,
+    /// Whether it replaces the element's own field of that name.
+    replaces: bool,
+}
+
+impl Split {
+    fn kept_fields(&self) -> Result<Vec<KeptField>> {
+        let mut kept = Vec::new();
+        match &self.keep {
+            None => {}
+            Some(KeptFields::Listed(paths)) => {
+                for (name, path) in distinct_names(paths, |path| path.rsplit('.').next())? {
+                    kept.push(KeptField { name, field: Field::new(path), replaces: false });
+                }
+            }
+            Some(KeptFields::Named(paths)) => {
+                for (name, path) in paths {
+                    let no_path = || {
+                        Error::invalid("config.invalid", format!("`{name}` must be a field or a dot path"))
+                    };
+                    let field = Field::new(path.as_str().ok_or_else(no_path)?);
+                    kept.push(KeptField { name: name.clone(), field, replaces: true });
+                }
+            }
+        }
+        Ok(kept)
+    }
 }
 
 impl NodeType for Split {
@@ -41,6 +85,7 @@ impl NodeType for Split {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        self.kept_fields().map_err(|error| error.at("keep"))?;
         self.list.as_deref().map(|list| setup.expression("list", list)).transpose().map(drop)
     }
 
@@ -50,7 +95,7 @@ impl NodeType for Split {
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let list = self.list.as_deref().map(Expr::compile).transpose()?;
-        let keep: Arc<[Field]> = self.keep.iter().map(|name| Field::new(name)).collect();
+        let keep: Arc<[KeptField]> = self.kept_fields()?.into();
         let split = move |mut inputs: Inputs, cx: &Context| {
             let items = inputs.value(0)?.into_list().unwrap_or_else(|single| vec![single]);
             let mut elements = Vec::with_capacity(items.len());
@@ -62,13 +107,7 @@ impl NodeType for Split {
                     }
                     None => item.as_list().map_or_else(|| vec![item.clone()], <[Value]>::to_vec),
                 };
-                let kept =
-                    || keep.iter().map(|field| (last_name(field), field.get(&item).unwrap_or_default()));
-                elements.extend(
-                    parts
-                        .into_iter()
-                        .map(|part| if keep.is_empty() { part } else { with_fields(part, kept()) }),
-                );
+                elements.extend(parts.into_iter().map(|part| with_kept(part, &item, &keep, cx)));
             }
             Ok(Outputs::one(elements).into())
         };
@@ -76,8 +115,26 @@ impl NodeType for Split {
     }
 }
 
-fn last_name(field: &Field) -> &str {
-    field.name().rsplit('.').next().unwrap_or_default()
+/// Returns `element` with the fields that it keeps of `item`.
+fn with_kept(element: Value, item: &Value, keep: &[KeptField], cx: &Context) -> Value {
+    if keep.is_empty() {
+        return element;
+    }
+
+    let mut fields = with_fields(element, []).into_map().unwrap_or_default();
+    for KeptField { name, field, replaces } in keep {
+        let value = field.get(item).unwrap_or_default();
+        match fields.get(name).filter(|own| !replaces && !own.is_null()) {
+            None => drop(fields.insert(name.clone(), value)),
+            Some(own) if *own == value || value.is_null() => {}
+            Some(_) => cx.warn(&format!("split.keep {name}"), 1, || {
+                let message = format!("an element has its own `{name}`, so it does not get that of its item");
+                let hint = format!("give it another name, as in `keep: {{item_{name}: {}}}`", field.name());
+                Error::invalid("split.keep", message).with_hint(hint)
+            }),
+        }
+    }
+    fields.into()
 }
 
 /// Returns the elements of a list or an array, or the entries of a map.
@@ -85,10 +142,46 @@ pub(super) fn elements_of(list: Value) -> Result<Vec<Value>> {
     match list {
         Value::Null => Ok(Vec::new()),
         Value::Map(map) => {
-            let entry = |(key, value): (&kailash_core::Text, &Value)| kailash_core::value!({"key": (key.clone()), "value": (value.clone())});
+            let entry = |(key, value): (&Text, &Value)| kailash_core::value!({"key": (key.clone()), "value": (value.clone())});
             Ok(map.iter().map(entry).collect())
         }
         Value::List(_) | Value::Array(_) => Inputs::from_iter([Some(list)]).list(0),
         other => Err(Error::invalid("input.kind", format!("expected a list or a map, not {}", other.kind()))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::{Services, testing::NodeTest, value};
+
+    use super::*;
+
+    /// Returns the elements of an order, and the messages of the warnings.
+    async fn split(keep: Value) -> (Value, Vec<String>) {
+        let node =
+            NodeTest::new::<Split>(value!({"list": "lines", "keep": keep}), &Services::default()).unwrap();
+        let order = value!({"id": 17, "hall": {"id": "a"}, "lines": [{"id": 1}, {"kg": 2}]});
+        let elements = node.run(value!({"data": [order]})).await.unwrap().get("items").unwrap().clone();
+        (elements, node.warnings().iter().map(|(_, warning)| warning.message().to_owned()).collect())
+    }
+
+    #[tokio::test]
+    async fn element_keeps_its_own_field_with_a_warning() {
+        let (elements, warnings) = split(value!(["id"])).await;
+        assert_eq!(elements, value!([{"id": 1}, {"kg": 2, "id": 17}]));
+        assert_eq!(warnings, ["an element has its own `id`, so it does not get that of its item"]);
+    }
+
+    #[tokio::test]
+    async fn named_fields_are_added_or_replace() {
+        let (elements, warnings) = split(value!({"order": "id", "id": "hall.id"})).await;
+        assert_eq!(elements, value!([{"id": "a", "order": 17}, {"kg": 2, "order": 17, "id": "a"}]));
+        assert!(warnings.is_empty());
+    }
+
+    #[tokio::test]
+    async fn fields_with_the_same_last_name_are_named_by_all_steps() {
+        let (elements, _) = split(value!(["id", "hall.id"])).await;
+        assert_eq!(elements[1], value!({"kg": 2, "id": 17, "hall_id": "a"}));
     }
 }

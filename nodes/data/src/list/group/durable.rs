@@ -89,6 +89,40 @@ impl DurableAggregate {
         Some(())
     }
 
+    fn store_group(&mut self, position: usize) {
+        let GroupState { keys, accumulators } = &self.groups.groups[position];
+        let stored = vec![Value::list(keys.clone()), accumulators.iter().map(Accumulator::encode).collect()];
+        self.state.set(group_key(position), Value::list(stored));
+    }
+
+    /// Reads the stored groups, and unites those whose keys differ only in their spelling, such as `1` and `"1"`.
+    fn restore_groups(&mut self) -> Result<()> {
+        let mut stored_count = 0;
+        while let Some(stored) = self.state.get(&group_key(stored_count)) {
+            let group =
+                self.decode_group(stored).ok_or_else(|| Error::internal("cannot decode a stored group"))?;
+            let GroupTable { by_key, groups, .. } = &mut self.groups;
+            let position = *by_key.entry(encode_keys(&group.keys)?).or_insert(groups.len());
+            match groups.get_mut(position) {
+                Some(first) => first.merge(&self.plan, group),
+                None => groups.push(group),
+            }
+            stored_count += 1;
+        }
+
+        // The positions of the stored groups have no gaps.
+        let count = self.groups.groups.len();
+        if count < stored_count {
+            for position in 0..count {
+                self.store_group(position);
+            }
+            for position in count..stored_count {
+                self.state.remove(&group_key(position));
+            }
+        }
+        Ok(())
+    }
+
     fn decode_group(&self, stored: &Value) -> Option<GroupState> {
         let [keys, accumulators] = stored.as_list()? else { return None };
         let accumulators = new_accumulators(&self.plan).into_iter().zip(accumulators.as_list()?);
@@ -110,12 +144,7 @@ impl Stage for DurableAggregate {
             }
             self.state.set(SETTINGS_KEY, settings);
         }
-        while let Some(stored) = self.state.get(&group_key(self.groups.groups.len())) {
-            let group =
-                self.decode_group(stored).ok_or_else(|| Error::internal("cannot decode a stored group"))?;
-            self.groups.by_key.insert(encode_keys(&group.keys)?, self.groups.groups.len());
-            self.groups.groups.push(group);
-        }
+        self.restore_groups()?;
         let items = self.state.get(ITEMS_KEY).and_then(Value::as_u64).unwrap_or(0);
         self.groups.items = usize::try_from(items).unwrap_or(0);
         Ok(())
@@ -134,10 +163,7 @@ impl Stage for DurableAggregate {
             }
         }
         for position in changed {
-            let GroupState { keys, accumulators } = &self.groups.groups[position];
-            let stored =
-                vec![Value::list(keys.clone()), accumulators.iter().map(Accumulator::encode).collect()];
-            self.state.set(group_key(position), Value::list(stored));
+            self.store_group(position);
         }
         self.state.set(ITEMS_KEY, self.groups.items);
         Ok(())
@@ -188,6 +214,29 @@ mod tests {
         for batch in 1..=3 {
             let recording = with_restarts(|_| open(&["count"]), &items, batch).unwrap();
             assert_eq!(recording.outputs.get(0), Some(&value!([{"g": null, "count": 3}])));
+        }
+    }
+
+    #[tokio::test]
+    async fn stored_groups_of_one_key_are_united_once() {
+        let ops = ["count", "sum", "mean", "max", "first", "last"];
+        let cx = kailash_nodes_kit::testing::context(1);
+        let mut stage = DurableAggregate::new(plan(&ops), UnseenFields::new(std::iter::empty()));
+        stage.resume(&cx).await.unwrap();
+        for (position, key, reading) in [(0, value!(1), 2), (1, value!("1"), 6), (2, value!("b"), 5)] {
+            stage.add(&value!({"g": position, "v": reading}), &cx).unwrap();
+            stage.groups.groups[position].keys = vec![key];
+            stage.store_group(position);
+        }
+
+        let expected = value!([
+            {"g": 1, "count": 2, "sum": 8, "mean": 4, "max": 6, "first": 2, "last": 6},
+            {"g": "b", "count": 1, "sum": 5, "mean": 5, "max": 5, "first": 5, "last": 5}
+        ]);
+        for _restart in 0..2 {
+            stage.groups = GroupTable::default();
+            stage.resume(&cx).await.unwrap();
+            assert_eq!(Value::list(stage.groups.finish(&stage.plan)), expected);
         }
     }
 
