@@ -76,13 +76,16 @@ fn routes() -> Vec<Route> {
         }),
         Route::post("/schedules/{schedule}/run", run).access(Execute, ByWorkflow).describe(|api| {
             api.named("runSchedule", "Start a run of a schedule, for now or for a past time")
-                .description("The run changes neither the counts nor the next time of the schedule.")
+                .description(
+                    "If the run of that time has failed, the new run is its retry, and repeats no side effect. The \
+                     run changes neither the counts nor the next time of the schedule.",
+                )
                 .with(schedule_in_path)
                 .body::<ScheduleRunBody>()
                 .example(&json!({}))
                 .returns::<RunResponse<'_>>(202, "The new run is in the journal.")
                 .returns::<RunResponse<'_>>(200, "The time has this run already, and it has not failed.")
-                .error(409, "The schedule has a run that has not ended.")
+                .error(409, "The schedule has a run that has not ended, or the failed run cannot be retried.")
         }),
     ]
 }

@@ -179,6 +179,56 @@ fn past_times_of_a_schedule_are_filled_once_and_each_run_knows_its_time() {
 }
 
 #[test]
+fn fill_continues_a_failed_run_with_the_present_inputs_and_repeats_no_side_effect() {
+    const ADD: &str = "schedule add daily --workflow shares --cron 0~12~1~1~* --attempts 1";
+    const FILL: &str = "schedule fill daily --since 2026-01-01 --until 2026-01-02";
+    let site = site::with_workflow(SHARES, &[]);
+    site.ok(ADD);
+    site.expect(1, FILL);
+    site.expect(1, FILL);
+
+    site.ok(&format!("{ADD} --param parts=2 --param guest=Bob"));
+    let changed = site.expect(1, FILL).out;
+    site.ok(&format!("{ADD} --param parts=2"));
+    let share = site.ok(&format!("{FILL} --output share"));
+
+    assert!(changed.contains("retry.changed"), "{changed}");
+    assert_eq!(share, "6\n");
+    assert_eq!(audited(&site, "action"), ["2026-01-01"]);
+
+    for failed in listed(&site, "--status failed", "run_id").as_array().unwrap().iter().rev() {
+        site.ok(&format!("runs remove {}", failed.as_str().unwrap()));
+    }
+    let site = site::restarted(site, &[]);
+    assert!(site.ok(FILL).ends_with("completed before\n"));
+}
+
+#[test]
+fn fill_refuses_a_side_effect_in_doubt_and_names_the_way_out() {
+    const FILL: &str = "schedule fill daily --since 2026-01-01 --until 2026-01-02";
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let config = json!({"url": format!("http://{}", silent.local_addr().unwrap()), "method": "POST"});
+    let book = json!({"type": "HTTPRequest", "config": config, "timeout_ms": 50});
+    let site = site::with_workflow(&json!({"format": "2.0", "nodes": {"book": book}}).to_string(), &[]);
+    site.ok("schedule add daily --workflow w --cron 0~12~1~1~*");
+    let run = site.expect(1, &format!("{FILL} --json")).json()["run_id"].take();
+
+    let refusal = site.expect(2, FILL).err;
+
+    assert!(refusal.contains(&format!("kailash runs retry {} --repeat", run.as_str().unwrap())), "{refusal}");
+}
+
+#[test]
+fn fill_reads_dates_in_the_zone_of_the_schedule() {
+    let site = site::with_workflow(SHARES, &[]);
+    site.ok("schedule add daily --workflow shares --cron 0~0~*~*~* --timezone Europe/Vienna");
+
+    let times = site.ok("schedule fill daily --since 2026-02-02 --until 2026-02-03 --dry-run");
+
+    assert_eq!(times, "2026-02-01T23:00:00Z\n");
+}
+
+#[test]
 fn failure_is_an_alert_that_starts_a_workflow_but_never_in_a_loop() {
     const TELL: &str = r#"
 format: "2.0"

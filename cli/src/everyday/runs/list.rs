@@ -47,10 +47,10 @@ pub(super) struct RunFilters {
     /// Only runs with this status
     #[arg(long, value_parser = PossibleValuesParser::new(STATUSES))]
     pub(super) status: Option<String>,
-    /// Only runs since this time, or in the last duration, such as `2h`
+    /// Only runs since this time, such as `2026-07-01` (UTC), or in the last duration, such as `2h`
     #[arg(long, value_name = "TIME", value_parser = time_argument::past)]
     since: Option<Timestamp>,
-    /// Only runs before this time
+    /// Only runs before this time, such as `2026-07-02` (UTC)
     #[arg(long, value_name = "TIME", value_parser = time_argument::past)]
     until: Option<Timestamp>,
     /// Only runs that this has started: api, retry, alert, node, schedule or 'schedule NAME'

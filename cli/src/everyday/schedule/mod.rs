@@ -107,7 +107,7 @@ struct AddScheduleArgs {
     /// Whole input as JSON, such as the list of arguments of a function
     #[arg(long, value_name = "JSON", value_parser = parse_input, conflicts_with = "InputArgs")]
     input: Option<Value>,
-    /// Time of the only run, or a duration from now
+    /// Time of the only run, such as `2027-01-31T06:30` (UTC) or `2027-01-31T06:30+01:00`, or a duration from now
     #[arg(long, value_name = "TIME", group = "timing", value_parser = time_argument::future)]
     at: Option<Timestamp>,
     /// Time between the starts of runs, such as `30s` or `2h`; the first run starts at once

@@ -3,8 +3,12 @@
 use std::{io::Write, process::ExitCode};
 
 use anyhow::Result;
-use kailash_core::{RunStatus, Value, exec::Timestamp};
-use kailash_host_api::schedules::{MAX_TIMES, ScheduleRunBody, ScheduleTimes};
+use kailash_core::{
+    Error, RunStatus, Value,
+    exec::Timestamp,
+    time_text::{ParsedTime, parse_zone},
+};
+use kailash_host_api::schedules::{MAX_TIMES, ScheduleResponse, ScheduleRunBody, ScheduleTimes};
 use reqwest::{Method, StatusCode};
 use serde_json::json;
 
@@ -37,17 +41,18 @@ pub(super) struct RunArgs {
 /// Run the past times of a cron schedule that have no run or a failed one, oldest first and one at a time
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Each run gets its time from `now()`. The command stops at the first run that fails, and continues there when it is
-repeated. A time whose run the host has deleted runs again.")]
+Each run gets its time from `now()`. The command stops at the first run that fails. When it is repeated, it continues
+that run as `kailash runs retry` does, and repeats no side effect. A time whose run the host has deleted runs again.
+A date, or a time without an offset, is in the time zone of the schedule.")]
 pub(super) struct FillArgs {
     /// Name of the schedule
     name: String,
     /// First time of the range, or a duration before now, such as `7d`
-    #[arg(long, value_name = "TIME", value_parser = time_argument::past)]
-    since: Timestamp,
+    #[arg(long, value_name = "TIME", value_parser = time_argument::past_in_any_zone)]
+    since: ParsedTime,
     /// Time before which the range ends [default: now]
-    #[arg(long, value_name = "TIME", value_parser = time_argument::past)]
-    until: Option<Timestamp>,
+    #[arg(long, value_name = "TIME", value_parser = time_argument::past_in_any_zone)]
+    until: Option<ParsedTime>,
     /// List the times of the range instead
     #[arg(long, conflicts_with = "names")]
     dry_run: bool,
@@ -129,18 +134,25 @@ pub(super) async fn fill(args: &FillArgs) -> Result<ExitCode> {
 }
 
 async fn times_in_range(args: &FillArgs, client: &HostClient) -> Result<Vec<Timestamp>, Refusal> {
-    let now = Timestamp::from_unix_micros(jiff::Timestamp::now().as_microsecond());
-    let until = args.until.map_or(now, |until| until.min(now));
-    let path = format!("schedules/{}/times", encode_segment(&args.name));
-    let query = [("since", args.since.to_string()), ("limit", MAX_TIMES.to_string())];
-    let ScheduleTimes { mut times } = client.get_json(&path, &query).await?;
+    let path = format!("schedules/{}", encode_segment(&args.name));
+    let schedule: ScheduleResponse = client.get_json(&path, &[]).await?;
+    let zone = parse_zone(schedule.definition.timezone.as_deref().unwrap_or("UTC"))?;
+    let in_zone = |time| {
+        time_argument::in_zone(time, &zone).map_err(|message| Error::invalid("schedule.invalid", message))
+    };
+
+    let since = in_zone(args.since)?;
+    let mut until = Timestamp::from_unix_micros(jiff::Timestamp::now().as_microsecond());
+    if let Some(stated) = args.until {
+        until = until.min(in_zone(stated)?);
+    }
+
+    let query = [("since", since.to_string()), ("limit", MAX_TIMES.to_string())];
+    let ScheduleTimes { mut times } = client.get_json(&format!("{path}/times"), &query).await?;
     times.retain(|time| *time < until);
     match times.last() {
         Some(last) if times.len() == MAX_TIMES => {
-            let error = kailash_core::Error::invalid(
-                "schedule.range",
-                format!("the range has {MAX_TIMES} times or more"),
-            );
+            let error = Error::invalid("schedule.range", format!("the range has {MAX_TIMES} times or more"));
             Err(error
                 .with_fixed_limit(&format!(
                     "fill it in parts, first with --until {}",

@@ -1,5 +1,6 @@
 //! What an operator asks of a schedule: its times, a run now, and the runs of past times.
 
+use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, Result, Retry, RunId, exec::Timestamp};
 use kailash_host_base::keys::Key;
 use kailash_host_runs::runs::{RunOccasion, Submitter};
@@ -50,7 +51,9 @@ impl ListedSchedule {
 
 impl Schedules {
     /// Starts a run of the schedule `name` for a past `time`, or for now. A time that has a run which has not failed
-    /// gets no other. The run counts neither as a success nor as a failure of the schedule, and is not repeated.
+    /// gets no other, and a failed run gets a retry, which repeats none of its side effects.
+    ///
+    /// The run counts neither as a success nor as a failure of the schedule, and is not repeated.
     pub async fn run(&self, name: &str, time: Option<Timestamp>, caller: Submitter) -> Result<RequestedRun> {
         let key: Option<&Key> = caller.key.as_deref();
         let schedule = self.get(name, key).await?;
@@ -84,9 +87,30 @@ impl Schedules {
         }
         let occasion = time.map_or(RunOccasion::Now, RunOccasion::For);
         let submitter = Submitter { route: Submitter::schedule(name).route, occasion, ..caller };
-        let submitted = scheduler.runs.submit_as(request, submitter).await?;
+        let failed = time.and_then(|time| scheduler.runs.failed_for(name, time, request.workflow.name()));
+        let submitted = match failed {
+            Some(run) => {
+                let retry = scheduler.runs.retry_as(run, request, submitter).boxed().await;
+                retry.map_err(|error| with_way_out(error.into(), run))?
+            }
+            None => scheduler.runs.submit_as(request, submitter).await?,
+        };
+
         scheduler.runs.add_scheduled(name, submitted.run);
         submitted.recorded().await?;
         Ok(RequestedRun { run: submitted.run, is_new: true })
+    }
+}
+
+/// Names the command that gets past a refused retry of `run`. A request to a schedule has no options for that.
+fn with_way_out(error: Error, run: RunId) -> Error {
+    match error.code() {
+        "retry.in_doubt" => error.with_hint(format!(
+            "check the system that the node writes to; `kailash runs retry {run} --repeat NODE` runs it again"
+        )),
+        "retry.journal" => error.with_hint(format!(
+            "check what it has done; after `kailash runs remove {run}`, its time runs from the first node"
+        )),
+        _ => error,
     }
 }

@@ -12,7 +12,7 @@ use kailash_runtime::{CarriedResults, Summary};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{RunFacts, RunsState};
+use super::{RunFacts, RunsState, scheduled_runs::ROUTE_PREFIX};
 
 /// Labels in the first record of a journal.
 const KEY: &str = "api_key";
@@ -125,7 +125,8 @@ impl RunOrigin {
 
 fn trigger_of(route: &str, is_retry: bool) -> Text {
     match route {
-        _ if is_retry => "retry".into(),
+        // A schedule finds the runs of its times by this trigger, also after the failed one was deleted.
+        _ if is_retry && !route.starts_with(ROUTE_PREFIX) => "retry".into(),
         _ if route.starts_with("POST ") => "api".into(),
         _ => route.into(),
     }

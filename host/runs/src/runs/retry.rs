@@ -4,7 +4,7 @@ use kailash_core::{
     Error, ErrorKind, Map, Result, Retry, RunId, RunStatus, Workflow, locks::MutexExt, workflow::Params,
 };
 use kailash_host_base::caller_params::{self, InputRights};
-use kailash_runtime::RetryOptions;
+use kailash_runtime::{JournaledRun, RetryOptions};
 
 use super::{Request, RunOccasion, Runs, SubmitError, SubmitKey, SubmittedRun, Submitter};
 
@@ -33,26 +33,8 @@ impl Runs {
         submitter: Submitter,
     ) -> Result<SubmittedRun, SubmitError> {
         let summary = self.summary(run)?;
-        if !matches!(summary.status, RunStatus::Failed | RunStatus::Cancelled) {
-            let message = format!("run {run} is {}", summary.status.as_str());
-            return Err(
-                refusal("retry.status", message, "only a failed or cancelled run can be retried").into()
-            );
-        }
-        if let Some(retry) = self.retry_of(run, &summary.workflow).or_else(|| self.later_attempt(run)) {
-            return Err(retried_already(run, retry).into());
-        }
-        let past = match self.0.store.storage_of(run) {
-            Some(storage) => storage.journal.load(run).await?,
-            None => return Err(without_journal(run, "has no journal").into()),
-        };
-        if past
-            .end()
-            .and_then(|end| end.error.as_ref())
-            .is_some_and(|error| error.code() == "journal.salvaged")
-        {
-            return Err(without_journal(run, "has lost a part of its journal").into());
-        }
+        let past = self.load_for_retry(run, summary.status, &summary.workflow).await?;
+
         let replayer = &self.0.replayer;
         let earlier = replayer.workflow_of(&past, summary.version)?;
         let registered = match request.version {
@@ -63,19 +45,73 @@ impl Runs {
         let version = registered.as_ref().map_or(0, |registered| registered.number);
         let workflow = registered.map_or_else(|| earlier.clone(), |registered| registered.workflow);
         let params = with_inputs(&workflow, past.params().clone(), request.inputs)?;
-        let logical_time = past.logical_time();
-        let carried = replayer.runtime.replayer(&earlier)?.carry_over(past, &workflow, &request.options)?;
 
-        let key = Some(retry_key(run, &summary.workflow));
-        let request = Request {
+        let next = Request {
             workflow,
             version,
             params,
             priority: summary.priority,
-            key,
+            key: Some(retry_key(run, &summary.workflow)),
             listened: false,
             parent: None,
         };
+        self.submit_retry(past, &earlier, next, &request.options, submitter).await
+    }
+
+    /// Starts `request` as the retry of `run`, for a caller that has chosen the version and the inputs.
+    ///
+    /// # Errors
+    /// As [`Runs::retry`].
+    #[doc(hidden)]
+    pub async fn retry_as(
+        &self,
+        run: RunId,
+        mut request: Request,
+        submitter: Submitter,
+    ) -> Result<SubmittedRun, SubmitError> {
+        let summary = self.summary(run)?;
+        let past = self.load_for_retry(run, summary.status, &summary.workflow).await?;
+        let earlier = self.0.replayer.workflow_of(&past, summary.version)?;
+
+        request.key = Some(retry_key(run, &summary.workflow));
+        self.submit_retry(past, &earlier, request, &RetryOptions::default(), submitter).await
+    }
+
+    /// Checks that `run` may be retried, and returns its journal.
+    async fn load_for_retry(&self, run: RunId, status: RunStatus, workflow: &str) -> Result<JournaledRun> {
+        if !matches!(status, RunStatus::Failed | RunStatus::Cancelled) {
+            let message = format!("run {run} is {}", status.as_str());
+            return Err(refusal("retry.status", message, "only a failed or cancelled run can be retried"));
+        }
+        if let Some(retry) = self.retry_of(run, workflow).or_else(|| self.later_attempt(run)) {
+            return Err(retried_already(run, retry));
+        }
+
+        let past = match self.0.store.storage_of(run) {
+            Some(storage) => storage.journal.load(run).await?,
+            None => return Err(without_journal(run, "has no journal")),
+        };
+        let error = past.end().and_then(|end| end.error.as_ref());
+        if error.is_some_and(|error| error.code() == "journal.salvaged") {
+            return Err(without_journal(run, "has lost a part of its journal"));
+        }
+        Ok(past)
+    }
+
+    /// Submits `request` with the results of `past`, which is a run of the workflow `earlier`.
+    async fn submit_retry(
+        &self,
+        past: JournaledRun,
+        earlier: &Workflow,
+        request: Request,
+        options: &RetryOptions,
+        submitter: Submitter,
+    ) -> Result<SubmittedRun, SubmitError> {
+        let run = past.run();
+        let logical_time = past.logical_time();
+        let carried =
+            self.0.replayer.runtime.replayer(earlier)?.carry_over(past, &request.workflow, options)?;
+
         let occasion = RunOccasion::Retry { of: run, logical_time, carried };
         let submitted = self.submit_as(request, Submitter { occasion, ..submitter }).await?;
         if submitted.repeated { Err(retried_already(run, submitted.run).into()) } else { Ok(submitted) }

@@ -8,7 +8,7 @@ use kailash_runtime::{RunError, Summary};
 use super::{BriefError, Filter, RunOrigin, Runs, RunsState, SubmitKey, Submitter, cluster};
 
 /// The prefix of the route of a scheduled run.
-const ROUTE_PREFIX: &str = "schedule ";
+pub(super) const ROUTE_PREFIX: &str = "schedule ";
 
 impl Submitter {
     /// Returns the submitter for the schedule `name`.
@@ -56,6 +56,23 @@ impl Runs {
     /// was retried counts as its last retry.
     #[doc(hidden)]
     pub fn scheduled_for(&self, name: &str, time: Timestamp) -> Option<RunId> {
+        self.last_attempts_for(name, time).into_iter().find(|run| !self.has_failed(*run))
+    }
+
+    /// Returns the latest run of `workflow` that the schedule `name` has started for `time`, if it has failed or was
+    /// cancelled. A run that was retried counts as its last retry.
+    #[doc(hidden)]
+    pub fn failed_for(&self, name: &str, time: Timestamp, workflow: &str) -> Option<RunId> {
+        let is_of_workflow =
+            |run: &RunId| self.summary(*run).is_ok_and(|summary| summary.workflow == workflow);
+        self.last_attempts_for(name, time)
+            .into_iter()
+            .find(is_of_workflow)
+            .filter(|run| self.has_failed(*run))
+    }
+
+    /// Returns the last retry of each run of the schedule `name` for `time`, the latest run first.
+    fn last_attempts_for(&self, name: &str, time: Timestamp) -> Vec<RunId> {
         let trigger = Submitter::schedule(name).route;
         let candidates: Vec<RunId> = {
             let state = self.0.store.state.locked();
@@ -65,11 +82,12 @@ impl Runs {
                 runs.filter(|(.., facts)| facts.logical_time == Some(time) && *facts.trigger == *trigger);
             own.map(|(run, ..)| run).collect()
         };
-        let has_failed = |run: &RunId| {
-            self.summary(*run)
-                .is_ok_and(|summary| matches!(summary.status, RunStatus::Failed | RunStatus::Cancelled))
-        };
-        candidates.into_iter().map(|run| self.last_retry_of(run)).find(|run| !has_failed(run))
+        candidates.into_iter().map(|run| self.last_retry_of(run)).collect()
+    }
+
+    fn has_failed(&self, run: RunId) -> bool {
+        self.summary(run)
+            .is_ok_and(|summary| matches!(summary.status, RunStatus::Failed | RunStatus::Cancelled))
     }
 
     /// Returns the latest time for which the schedule `name` has a run.
