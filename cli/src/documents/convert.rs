@@ -1,19 +1,21 @@
 //! `kailash convert`: lossless conversion of a document to another form.
 
 use std::{
-    io::Write,
+    fs::{self, File},
+    io::{self, Write},
     path::{Component, Path, PathBuf},
     process::ExitCode,
 };
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use kailash_core::{
-    format::{Syntax, to_text},
+    format::{SourceText, Syntax, to_text},
     import::translate,
     path_text,
     validate::{Issues, Severity},
     workflow::{Dialect, Document},
 };
+use serde_saphyr::granit_parser::{Event, Parser};
 
 use crate::{
     local::load,
@@ -37,7 +39,8 @@ Forms:
   export   the export format of the Kailash SDK for Python
   builder  nodes as {id, type, config}, connections as {from_node, from_output, to_node, to_input}
 
-Fields that a form does not support are stored under `extra`, so converting back restores the document.";
+Fields that a form does not support are stored under `extra`, so converting back restores the document.
+Comments are not converted. If the output replaces a document with comments, that is kept as FILE.bak.";
 
 /// Convert a document to another form
 #[derive(Debug, clap::Args)]
@@ -67,6 +70,8 @@ enum OutputDialect {
 /// Runs the command.
 pub(crate) fn main(args: &Args) -> Result<ExitCode> {
     let (source, mut document) = load::document(&args.file)?;
+    let has_comments = source.syntax == Syntax::Yaml && has_comments(&source.text);
+    let replaced = args.output.as_deref().filter(|output| has_comments && holds(output, &source.text));
     let dialect = match args.to {
         OutputDialect::Own | OutputDialect::Short => Dialect::Own,
         OutputDialect::Export => Dialect::Export,
@@ -94,8 +99,49 @@ pub(crate) fn main(args: &Args) -> Result<ExitCode> {
         }
     }
     let text = to_text(&document, dialect, syntax).map_err(Refusal::from)?;
+    if has_comments {
+        report_comments(replaced)?;
+    }
     file::write(args.output.as_deref(), &text)?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn has_comments(yaml: &str) -> bool {
+    Parser::new_from_str(yaml).map_while(Result::ok).any(|(event, _)| matches!(event, Event::Comment(..)))
+}
+
+/// Says that the output lacks the comments, and first copies the document if it is about to be `replaced`.
+fn report_comments(replaced: Option<&Path>) -> Result<()> {
+    const NOT_CONVERTED: &str = "the comments are not converted";
+    let Some(file) = replaced else { return note(NOT_CONVERTED) };
+
+    let backup = back_up(file)
+        .with_context(|| format!("cannot keep a copy of `{}` with its comments", file.display()))?;
+    note(&format!("{NOT_CONVERTED}; `{}` has the original", backup.display()))
+}
+
+/// Returns whether `file` has the `text` of the document, which may have come through a link or a pipe.
+fn holds(file: &Path, text: &str) -> bool {
+    !load::is_stream(file) && SourceText::open(file).is_ok_and(|present| present.text == text)
+}
+
+/// Copies `file` to the first free name of `FILE.bak`, `FILE.2.bak` and so on, and returns that.
+fn back_up(file: &Path) -> io::Result<PathBuf> {
+    let mut backup = file.with_added_extension("bak");
+    let mut number = 1;
+    while backup.symlink_metadata().is_ok() {
+        number += 1;
+        backup = file.with_added_extension(format!("{number}.bak"));
+    }
+
+    // The copy gets the permissions of the original, which may hold secrets.
+    fs::copy(file, &backup)?;
+    File::open(&backup)?.sync_all()?;
+    Ok(backup)
+}
+
+fn note(message: &str) -> Result<()> {
+    Ok(writeln!(err(), "{}: {}", TermPainter::stderr().yellow("note"), sanitize(message))?)
 }
 
 /// Returns the real path of the folder of `file`. That of a stream, or of no file, is the current one.
@@ -116,7 +162,7 @@ fn keep_paths(document: &mut Document, origin: &Path, target: &Path) -> Result<(
     folder.extend(document.folder_service().map(|own| own.0));
     let folder = path_text::encode(&folder);
     document.folder = Some(folder.as_ref().into());
-    let note =
-        format!("`folder: {folder}` keeps what relative paths mean; without it, they start at the document");
-    Ok(writeln!(err(), "{}: {}", TermPainter::stderr().yellow("note"), sanitize(&note))?)
+    note(&format!(
+        "`folder: {folder}` keeps what relative paths mean; without it, they start at the document"
+    ))
 }

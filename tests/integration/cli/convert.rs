@@ -52,3 +52,34 @@ fn output_file_may_be_a_fifo_or_symlink_and_retains_its_permissions() {
     let output = folder.kailash(&["convert", "add.json", "--to", "own", "-o", "missing/x.json"]);
     assert!(output.code != 0 && !output.err.contains(".tmp"), "{output:?}");
 }
+
+const LIMIT: &str = "format: '1.0'\nnodes:\n  limit: {type: Expression, config: {expression: \"' # 80'\"}}\n";
+
+#[test]
+fn document_with_comments_is_kept_when_its_conversion_replaces_it() {
+    let first = format!("# From the data sheet.\n{LIMIT}");
+    let second = LIMIT.replace("nodes:", "nodes: # Only one.");
+    let folder = Folder::with("plant.yaml", &first);
+
+    let output = folder.kailash(&["convert", "plant.yaml", "--to", "short", "-o", "./plant.yaml"]);
+    folder.write("plant.yaml", &second);
+    folder.kailash_with_stdin(&["convert", "-", "--to", "short", "-o", "plant.yaml"], second.as_bytes());
+
+    assert!(output.err.contains("`./plant.yaml.bak` has the original"), "{output:?}");
+    assert!(folder.read("plant.yaml").contains("2.0"));
+    assert_eq!(folder.read("plant.yaml.bak"), first);
+    assert_eq!(folder.read("plant.yaml.2.bak"), second);
+}
+
+#[test]
+fn no_copy_is_made_if_no_comment_is_lost() {
+    let folder = Folder::with("plain.yaml", LIMIT);
+    folder.write("plant.yaml", format!("{LIMIT}# The end.\n"));
+
+    let in_place = folder.kailash(&["convert", "plain.yaml", "--to", "short", "-o", "plain.yaml"]);
+    let elsewhere = folder.kailash(&["convert", "plant.yaml", "--to", "short", "-o", "plain.yaml"]);
+
+    assert_eq!(in_place.err, "");
+    assert_eq!(elsewhere.err, "note: the comments are not converted\n");
+    assert!(!folder.path("plain.yaml.bak").exists());
+}

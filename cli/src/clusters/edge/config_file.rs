@@ -12,6 +12,7 @@ use toml::{Table, Value};
 
 use super::{
     args::ConfigAction,
+    config_text,
     output::EdgeOutput,
     settings::{DeviceSettings, SettingChange, host_key},
 };
@@ -62,7 +63,7 @@ fn effective_settings(settings: &DeviceSettings) -> kailash_core::Result<Vec<(St
         };
         shown.push((field.name.to_owned(), value));
     }
-    for (section, keys) in &read(&settings.file())? {
+    for (section, keys) in &read(&settings.file())?.1 {
         for (key, stored) in keys.as_table().into_iter().flatten() {
             let name = format!("{section}.{key}");
             if ConfigField::find(&name).is_none() {
@@ -84,21 +85,22 @@ fn set(settings: &DeviceSettings, name: &str, text: &str) -> kailash_core::Resul
         let absolute = std::path::absolute(&path).map_err(|error| Error::io(&path, error))?;
         change.value = Value::from(&*path_text::encode(&absolute));
     }
-    let mut file = read(&settings.file())?;
+    let (written, mut file) = read(&settings.file())?;
     let parts: Vec<&str> = change.key.split('.').collect();
     insert(&mut file, &parts, change.value);
     // A value that would keep the device from starting is not stored.
     let checked = DeviceSettings::defaults()?.text(&file.to_string()).map_err(|error| error.at(name))?;
     checked.config().map_err(with_field_name)?;
-    write(settings, &file)
+    write(settings, &config_text::with_change(&written, &parts, &file))
 }
 
 fn unset(settings: &DeviceSettings, name: &str) -> kailash_core::Result<bool> {
     let key = host_key(name)?;
-    let mut file = read(&settings.file())?;
-    let was_set = remove(&mut file, &key.split('.').collect::<Vec<_>>());
+    let (written, mut file) = read(&settings.file())?;
+    let parts: Vec<&str> = key.split('.').collect();
+    let was_set = remove(&mut file, &parts);
     if was_set {
-        write(settings, &file)?;
+        write(settings, &config_text::with_change(&written, &parts, &file))?;
     }
     Ok(was_set)
 }
@@ -134,18 +136,22 @@ fn remove(table: &mut Table, path: &[&str]) -> bool {
     }
 }
 
-fn read(path: &Path) -> kailash_core::Result<Table> {
-    match fs::read_to_string(path) {
-        // The full message would quote the line, which may hold the key.
-        Ok(text) => text.parse().map_err(|error: toml::de::Error| {
-            Error::invalid("config.invalid", error.message().to_owned()).at(path.display().to_string())
-        }),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Table::new()),
-        Err(error) => Err(Error::io(path, error)),
-    }
+/// Returns the text of the file and its settings. A missing file is empty.
+fn read(path: &Path) -> kailash_core::Result<(String, Table)> {
+    let text = match fs::read_to_string(path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        Err(error) => return Err(Error::io(path, error)),
+    };
+
+    // The full message would quote the line, which may hold the key.
+    let table = text.parse().map_err(|error: toml::de::Error| {
+        Error::invalid("config.invalid", error.message().to_owned()).at(path.display().to_string())
+    })?;
+    Ok((text, table))
 }
 
-fn write(settings: &DeviceSettings, file: &Table) -> kailash_core::Result<()> {
+fn write(settings: &DeviceSettings, text: &str) -> kailash_core::Result<()> {
     settings.prepare_folder()?;
-    write_atomically(&settings.file(), file.to_string().as_bytes())
+    write_atomically(&settings.file(), text.as_bytes())
 }

@@ -9,6 +9,7 @@ mod args;
 mod cache;
 mod client;
 mod config_file;
+mod config_text;
 #[cfg(feature = "http")]
 mod download;
 mod list;
