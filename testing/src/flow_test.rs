@@ -24,6 +24,7 @@ use super::{
     environment::{MAX_YEARS, TestEnvironment, run_on_test_clock},
     fake_body::{FakedNode, fake_body},
     item_budget::ItemBudget,
+    item_times::start_after_items,
     node_index::{NodeIndex, choices},
     probe::NodeProbe,
     real_body::observed_body,
@@ -113,8 +114,15 @@ impl FlowTestRun {
 impl WorkflowTest {
     /// Runs the workflow as a flow without durable links. Returns the issues of a refused flow separately.
     pub fn run_flow(&self, script: &FlowScript) -> Result<Result<FlowTestRun, Issues>> {
-        let environment = self.environment()?;
+        let mut environment = self.environment()?;
         check_nested_fakes(&environment)?;
+        let sources: Vec<&TimedItems> = script.sources.values().map(|(_, items)| items).collect();
+        if self.start.is_none()
+            && let Some(later) = start_after_items(&environment.workflow, &sources, environment.start)
+        {
+            environment.start = later;
+        }
+
         let script = script.clone();
         let control = Arc::new(OnceLock::<FlowControl>::new());
         let published = Arc::clone(&control);

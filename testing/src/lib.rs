@@ -18,6 +18,8 @@ mod fake_body;
 pub mod flow_test;
 #[cfg(feature = "cli")]
 mod item_budget;
+#[cfg(feature = "cli")]
+mod item_times;
 mod node_index;
 mod probe;
 mod real_body;

@@ -31,7 +31,8 @@ pub struct WorkflowTest {
     services: Option<Services>,
     rules: Vec<(Text, NodeRule)>,
     signals: Vec<ScheduledSignal>,
-    start: Timestamp,
+    /// `None` for the default.
+    pub(crate) start: Option<Timestamp>,
     pub(crate) time_limit: Duration,
 }
 
@@ -44,7 +45,7 @@ impl WorkflowTest {
             services: None,
             rules: Vec::new(),
             signals: Vec::new(),
-            start: Timestamp::from_unix_millis(DEFAULT_START_MILLIS),
+            start: None,
             time_limit: DEFAULT_TIME_LIMIT,
         }
     }
@@ -122,7 +123,7 @@ impl WorkflowTest {
 
     /// Sets the time at which the test clock starts. The default is 2025-01-01T00:00:00Z.
     pub fn start_at(mut self, start: Timestamp) -> Self {
-        self.start = start;
+        self.start = Some(start);
         self
     }
 
@@ -164,7 +165,7 @@ impl WorkflowTest {
         signals.sort_by_key(|signal| signal.after);
         let workflow = self.workflow.clone();
         let params = self.params.clone();
-        let start = self.start;
+        let start = self.start.unwrap_or(Timestamp::from_unix_millis(DEFAULT_START_MILLIS));
         Ok(TestEnvironment { workflow, params, services, index, behaviors, signals, start })
     }
 

@@ -193,3 +193,58 @@ fn flow_case_fails_on_other_items_and_on_a_lost_item() {
         assert!(json["cases"][index]["problems"].to_string().contains(problem), "{problem}: {json}");
     }
 }
+
+/// `read` renames the field with the time, and `stamp` shows the clock.
+const SUMS: &str = r#"
+format: "2.0"
+nodes:
+  scale: { type: JSONLinesReader, config: { file_path: in.jsonl, follow: true } }
+  read: { type: Expression, from: scale, config: { expression: "{'at': item.sent.0, 'kg': 1}" } }
+  sums: { type: Window, from: read, config: { time: at, length: 1m, metrics: { kg: { op: sum, field: kg } } } }
+  stamp: { type: Expression, from: scale, config: { expression: "now()[:10] if item else ''" } }
+"#;
+
+/// Tests `document` with one item for each of `times`. The `rest` of the case has its expectation.
+fn test_times(document: &str, times: &[&str], rest: &str) -> serde_json::Value {
+    let items: Vec<String> = times.iter().map(|time| format!("{{item: {{sent: [{time}]}}}}")).collect();
+    let folder = Folder::with("sums.yaml", document);
+    folder.write(
+        "sums.test.yaml",
+        format!("cases: [{{name: c, items: {{scale: [{}]}}, {rest}}}]", items.join(", ")),
+    );
+    folder.kailash(&["test", "--json"]).json()
+}
+
+#[test]
+fn clock_of_a_flow_starts_after_the_times_of_its_items() {
+    for (times, start) in [
+        (["'2024-03-02T08:00:00Z'", "'2024-09-02T08:00:00Z'"], "2025-01-01"),
+        (["'2026-03-02T08:00:00Z'", "'2031-09-02T08:00:00Z'"], "2032-01-01"),
+        (["'2026-03-02 08:00'", "'31.12.2026 23:00'"], "2028-01-01"),
+        (["1772438400", "1772524800000"], "2027-01-01"),
+    ] {
+        let items = format!("{{sums.windows: [{{kg: 1}}, {{kg: 1}}], stamp.result: ['{start}', '{start}']}}");
+
+        let json = test_times(SUMS, &times, &format!("expect: {{items: {items}}}"));
+
+        assert_eq!(json["passed"], 1, "{json}");
+    }
+}
+
+#[test]
+fn clock_stays_if_no_node_reads_the_times_of_the_items() {
+    let by_arrival = SUMS.replace("time: at, ", "");
+
+    let json = test_times(&by_arrival, &["'2026-03-02'"], "expect: {items: {stamp.result: ['2025-01-01']}}");
+
+    assert_eq!(json["passed"], 1, "{json}");
+}
+
+#[test]
+fn item_ahead_of_the_clock_fails_with_a_hint_at_start() {
+    let stated = test_times(SUMS, &["'2026-03-02'"], "start: '2026-01-01'");
+    let outlier = test_times(SUMS, &["'2024-03-02'", "'2099-03-02'"], "expect: {}");
+
+    assert!(stated["cases"][0]["problems"].to_string().contains("`start`"), "{stated}");
+    assert!(outlier["cases"][0]["problems"].to_string().contains("`start`"), "{outlier}");
+}

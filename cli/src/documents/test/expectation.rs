@@ -252,5 +252,9 @@ fn value_mismatch(subject: &str, expected: &Value, actual: &Value) -> Option<Str
 
 /// Formats an error with its hint.
 pub(super) fn explain(error: &Error) -> String {
+    // The hint of the node blames the clock of the machine, which a test does not read.
+    if error.code() == "state.time" && error.message().contains("ahead of") {
+        return format!("{error}\nhelp: a test has its own clock; set it with the key `start` of the case");
+    }
     error.hint().map_or_else(|| error.to_string(), |hint| format!("{error}\nhelp: {hint}"))
 }
