@@ -7,6 +7,7 @@ use kailash_core::{
     validate::Issues,
     workflow::Dialect,
 };
+use kailash_host_runs::flows::find_continued;
 
 use super::{
     SetRequest,
@@ -14,12 +15,25 @@ use super::{
 };
 
 impl SetContent {
-    /// Returns the flow whose renaming the new member `name` of `request` undoes. Its document does not know that name.
-    pub(super) fn renamed_from(&self, name: &str, request: &SetRequest) -> Option<&str> {
-        let mut absent = self.documents.iter().filter(|(later, _)| !request.documents.contains_key(*later));
-        let (later, _) = absent
-            .find(|(_, member)| member.kind != MemberKind::Workflow && member.former_name() == Some(name))?;
-        Some(later)
+    /// Returns the name under which the document `name` of `request` ran before, unless it is a member already. That
+    /// may be a flow outside the set, if the document has it as its `former_name`.
+    pub(super) fn renamed_from<'n>(
+        &'n self,
+        name: &str,
+        former_name: Option<&'n str>,
+        request: &SetRequest,
+    ) -> Option<&'n str> {
+        let may_return = |later_name: &Text, member: &SetDocument| {
+            member.kind != MemberKind::Workflow
+                && member.former_name() == Some(name)
+                && !request.documents.contains_key(later_name)
+        };
+
+        match find_continued(&self.documents, name, former_name, may_return) {
+            Some((member, _)) if member == name => None,
+            Some((member, _)) => Some(member),
+            None => former_name,
+        }
     }
 
     /// Returns the members that the set has after `request`.
@@ -30,8 +44,7 @@ impl SetContent {
             if document.name.is_empty() {
                 document.name = name.clone();
             }
-            let former = document.former_name().or_else(|| self.renamed_from(name, request));
-            let former = former.filter(|_| !self.documents.contains_key(name));
+            let former = self.renamed_from(name, document.former_name(), request);
             if let Some(former) = former.filter(|former| request.documents.contains_key(*former)) {
                 let error =
                     Error::invalid("set.invalid", format!("the folder still has a document `{former}`"));

@@ -235,8 +235,7 @@ impl Planner<'_> {
 
     /// Returns the existing flow that `workflow` names as its former self, or whose renaming it undoes.
     fn continued_flow<'w>(&'w self, name: &str, workflow: &'w Workflow) -> Option<&'w str> {
-        let former =
-            workflow.document().former_name().or_else(|| self.current.renamed_from(name, self.request));
+        let former = self.current.renamed_from(name, workflow.document().former_name(), self.request);
         former.filter(|former| self.sets.has_flow(former))
     }
 

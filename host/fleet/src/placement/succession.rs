@@ -8,6 +8,7 @@ use kailash_edge::{
     desired::Revised,
     orchestration::{ClusterView, FlowSpec, Succession},
 };
+use kailash_host_runs::flows::find_continued;
 use kailash_runtime::FlowRuntime;
 use tokio::time::{Instant, timeout};
 
@@ -26,18 +27,19 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval at which the new parts are asked for failures.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+/// How long a deployment waits for its heir. The controller withdraws a succession without leaving a reason, so this
+/// limit comes shortly before that of the controller, which remains for a host that dies meanwhile.
+const HEIR_TIMEOUT: Duration = Succession::MAX_DURATION.saturating_sub(Duration::from_secs(5));
+
 /// Returns the placed flow that `workflow` continues, with its name: that of the same name, or else of its former name.
 pub(super) fn continued_flow<'v>(
     view: &'v ClusterView,
     workflow: &Workflow,
 ) -> Option<(&'v Text, &'v Revised<FlowSpec>)> {
     let name = workflow.name();
-    let stated = || view.flows.get_key_value(workflow.document().former_name()?);
-    // The version that undoes a renaming does not know the later name.
-    let states_name =
-        |flow: &FlowSpec| flow.document.get("former_name").and_then(Value::as_str) == Some(name);
-    let renamed_back = || view.flows.iter().find(|(_, flow)| states_name(&flow.value));
-    view.flows.get_key_value(name).or_else(stated).or_else(renamed_back)
+    find_continued(&view.flows, name, workflow.document().former_name(), |_, flow| {
+        flow.value.document.get("former_name").and_then(Value::as_str) == Some(name)
+    })
 }
 
 /// Refuses to write the record of the flow `name` while the controller moves a flow from or to that name.
@@ -109,11 +111,64 @@ pub(super) async fn wait_for_heir(
     (name, new_name): (&Text, &Text),
     heir: RunId,
 ) -> Result<()> {
+    let withdrawal = follow_succession(cluster, (name, new_name), heir).await?;
+
+    let cause = match (cluster.view().flows.get(new_name), withdrawal) {
+        (Some(flow), _) if flow.value.id == heir => return Ok(()),
+        (_, Some(Withdrawal::Unfit(failure))) => {
+            let message = format!("the new version cannot start, so the previous one stays: {failure}");
+            return Err(failure.hint().into_iter().fold(conflict("flow.unfit", message), Error::with_hint));
+        }
+        (_, Some(Withdrawal::Overdue)) => {
+            "the change did not complete within two minutes, so the previous version stays"
+        }
+        (Some(_), None) if new_name != name => "another flow has got the new name meanwhile",
+        (_, None) => "another command or the cluster has withdrawn the change before it completed",
+    };
+    Err(conflict("flow.changed", cause).with_hint(format!("see `kailash flow status {name}`")))
+}
+
+/// Why a deployment withdraws its own succession.
+enum Withdrawal {
+    /// A new part has failed with this error.
+    Unfit(Error),
+    /// The new parts have not inherited in time, although none has failed.
+    Overdue,
+}
+
+impl Withdrawal {
+    /// Returns why a succession cannot go on after it has `waited`, if a new part has last reported `failure`.
+    fn due(failure: Option<&Error>, waited: Duration) -> Option<Self> {
+        let is_overdue = waited >= HEIR_TIMEOUT;
+        match failure {
+            Some(error) if is_overdue || error.kind() != ErrorKind::Unavailable => {
+                Some(Self::Unfit(error.clone()))
+            }
+            None if is_overdue => Some(Self::Overdue),
+            _ => None,
+        }
+    }
+}
+
+/// Waits until the succession of `heir` is over. Returns the reason if this wait has ended it.
+async fn follow_succession(
+    cluster: &ClusterClient,
+    (name, new_name): (&Text, &Text),
+    heir: RunId,
+) -> Result<Option<Withdrawal>> {
     let is_waiting = |view: &ClusterView| {
         view.successions.get(name).is_some_and(|succession| succession.heir.value.id == heir)
     };
+    let withdraw = |view: &ClusterView| {
+        if !is_waiting(view) || check_not_renaming(view, name).is_err() {
+            return Ok(((), None));
+        }
+        let present = FlowSpec::clone(&find_flow(view, name)?.value);
+        Ok(((), Some(view.write_flow(name, present, None))))
+    };
     let began = Instant::now();
     let mut failure = None;
+    let mut withdrawal = None;
 
     cluster.fresh_view().await?;
     while timeout(POLL_INTERVAL, cluster.wait_for_view(|view| (!is_waiting(view)).then_some(())))
@@ -126,29 +181,35 @@ pub(super) async fn wait_for_heir(
             }
         }
 
-        if failure.as_ref().is_some_and(|error| error.kind() != ErrorKind::Unavailable) {
-            let withdraw = |view: &ClusterView| {
-                if !is_waiting(view) || check_not_renaming(view, name).is_err() {
-                    return Ok(((), None));
-                }
-                let present = FlowSpec::clone(&find_flow(view, name)?.value);
-                Ok(((), Some(view.write_flow(name, present, None))))
-            };
-            cluster.update(withdraw).await?;
+        if let Some(reason) = Withdrawal::due(failure.as_ref(), began.elapsed()) {
+            let ((), revision) = cluster.update(withdraw).await?;
+            if revision.is_some() {
+                withdrawal = Some(reason);
+            }
         }
     }
+    Ok(withdrawal)
+}
 
-    if cluster.view().flows.get(new_name).is_some_and(|flow| flow.value.id == heir) {
-        return Ok(());
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(100);
+
+    #[test]
+    fn slow_succession_is_withdrawn_only_at_its_limit() {
+        assert!(Withdrawal::due(None, LONG).is_none());
+        assert!(matches!(Withdrawal::due(None, HEIR_TIMEOUT), Some(Withdrawal::Overdue)));
     }
-    let Some(failure) = failure else {
-        let message = match began.elapsed() < Succession::MAX_DURATION / 2 {
-            true => "another command has changed the flow meanwhile, in place of this one",
-            false => "the change did not complete within two minutes, so the previous version stays",
-        };
-        return Err(conflict("flow.changed", message).with_hint(format!("see `kailash flow status {name}`")));
-    };
-    let error =
-        conflict("flow.unfit", format!("the new version cannot start, so the previous one stays: {failure}"));
-    Err(failure.hint().into_iter().fold(error, Error::with_hint))
+
+    #[test]
+    fn lasting_failure_withdraws_at_once_and_a_passing_one_at_the_limit() {
+        let lasting = conflict("flow.state", "the key differs");
+        let passing = Error::new(ErrorKind::Unavailable, "flow.away", "the owner is down");
+
+        assert!(matches!(Withdrawal::due(Some(&lasting), Duration::ZERO), Some(Withdrawal::Unfit(_))));
+        assert!(Withdrawal::due(Some(&passing), LONG).is_none());
+        assert!(matches!(Withdrawal::due(Some(&passing), HEIR_TIMEOUT), Some(Withdrawal::Unfit(_))));
+    }
 }

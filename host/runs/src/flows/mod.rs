@@ -16,6 +16,7 @@ mod prepare;
 mod progress;
 #[cfg(feature = "redis")]
 mod redis_links;
+mod renaming;
 mod restore;
 mod rollout;
 mod sampler;
@@ -49,6 +50,7 @@ use self::{
 pub use self::{
     peers::{PROTOCOL, RemoteNodes, SECRET_HEADER},
     prepare::invalid_flow,
+    renaming::find_continued,
     rollout::{FlowCounts, NodeIntake, SavedState},
     sampler::FlowSampler,
     state::{FlowLogEntry, FlowState, FlowStatus, LinkCarrier, LinkState},
@@ -173,12 +175,12 @@ impl Flows {
         Ok(self.find(name)?.health())
     }
 
-    /// Returns what the last start of flow `name` has changed in its nodes and links.
+    /// Returns what the last start of flow `name` has changed in its nodes and links; nothing if it was reloaded since.
     ///
     /// # Errors
     /// As [`Flows::get`].
     pub fn last_change(&self, name: &str) -> Result<FlowChange> {
-        Ok(self.find(name)?.launched().map(|flow| flow.change().clone()).unwrap_or_default())
+        Ok(self.find(name)?.last_change())
     }
 
     /// Returns the links of flow `name` that end on this host. A flow that runs on one host has none.

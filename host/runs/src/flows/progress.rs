@@ -6,7 +6,7 @@ use kailash_core::{
     Error, Map, Text,
     exec::{Clock, SystemClock, Timestamp},
 };
-use kailash_runtime::{NodeHealth, NodeStats};
+use kailash_runtime::{FlowChange, NodeHealth, NodeStats};
 use tokio::task::JoinSet;
 
 use super::{
@@ -24,6 +24,8 @@ pub(super) struct FlowProgress {
     pub(super) restarts: u32,
     pub(super) results: Map,
     pub(super) control: Option<LaunchedFlow>,
+    /// What the last start has changed, until a reload makes that the change before the last.
+    pub(super) change: FlowChange,
     /// The tasks that serve links to other hosts over Redis.
     pub(super) serving: JoinSet<()>,
     /// The node counters accumulated before the last restart.
@@ -41,6 +43,7 @@ impl FlowProgress {
             restarts: 0,
             results: Map::new(),
             control: None,
+            change: FlowChange::default(),
             serving: JoinSet::new(),
             previous_stats: Vec::new(),
             log: VecDeque::new(),
@@ -82,6 +85,7 @@ impl FlowProgress {
         for sentence in control.change().outcome() {
             self.append_log(sentence);
         }
+        self.change = control.change().clone();
         self.control = Some(control);
     }
 }

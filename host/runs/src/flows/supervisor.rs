@@ -149,6 +149,7 @@ impl SupervisedFlow {
             *self.definition.locked() = Arc::new(definition);
             let mut progress = self.progress.locked();
             progress.append_log(format!("reloaded as version {version}"));
+            progress.change = FlowChange::default();
             // The failure of an earlier start says nothing about this version.
             if progress.status == FlowStatus::Running {
                 progress.start_failure = None;
@@ -300,6 +301,10 @@ impl SupervisedFlow {
     /// Returns the last start of the flow, if there was one.
     pub(super) fn launched(&self) -> Option<LaunchedFlow> {
         self.progress.locked().control.clone()
+    }
+
+    pub(super) fn last_change(&self) -> FlowChange {
+        self.progress.locked().change.clone()
     }
 
     pub(super) fn launched_if_running(&self) -> Option<LaunchedFlow> {

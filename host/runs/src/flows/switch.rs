@@ -12,7 +12,7 @@ use kailash_core::{Error, ErrorKind, Result, Retry, Text, locks::MutexExt};
 use kailash_runtime::{FlowChange, task};
 
 use super::{
-    FlowCounts, FlowStatus, Flows, STOP_TIMEOUT,
+    FlowCounts, FlowStatus, Flows, STOP_TIMEOUT, find_continued,
     launcher::LaunchedFlow,
     prepare::{definition_of, invalid_flow, params_of},
     store::{Deployment, DesiredState},
@@ -31,10 +31,7 @@ impl Flows {
     /// Returns the flow that a document continues: that of its `name`, or else of its `former_name`.
     fn continued(&self, name: &Text, former_name: Option<&str>) -> Option<(Text, Arc<SupervisedFlow>)> {
         let flows = self.0.flows.locked();
-        let stated = || flows.get_key_value(former_name?);
-        // The version that undoes a renaming does not know the later name.
-        let renamed_back = || flows.iter().find(|(_, flow)| flow.may_return_to(name));
-        let found = flows.get_key_value(name).or_else(stated).or_else(renamed_back);
+        let found = find_continued(&flows, name, former_name, |_, flow| flow.may_return_to(name));
         found.map(|(name, flow)| (name.clone(), Arc::clone(flow)))
     }
 

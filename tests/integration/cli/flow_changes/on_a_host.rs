@@ -94,6 +94,26 @@ fn previous_document_undoes_a_renaming() {
 }
 
 #[test]
+fn apply_undoes_the_second_of_two_renamings() {
+    let named = |name: &str, former: &str| {
+        COUNTING.replace("name: parts", &format!("name: {name}\nformer_name: {former}"))
+    };
+    let folder = Folder::new();
+    send(&folder, []);
+    let host = CountingHost { host: HostProcess::serve(&folder, &folder.command(&SERVE)), folder };
+
+    for (before, document) in
+        [named("pieces", "parts"), named("units", "pieces"), named("pieces", "parts")].iter().enumerate()
+    {
+        host.folder.write("plant/flow.yaml", document);
+        host.host.ok("apply plant --observe 0");
+
+        assert_eq!(host.count_a_part(), before + 1);
+    }
+    assert_eq!(host.host.ok("apply plant --dry-run"), "= flow pieces\n");
+}
+
+#[test]
 fn flow_run_follows_a_renaming_and_its_undoing() {
     let folder = Folder::new();
     let renamed = COUNTING.replace("name: parts", "name: pieces\nformer_name: parts");
