@@ -14,7 +14,7 @@ use std::{
 use anyhow::Result;
 use kailash_host::sets::{ChangeAction, SetChange};
 use kailash_host_api::{
-    flows::FlowResponse,
+    flows::{FlowList, FlowOverview, FlowResponse},
     rollouts::sets::{ApplyRequest, ApplyResponse},
 };
 use reqwest::Method;
@@ -108,13 +108,15 @@ async fn send(set: &SetFolder, client: &HostClient, as_json: bool) -> Result<App
 /// Like [`send`], and waits for the rollout.
 pub(crate) async fn deliver(set: &SetFolder, client: &HostClient, as_json: bool) -> Result<ExitCode> {
     let SetFolder { name, request, .. } = set;
+    // Any error comes up again in the request.
+    let before = client.get_json::<FlowList>("flows", &[]).await.map(|list| list.flows).unwrap_or_default();
     let response = send(set, client, as_json).await?;
     match response.rollout {
         Some(rollout) => {
             let [kind, version] =
                 ["kind", "version"].map(|field| rollout[field].as_str().unwrap_or_default());
             let code = wait_for_version(client, kind, name, version).await?;
-            report_waiting_items(client, &response.changes).await?;
+            report_waiting_items(client, &response.changes, &before).await?;
             if code == ExitCode::SUCCESS {
                 report_kept_flows(client, &response.changes).await?;
             }
@@ -127,18 +129,33 @@ pub(crate) async fn deliver(set: &SetFolder, client: &HostClient, as_json: bool)
 }
 
 /// Says what has become of the items that a changed flow could not process, in its change or in the rollback of that.
-async fn report_waiting_items(client: &HostClient, changes: &[SetChange]) -> Result<()> {
-    let is_changed_flow =
-        |change: &&SetChange| change.action == ChangeAction::Change && change.kind == "flow";
-    for SetChange { name, .. } in changes.iter().filter(is_changed_flow) {
+async fn report_waiting_items(
+    client: &HostClient,
+    changes: &[SetChange],
+    before: &[FlowOverview],
+) -> Result<()> {
+    for SetChange { action, kind, name, .. } in changes {
+        let is_deployed = matches!(action, ChangeAction::Add | ChangeAction::Adopt | ChangeAction::Change);
+        if !is_deployed || !matches!(kind.as_str(), "flow" | "placed flow") {
+            continue;
+        }
+
         // The set may select only other hosts than this one.
-        if let Ok(flow) =
-            client.get_json::<FlowResponse>(&format!("flows/{}", encode_segment(name)), &[]).await
-        {
+        let path = format!("flows/{}", encode_segment(name));
+        let Ok(flow) = client.get_json::<FlowResponse>(&path, &[]).await else { continue };
+        // A rollout that fails before it reaches a flow leaves it with the outcome of an earlier change.
+        if !before.iter().any(|earlier| is_same_start(earlier, &flow.overview)) {
             print_outcome(&flow.outcome)?;
         }
     }
     Ok(())
+}
+
+/// Returns whether both describe one flow, and no version of it has started in between.
+fn is_same_start(earlier: &FlowOverview, later: &FlowOverview) -> bool {
+    // A placed flow counts every change in its version, also a rollback. Any other returns to its former number.
+    let is_same = if later.placed { earlier.version == later.version } else { earlier.since == later.since };
+    earlier.name == later.name && is_same
 }
 
 /// Names the pruned flows that the host has not deleted.

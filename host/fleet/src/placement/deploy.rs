@@ -28,7 +28,7 @@ use super::{
     flow_control::{change, started},
     part::FlowBuilder,
     protocol::StreamRequest,
-    status::{placed_flow, reports_of},
+    status::placed_flow,
     succession::{check_can_begin, check_not_renaming, continued_flow, origins_of, wait_for_heir},
 };
 
@@ -87,13 +87,13 @@ impl Placement {
             Ok((Some(present_name.clone()), Some(change)))
         };
         let (succeeded, _) = cluster.update(decide).await?;
-        let Some(former_name) = succeeded else { return started(cluster, name).await };
+        let Some(former_name) = succeeded else {
+            // New rules keep the version, and with it the outcome of an earlier deployment.
+            return Ok(PlacedFlow { outcome: Vec::new(), ..started(cluster, name).await? });
+        };
 
         wait_for_heir(cluster, (&former_name, name), spec.id).await?;
-        let mut state = started(cluster, name).await?;
-        let reports = reports_of(cluster, name, spec.id).await;
-        state.outcome = reports.into_iter().flat_map(|report| report.outcome).collect();
-        Ok(state)
+        started(cluster, name).await
     }
 
     /// Deploys `workflow` with the parameters that its placed flow has. Its rules stay too, unless `place` has changed.

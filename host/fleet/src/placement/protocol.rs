@@ -73,6 +73,9 @@ pub(super) struct PartReport {
     /// What has become of the items that waited when the part inherited its state.
     #[serde(default)]
     pub(super) outcome: Vec<String>,
+    /// The version of the flow that has inherited. A later one has changed only settings.
+    #[serde(default)]
+    pub(super) outcome_version: u32,
 }
 
 /// What the nodes of a part do.

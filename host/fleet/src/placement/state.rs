@@ -17,7 +17,7 @@ pub struct PlacedFlow {
     pub parts: Vec<PartState>,
     /// The health of the nodes whose hosts have answered, by their ids.
     pub health: BTreeMap<Text, NodeHealth>,
-    /// In the result of a deployment that has closed links: what has become of the items that could not be processed.
+    /// If this version has closed links: what has become of the items that could not be processed.
     pub outcome: Vec<String>,
 }
 

@@ -136,6 +136,7 @@ fn describe(view: &ClusterView, name: &Text, flow: &FlowSpec, reports: &HostRepo
             error,
         });
     }
+    let outcome = outcome_of(flow, reports);
     let notes = log_of(name, flow, reports);
     let since = notes.last().map_or(Timestamp::from_unix_micros(0), |note| note.at);
     let standing = overall_status(flow, &parts);
@@ -150,7 +151,18 @@ fn describe(view: &ClusterView, name: &Text, flow: &FlowSpec, reports: &HostRepo
         nodes,
         notes,
     };
-    PlacedFlow { flow, parts, health, outcome: Vec::new() }
+    PlacedFlow { flow, parts, health, outcome }
+}
+
+/// Returns what has become of the waiting items, if the present version of `flow` has closed links.
+fn outcome_of(flow: &FlowSpec, reports: &HostReports) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for report in reports.values().flatten() {
+        if report.id.deployment == flow.id && report.outcome_version == flow.version {
+            sentences.extend_from_slice(&report.outcome);
+        }
+    }
+    sentences
 }
 
 fn overall_status(flow: &FlowSpec, parts: &[PartState]) -> FlowStatus {

@@ -6,7 +6,7 @@ use kailash_test_support::{process::ChildProcess, wait::Wait};
 use serde_json::json;
 
 use super::{send, written};
-use crate::cli::{sink::EffectSink, support::Folder};
+use crate::cli::{sink::EffectSink, site, support::Folder};
 
 /// `store` has no server, and `seen` shows that the source has emitted the items.
 const BLOCKED: &str = r#"
@@ -90,4 +90,40 @@ fn undo_gives_no_node_the_waiting_items_of_a_side_branch_that_it_has_got_already
     }
 
     assert_eq!(written(&folder, "seen.jsonl"), [0, 1, 2].map(|n| json!({"n": n})));
+}
+
+/// Applies [`BLOCKED`] with `extra` lines to a host with `arguments`, and removes `store` while three items wait for it.
+fn assert_apply_reports_dead_letters_once(arguments: &[&str], extra: &str) {
+    let folder = Folder::with("in.jsonl", "");
+    let site = site::start(&folder, arguments);
+    let apply = |document: &str| {
+        folder.write("plant/flow.yaml", format!("{document}{extra}"));
+        site.expect(0, "apply plant --observe 0").err
+    };
+    let blocked = BLOCKED.replace("ADDRESS", &kailash_test_support::free_address());
+    let plain = blocked.split_once("  store:").unwrap().0;
+
+    apply(&blocked);
+    send(&folder, (0..3).map(|n| json!({"n": n})));
+    site.wait("the items are read").blocking(|| (written(&folder, "seen.jsonl").len() == 3).then_some(()));
+
+    let removal = apply(plain);
+    let settings = apply(&plain.replace("seen.jsonl", "other.jsonl"));
+    let status = site.json("flow status orders");
+
+    assert!(removal.contains("3 items that `store` could not take became dead letters"), "{removal}");
+    assert!(!settings.contains("dead letters"), "{settings}");
+    assert_eq!(status.get("outcome"), None);
+}
+
+#[test]
+fn apply_reports_what_has_become_of_waiting_items_only_for_the_change_that_did_it() {
+    assert_apply_reports_dead_letters_once(&[], "");
+}
+
+#[test]
+fn apply_reports_what_has_become_of_the_waiting_items_of_a_placed_flow() {
+    let cluster = ["--set", "cluster.listen=127.0.0.1:0", "--set", "cluster.bootstrap_wait_ms=0"];
+
+    assert_apply_reports_dead_letters_once(&cluster, "place: {}\n");
 }

@@ -53,6 +53,8 @@ pub(in super::super) struct PartSnapshot {
     pub(super) earlier_stats: Vec<NodeStats>,
     /// What has become of the items that waited when the part inherited its state on this host.
     pub(super) outcome: Vec<String>,
+    /// The version of the flow at that time.
+    pub(super) outcome_version: u32,
 }
 
 /// A request to stop the nodes and make a standby the owner.
@@ -169,6 +171,7 @@ impl PartHandle {
             log,
             health,
             outcome,
+            outcome_version: snapshot.outcome_version,
         }
     }
 

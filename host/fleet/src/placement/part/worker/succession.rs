@@ -96,7 +96,7 @@ impl PartWorker {
     /// Fills the `copy` of a new part from the present deployment. Returns false while some of its parts are not sealed.
     pub(super) async fn inherit(&mut self, view: &ClusterView, copy: &PartCopy) -> Result<bool> {
         let id = self.part.id.clone();
-        let Some((former_name, _)) = view.succession_of(&id) else { return Ok(false) };
+        let Some((former_name, succession)) = view.succession_of(&id) else { return Ok(false) };
         let (Some(former), Some(definition)) =
             (view.flows.get(former_name).cloned(), self.definition.clone())
         else {
@@ -138,7 +138,10 @@ impl PartWorker {
         for sentence in &outcome {
             self.part.log(sentence.clone());
         }
-        self.part.snapshot.send_modify(|snapshot| snapshot.outcome = outcome);
+        self.part.snapshot.send_modify(|snapshot| {
+            snapshot.outcome = outcome;
+            snapshot.outcome_version = succession.heir.value.version;
+        });
         Ok(true)
     }
 }
