@@ -138,6 +138,14 @@ impl Source for ObservedStream<Box<dyn Source>> {
         let outputs = self.call.drive(cx, self.inner.finish(cx)).await;
         self.call.probe.finish(self.call.id, outputs)
     }
+
+    fn has_backlog(&self) -> bool {
+        self.inner.has_backlog()
+    }
+
+    fn peer_keeps_items(&self) -> bool {
+        self.inner.peer_keeps_items()
+    }
 }
 
 #[async_trait]

@@ -11,6 +11,7 @@ use std::{
 
 use futures_channel::oneshot;
 
+use super::Upstream;
 use crate::{
     Error, ErrorKind, Result, RunId, UnitId,
     event::EventKind,
@@ -88,6 +89,7 @@ pub struct Context {
     attempt: u32,
     deadline: Option<Monotonic>,
     stream: Option<Arc<StreamProgress>>,
+    upstream: Option<Arc<dyn Upstream>>,
     is_for_item: bool,
 }
 
@@ -132,7 +134,7 @@ impl Context {
     /// Creates the context of one attempt of one unit. For runtime implementations.
     #[must_use]
     pub fn new(run: Arc<dyn RunScope>, unit: UnitKey, attempt: u32, deadline: Option<Monotonic>) -> Self {
-        Self { run, unit, attempt, deadline, stream: None, is_for_item: false }
+        Self { run, unit, attempt, deadline, stream: None, upstream: None, is_for_item: false }
     }
 
     /// Adds stream progress, for a whole-value body that receives a stream in batches. For runtime implementations.
@@ -140,6 +142,21 @@ impl Context {
     pub fn for_stream(mut self) -> Self {
         self.stream = Some(Arc::default());
         self
+    }
+
+    /// Adds what a stage of a flow can see of the nodes before it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_upstream(mut self, upstream: Arc<dyn Upstream>) -> Self {
+        self.upstream = Some(upstream);
+        self
+    }
+
+    /// Returns what the stage can see of the nodes before it. In a run, it sees nothing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn upstream(&self) -> Option<&dyn Upstream> {
+        self.upstream.as_deref()
     }
 
     /// Marks the call of a node that works on items. For runtime implementations.

@@ -15,6 +15,7 @@ mod state_spec;
 mod stream;
 mod timers;
 mod types;
+mod upstream;
 mod warmup;
 
 pub use body::{Body, BoxFuture, Restore, Run, RunAsync, StreamAdapter, Streaming, Whole};
@@ -37,6 +38,8 @@ pub use stream::{Backpressure, Emit, Progress, Source, SourceFactory, Stage, Sta
 pub use timers::Timers;
 pub(crate) use types::SharedNode;
 pub use types::{BuildContext, Configured, NodeType, Setup};
+#[doc(hidden)]
+pub use upstream::{Lane, LaneLag, Reach, Upstream};
 pub use warmup::Warmup;
 
 #[doc(hidden)]

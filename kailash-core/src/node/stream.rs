@@ -109,6 +109,18 @@ pub trait Source: Send {
         Backpressure::Pausable
     }
 
+    /// Returns whether items are known to wait for the next pull, as the rest of a file does. The nodes behind the source
+    /// then do not take a pause for silence.
+    fn has_backlog(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the source's peer keeps items while it cannot be reached, as a broker does. The time of the items
+    /// is then paused for the nodes behind the source.
+    fn peer_keeps_items(&self) -> bool {
+        self.pressure() == Backpressure::Pausable
+    }
+
     /// Returns the state in which the source stores its position. A flow with durable links checkpoints it with the
     /// emitted items and restores it before the first pull, so that the source resumes there. A source without state
     /// restarts from the beginning.

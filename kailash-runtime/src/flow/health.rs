@@ -176,7 +176,7 @@ impl PeerStatus {
         self.attempt.is_some()
     }
 
-    fn connection(&self) -> Option<PeerConnection> {
+    pub(super) fn connection(&self) -> Option<PeerConnection> {
         let reason = self.loss().map(|error| error.message().to_owned());
         Some(PeerConnection { is_connected: reason.is_none(), since: self.since?, reason })
     }

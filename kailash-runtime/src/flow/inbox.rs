@@ -19,6 +19,7 @@ use super::{
     remote::RemoteLinkBuffer,
     replica_order::OrderTicket,
     stats::NodeCounters,
+    upstream::ReplicaProgress,
 };
 
 /// The receiving end of an in-memory link whose producer is in this process or in another.
@@ -118,6 +119,8 @@ pub(super) struct Inbox {
     pub(super) mailbox: Arc<Mailbox>,
     /// The counters that learn when the node waits for items.
     pub(super) counters: Option<Arc<NodeCounters>>,
+    /// What the stages behind the replica see of it.
+    pub(super) progress: Arc<ReplicaProgress>,
     /// Whether the drain of the flow has been given up.
     pub(super) is_drain_over: Arc<AtomicBool>,
     /// Whether a backlog may still have items.
@@ -143,6 +146,7 @@ impl Inbox {
             reload,
             mailbox: Arc::default(),
             counters: None,
+            progress: Arc::default(),
             is_drain_over: Arc::default(),
             has_backlogs,
         }
@@ -215,6 +219,7 @@ impl Inbox {
         loop {
             // Register before checking, so that no notification is lost.
             let wakeup = self.wakeup.notified();
+            self.progress.begin_turn();
             if self.reload.is_pending() {
                 return Ok(None);
             }
@@ -222,6 +227,7 @@ impl Inbox {
             if let Some((input, item)) =
                 take_in_order(self.ticket.as_deref(), || self.mailbox.take_injected())
             {
+                self.progress.set_inlet(None);
                 return Ok(Some(ReceivedBatch {
                     input,
                     items: vec![item],
@@ -236,6 +242,7 @@ impl Inbox {
             for _ in 0..self.links.len() {
                 let index = self.next_link;
                 self.next_link = (index + 1) % self.links.len();
+                self.progress.set_inlet(Some(index));
                 if self.has_backlogs && self.is_behind_backlog(index) {
                     open += 1;
                     continue;
@@ -308,6 +315,7 @@ impl Inbox {
                 return Ok(None);
             }
 
+            self.progress.end_turn();
             let _idle = self.counters.as_ref().map(|counters| counters.activity.mark_idle());
             wakeup.await;
         }

@@ -22,6 +22,7 @@ pub(super) struct LinkGauge {
 }
 
 /// Where the items of a link are counted.
+#[derive(Clone)]
 pub(super) enum LinkLevel {
     Memory(Arc<MemoryLink>),
     Remote(Arc<RemoteLinkBuffer>),
@@ -29,6 +30,36 @@ pub(super) enum LinkLevel {
     /// has ended.
     Durable(Arc<LedgerIndex>, usize),
     Replicated(Arc<LedgerReplica>),
+}
+
+impl LinkLevel {
+    fn backlog(&self) -> usize {
+        match self {
+            Self::Memory(link) => link.len(),
+            Self::Remote(buffer) => buffer.len(),
+            Self::Durable(ledger_index, reader) => ledger_index.backlog(*reader),
+            Self::Replicated(ledger_replica) => ledger_replica.backlog(),
+        }
+    }
+
+    /// Returns the backlog without the items that a replica has found to be for other replicas.
+    pub(super) fn waiting(&self) -> usize {
+        match self {
+            Self::Durable(ledger_index, reader) => ledger_index.waiting(*reader),
+            Self::Replicated(ledger_replica) => ledger_replica.waiting(),
+            Self::Memory(_) | Self::Remote(_) => self.backlog(),
+        }
+    }
+
+    /// Returns the number of items that no longer wait.
+    pub(super) fn passed(&self) -> u64 {
+        match self {
+            Self::Memory(link) => link.passed(),
+            Self::Remote(buffer) => buffer.passed(),
+            Self::Durable(ledger_index, reader) => ledger_index.passed(*reader),
+            Self::Replicated(ledger_replica) => ledger_replica.passed(),
+        }
+    }
 }
 
 impl LinkGauge {
@@ -45,22 +76,12 @@ impl LinkGauge {
         Self { replica, ..self }
     }
 
-    pub(super) fn backlog(&self) -> usize {
-        match &self.level {
-            LinkLevel::Memory(link) => link.len(),
-            LinkLevel::Remote(buffer) => buffer.len(),
-            LinkLevel::Durable(ledger_index, reader) => ledger_index.backlog(*reader),
-            LinkLevel::Replicated(ledger_replica) => ledger_replica.backlog(),
-        }
+    pub(super) fn waiting(&self) -> usize {
+        self.level.waiting()
     }
 
-    /// Returns the backlog without the items that a replica has found to be for other replicas.
-    pub(super) fn waiting(&self) -> usize {
-        match &self.level {
-            LinkLevel::Durable(ledger_index, reader) => ledger_index.waiting(*reader),
-            LinkLevel::Replicated(ledger_replica) => ledger_replica.waiting(),
-            LinkLevel::Memory(_) | LinkLevel::Remote(_) => self.backlog(),
-        }
+    pub(super) fn backlog(&self) -> usize {
+        self.level.backlog()
     }
 
     /// Returns whether the producer must wait for this link.

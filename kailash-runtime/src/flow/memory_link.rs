@@ -32,6 +32,8 @@ struct LinkState {
     items: VecDeque<Item>,
     /// The number of items dropped since the last `take`.
     dropped: u64,
+    /// The number of items that have left the link, also by being dropped.
+    passed: u64,
     producers: usize,
     consumers: usize,
 }
@@ -53,6 +55,11 @@ impl MemoryLink {
     pub(super) fn len(&self) -> usize {
         let state = self.state.locked();
         if state.consumers == 0 { 0 } else { state.items.len() }
+    }
+
+    /// Returns the number of items that have left the link.
+    pub(super) fn passed(&self) -> u64 {
+        self.state.locked().passed
     }
 
     /// Appends `items`. A blocking link adds them as capacity becomes free.
@@ -81,6 +88,7 @@ impl MemoryLink {
                         let surplus = state.items.len().saturating_sub(self.capacity);
                         state.items.drain(..surplus);
                         state.dropped += surplus as u64;
+                        state.passed += surplus as u64;
                     }
                     drop(state);
                     if was_empty {
@@ -103,11 +111,12 @@ impl MemoryLink {
             return None;
         }
         let was_full = state.items.len() >= self.capacity;
-        let items = if state.items.len() <= max {
+        let items: Vec<Item> = if state.items.len() <= max {
             std::mem::take(&mut state.items).into()
         } else {
             state.items.drain(..max).collect()
         };
+        state.passed += items.len() as u64;
         let dropped = std::mem::take(&mut state.dropped);
         drop(state);
         if was_full && self.is_blocking {

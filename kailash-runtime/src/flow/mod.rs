@@ -9,7 +9,7 @@
 //! [`FlowRuntime::start`] plans the workflow once (`plan/flow`), connects the nodes (`wiring.rs`) and spawns
 //! [`NodeTask::run`](node_task::NodeTask::run) for each node. `durable/` persists links, `change/` brings them to a
 //! new version, `remote/` carries links between processes, `standby/` copies ledgers to other hosts, and `isolated/`
-//! runs each node in its own process.
+//! runs each node in its own process. `upstream/` tells a stage whether items wait before it.
 
 mod adapted_body;
 mod advice;
@@ -53,6 +53,7 @@ pub mod standby;
 mod stats;
 mod tap;
 mod thread_placement;
+mod upstream;
 mod video;
 mod warmup;
 mod wiring;

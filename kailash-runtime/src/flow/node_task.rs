@@ -115,6 +115,7 @@ impl NodeTask {
         }
 
         flow.free_later(self.checkpoints.as_mut().map(CheckpointWriter::take_state));
+        self.inbox.progress.record_end();
         self.errors.counters.replica_ended();
         result
     }
@@ -283,6 +284,7 @@ impl NodeTask {
         loop {
             consume_budget().await;
             let limit = self.limit_to_capacity(max);
+            self.inbox.progress.set_inlet(None);
             if let Some(batch) = self.next_resent().await? {
                 return Ok(Some(batch));
             }
@@ -362,7 +364,10 @@ impl NodeTask {
 
     /// Commits a checkpoint without waiting for the disk. Does nothing for a node without durable links.
     pub(super) fn commit(&mut self, final_outputs: Option<&Outputs>) -> Result<()> {
-        self.report_held_state();
+        if self.may_change_held_state() {
+            self.report_held_state();
+        }
+
         let Some(checkpoints) = &mut self.checkpoints else { return Ok(()) };
         if let Some(letters) = &mut self.outbox.dead_letters {
             checkpoints.record_changes(Some(&mut letters.state));
@@ -374,6 +379,14 @@ impl NodeTask {
             final_outputs,
             |error| errors.record_failure(1, error),
         )
+    }
+
+    /// The search for a state takes long among many entries that are none, such as the clocks of keys.
+    fn may_change_held_state(&self) -> bool {
+        match (&self.plan.state, &self.checkpoints) {
+            (Some(state), Some(checkpoints)) => checkpoints.changed_keys().any(|key| state.has_entry(key)),
+            _ => true,
+        }
     }
 
     /// Unless its type declares more, the state of a source, or of a sink with one input, is only a position.
@@ -421,6 +434,7 @@ impl NodeTask {
 
         self.outbox.send_error(Item::default(), &error).await?;
         if self.plan.ports.is_empty() {
+            self.inbox.progress.record_source_failure();
             // Commit the error item now, not after the recovery. A source has no half-processed input.
             self.commit(None)?;
         }

@@ -17,6 +17,16 @@ use super::{
 /// Sees the items that a node emits. The arguments are its id, the index of the output, and the items.
 pub(crate) type ItemObserver = dyn Fn(&Text, usize, &[Item]) + Send + Sync;
 
+/// The id of an item is the slot of the replica that has created it, shifted by this, plus about its time.
+const SLOT_SHIFT: u32 = 51;
+
+/// Returns the slot of the replica that has created an item.
+pub(super) fn slot_of(origin: Origin) -> usize {
+    let shifted = origin.id.wrapping_sub(origin.at.unix_micros().cast_unsigned());
+    let rounded = shifted.wrapping_add(1 << (SLOT_SHIFT - 1)) >> SLOT_SHIFT;
+    usize::try_from(rounded).unwrap_or(usize::MAX)
+}
+
 /// An in-memory link from an output to a downstream node.
 pub(super) struct OutputLink {
     pub(super) output: usize,
@@ -62,7 +72,7 @@ impl Outbox {
         links.sort_by_key(|link| link.producer.is_blocking());
         // Ids exceed those of the same node before the last restart, and differ from those of the next 8192 nodes.
         let now = u64::try_from(clock.now().unix_millis()).unwrap_or(0);
-        let next_id = ((slot as u64) << 51).wrapping_add(now * 1000);
+        let next_id = ((slot as u64) << SLOT_SHIFT).wrapping_add(now * 1000);
         let errors = Arc::clone(errors);
         let clock = Arc::clone(clock);
         Self {

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result,
+    exec::Clock,
     locks::MutexExt,
     node::{Backpressure, BoxFuture, Context, Emit, Item, Outputs, Progress, Source, SourceFactory},
 };
@@ -26,6 +27,7 @@ use super::{
     outbox::Outbox,
     reload::NodeReload,
     scope::{FlowPhase, FlowScope},
+    upstream::ReplicaProgress,
 };
 use crate::plan::FlowMember;
 
@@ -181,7 +183,10 @@ impl NodeTask {
             let letter_poll = letters.map(|letters| letters.poll_interval());
             let emitted_before = self.errors.counters.emitted();
             self.next_call(None);
+            self.inbox.progress.begin_pull(source, &*self.flow.clock);
             let mut out = SourceEmitter {
+                progress: &self.inbox.progress,
+                clock: &*self.flow.clock,
                 outbox: &mut self.outbox,
                 checkpoints: self.checkpoints.as_mut(),
                 errors: &self.errors,
@@ -192,6 +197,7 @@ impl NodeTask {
                 Ok(progress) => progress,
                 Err(error) => return Ok(PullExit::Failed(error)),
             };
+            self.inbox.progress.begin_handover(&*self.flow.clock);
             if std::mem::take(&mut is_first) {
                 self.errors.counters.record_pull(Ok(()));
                 self.mark_started();
@@ -232,6 +238,8 @@ async fn wait_for_other_nodes(flow: &FlowScope) -> bool {
 
 /// The emitter of a source. It lets the source wait until its items are durable.
 struct SourceEmitter<'m> {
+    progress: &'m ReplicaProgress,
+    clock: &'m dyn Clock,
     outbox: &'m mut Outbox,
     checkpoints: Option<&'m mut CheckpointWriter>,
     errors: &'m ErrorHandler,
@@ -247,7 +255,11 @@ impl Emit for SourceEmitter<'_> {
         if !items.is_empty() {
             self.errors.counters.record_success();
         }
-        self.outbox.emit(port, items).await
+
+        self.progress.begin_handover(self.clock);
+        let result = self.outbox.emit(port, items).await;
+        self.progress.end_handover(self.clock);
+        result
     }
 
     fn interruption(&self) -> Option<BoxFuture<'static, ()>> {
@@ -277,6 +289,10 @@ impl Emit for SourceEmitter<'_> {
         }
         let reject = |error: &Error| self.errors.record_failure(1, error);
         checkpoints.commit(std::iter::empty(), self.outbox.take_uncommitted(), None, reject)?;
-        checkpoints.flush().await
+
+        self.progress.begin_handover(self.clock);
+        let result = checkpoints.flush().await;
+        self.progress.end_handover(self.clock);
+        result
     }
 }

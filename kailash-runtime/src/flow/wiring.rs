@@ -25,12 +25,13 @@ use super::{
     memory_link::{LinkConsumer, LinkProducer, MemoryLink},
     node_task::NodeTask,
     outbox::{Outbox, OutputLink},
-    partitioning::Partitioner,
+    partitioning::{PartitionKey, Partitioner},
     recording::REPLAY_ID_BIT,
     reload::NodeReloader,
     remote::{LinkClient, LinkDestination, LinkServer, RemoteLinkBuffer},
     replica_order::OrderTicket,
     scope::FlowScope,
+    upstream::{FlowProbes, Inlet, LinkContact, ReplicaProbe, ReplicaProgress, UpstreamView},
 };
 use crate::plan::{FlowLink, FlowPlan};
 
@@ -53,6 +54,7 @@ pub(super) struct FlowWiring {
 struct NodeEndpoints {
     wakeup: Arc<Notify>,
     replicas: Vec<ReplicaEndpoints>,
+    partition_key: Option<PartitionKey>,
 }
 
 /// The link ends and the checkpoint writer of one replica.
@@ -61,6 +63,9 @@ struct ReplicaEndpoints {
     checkpoints: Option<CheckpointWriter>,
     parked: Option<ParkedBody>,
     inputs: Vec<(usize, InputLink)>,
+    /// What the stages behind the replica see of each of `inputs`, and of the replica itself.
+    inlets: Vec<Inlet>,
+    progress: Arc<ReplicaProgress>,
     outputs: Vec<OutputLink>,
 }
 
@@ -91,11 +96,16 @@ impl ReplicaEndpoints {
         Ok(Self { checkpoints: Some(checkpoints), parked, ..Self::default() })
     }
 
-    /// Adds a durable link at `input`. It gets the next number among those of the replica.
-    fn subscribe(&mut self, input: usize, subscription: impl FnOnce(usize) -> LedgerSubscription) {
+    fn take_probe(&mut self) -> ReplicaProbe {
+        ReplicaProbe { inlets: std::mem::take(&mut self.inlets), progress: Arc::clone(&self.progress) }
+    }
+
+    /// Adds a durable link at its `inlet`. It gets the next number among those of the replica.
+    fn subscribe(&mut self, inlet: Inlet, subscription: impl FnOnce(usize) -> LedgerSubscription) {
         let durable = self.inputs.iter().filter(|(_, link)| matches!(link, InputLink::Durable(_)));
         let subscription = subscription(durable.count() + 1);
-        self.inputs.push((input, InputLink::Durable(Box::new(subscription))));
+        self.inputs.push((inlet.input, InputLink::Durable(Box::new(subscription))));
+        self.inlets.push(inlet);
     }
 }
 
@@ -117,8 +127,10 @@ impl FlowWiring {
                 true => ReplicaEndpoints::open(flow, (index, replica), store, predecessor),
                 false => Ok(ReplicaEndpoints::default()),
             };
-            let replicas = (0..member.replicas).map(replica).collect::<Result<_>>()?;
-            endpoints.push(NodeEndpoints { wakeup: Arc::default(), replicas });
+            let mut replicas = (0..member.replicas).map(replica).collect::<Result<Vec<_>>>()?;
+            let ledgers = replicas.iter_mut().flat_map(|replica| &mut replica.checkpoints).collect();
+            let partition_key = PartitionKey::settle(member, ledgers);
+            endpoints.push(NodeEndpoints { wakeup: Arc::default(), replicas, partition_key });
         }
 
         let mut durable_layouts = flow.layout.links.iter();
@@ -138,13 +150,18 @@ impl FlowWiring {
             }
         }
 
+        let probes_of =
+            |node: &mut NodeEndpoints| node.replicas.iter_mut().map(ReplicaEndpoints::take_probe).collect();
+        let nodes = endpoints.iter_mut().map(probes_of).collect();
+        let probes = Arc::new(FlowProbes { flow: Arc::clone(flow), nodes });
+
         let mut slots = 0..;
         for (index, endpoints) in endpoints.into_iter().enumerate() {
             let slots = slots.by_ref().take(endpoints.replicas.len()).collect();
             if flow.is_local[index] {
                 let errors =
                     Arc::new(ErrorHandler::new(&plan.members[index], plan.on_failure, &flow.counters[index]));
-                wiring.add_node(flow, index, &errors, slots, endpoints);
+                wiring.add_node(&probes, index, &errors, slots, endpoints);
             }
         }
         Ok(wiring)
@@ -153,12 +170,13 @@ impl FlowWiring {
     /// Adds the replicas of the node at `index`, numbered by `slots`.
     fn add_node(
         &mut self,
-        flow: &Arc<FlowScope>,
+        probes: &Arc<FlowProbes>,
         index: usize,
         errors: &Arc<ErrorHandler>,
         slots: Vec<usize>,
-        NodeEndpoints { wakeup, replicas }: NodeEndpoints,
+        NodeEndpoints { wakeup, replicas, partition_key }: NodeEndpoints,
     ) {
+        let flow = &probes.flow;
         let plan = &flow.plan.members[index];
         errors.counters.replicas_started(slots.len());
         let admitted =
@@ -169,7 +187,7 @@ impl FlowWiring {
         let mut reloads = Vec::new();
         let mut mailboxes = Vec::new();
         for (replica, (slot, endpoints)) in slots.into_iter().zip(replicas).enumerate() {
-            let ReplicaEndpoints { checkpoints, parked, inputs, outputs } = endpoints;
+            let ReplicaEndpoints { checkpoints, parked, inputs, outputs, progress, .. } = endpoints;
             let run: Arc<dyn RunScope> = Arc::clone(flow) as _;
             let unit = UnitKey { frame: 0, node: flow.node_key(slot, 0) };
             let ticket = order.as_ref().map(|order| Arc::new(OrderTicket::new(order)));
@@ -177,6 +195,7 @@ impl FlowWiring {
             let cycle_member = cycle.map(|cycle| CycleMember::new(cycle, &wakeup));
             let mut inbox = Inbox::new(inputs, &wakeup);
             inbox.cycle = cycle_member;
+            inbox.progress = progress;
             inbox.ticket = ticket.clone();
             inbox.counters = Some(Arc::clone(&errors.counters));
             inbox.is_drain_over = Arc::clone(&flow.is_drain_over);
@@ -200,13 +219,14 @@ impl FlowWiring {
             if flow.replay.is_some() {
                 outbox.next_id |= REPLAY_ID_BIT;
             }
+            let upstream = Arc::new(UpstreamView::new(probes, index, replica));
             self.nodes.push(NodeTask {
                 flow: Arc::clone(flow),
                 node_index: index,
                 plan: Arc::clone(plan),
                 replica,
                 slot,
-                cx: Context::new(run, unit, 1, None),
+                cx: Context::new(run, unit, 1, None).with_upstream(upstream),
                 inbox,
                 outbox,
                 errors: Arc::clone(errors),
@@ -218,7 +238,7 @@ impl FlowWiring {
                 is_starting: true,
             });
         }
-        self.reloaders.push(NodeReloader::new(index, plan, wakeup, reloads, mailboxes));
+        self.reloaders.push(NodeReloader::new(index, plan, wakeup, reloads, mailboxes, partition_key));
     }
 
     /// Connects an in-memory link. All upstream replicas send to it, and one downstream replica receives each item.
@@ -265,17 +285,18 @@ impl FlowWiring {
             Some(buffer) => LinkLevel::Remote(Arc::clone(buffer)),
             None => LinkLevel::Memory(Arc::clone(&queue)),
         };
-        self.gauges.push(LinkGauge::of_link(link, level));
+        self.gauges.push(LinkGauge::of_link(link, level.clone()));
+        let mut contact = None;
         if let Some(buffer) = &buffer {
             let to = LinkDestination::Memory(Arc::clone(buffer));
-            self.clients.push(link_client(flow, link_number(number, 0, 0), link, to));
+            contact = Some(self.add_client(flow, link_number(number, 0, 0), link, to));
         }
         let receiver = || match &buffer {
             Some(buffer) => MemoryReceiver::Remote(Arc::clone(buffer)),
             None => MemoryReceiver::Local(LinkConsumer::new(&queue)),
         };
-        let replicas = &mut endpoints[link.to].replicas;
-        let key = flow.plan.members[link.to].partition_by.as_ref().filter(|_| replicas.len() > 1);
+        let NodeEndpoints { replicas, partition_key, .. } = &mut endpoints[link.to];
+        let key = partition_key.as_ref();
         let partitioner =
             key.map(|key| Partitioner::new((receiver(), settings), key, replicas.len(), &wakeup));
         if let (Some(cycle), Some(partitioner)) = (&cycle, &partitioner) {
@@ -289,6 +310,13 @@ impl FlowWiring {
                 None => InputLink::Memory(receiver()),
             };
             replica.inputs.push((link.input, input));
+            replica.inlets.push(Inlet {
+                from: Some(link.from),
+                input: link.input,
+                level: level.clone(),
+                partitioner: partitioner.as_ref().map(Arc::downgrade),
+                contact: contact.clone(),
+            });
         }
     }
 
@@ -301,7 +329,6 @@ impl FlowWiring {
         (link, layout): (&FlowLink, &LinkLayout),
         endpoints: &mut [NodeEndpoints],
     ) -> Result<()> {
-        let plan = &flow.plan;
         let output = link.output;
         let capacity = link.link.holds();
         for (upstream, feed) in layout.feeds.iter().enumerate() {
@@ -310,7 +337,7 @@ impl FlowWiring {
                 .as_ref()
                 .map(CheckpointWriter::ledger)
                 .cloned();
-            let NodeEndpoints { wakeup, replicas } = &mut endpoints[link.to];
+            let NodeEndpoints { wakeup, replicas, partition_key } = &mut endpoints[link.to];
             let count = replicas.len();
             for (downstream, replica) in replicas.iter_mut().enumerate() {
                 let number = link_number(number, upstream, downstream);
@@ -321,20 +348,24 @@ impl FlowWiring {
                     continue;
                 };
                 let offset = checkpoints.offset(&feed.id).unwrap_or(feed.start);
+                let mut contact = None;
                 let (source, offset) = if let Some(ledger) = &ledger {
                     LedgerSource::local(ledger, (output, capacity), offset, wakeup)?
                 } else {
                     let ledger_replica = LedgerReplica::new(output, offset, wakeup);
                     let to = LinkDestination::Ledger(Arc::clone(&ledger_replica));
-                    self.clients.push(link_client(flow, number, link, to));
+                    contact = Some(self.add_client(flow, number, link, to));
                     (LedgerSource::Remote(ledger_replica), offset)
                 };
-                self.gauges.push(LinkGauge::of_link(link, level_of(&source)).of_replica(downstream));
+                let level = level_of(&source);
+                self.gauges.push(LinkGauge::of_link(link, level.clone()).of_replica(downstream));
+                let inlet =
+                    Inlet { from: Some(link.from), input: link.input, level, partitioner: None, contact };
 
-                let key = plan.members[link.to].partition_by.clone();
+                let key = partition_key.clone();
                 let filter =
                     ItemFilter { output, path: link.path.clone(), key, replicas: count, replica: downstream };
-                replica.subscribe(link.input, |number| {
+                replica.subscribe(inlet, |number| {
                     let mut subscription = LedgerSubscription::new(
                         feed.id.clone(),
                         (source, offset),
@@ -369,7 +400,7 @@ impl FlowWiring {
         };
 
         let ledger = Arc::clone(store.open_checkpoints(&feed.ledger, 1, "", None)?.ledger());
-        let NodeEndpoints { wakeup, replicas } = &mut endpoints[index];
+        let NodeEndpoints { wakeup, replicas, partition_key } = &mut endpoints[index];
         let offset_of = |replica: &ReplicaEndpoints| {
             replica
                 .checkpoints
@@ -379,12 +410,14 @@ impl FlowWiring {
         };
         for (number, replica) in replicas.iter_mut().enumerate() {
             let (source, offset) = LedgerSource::local(&ledger, (0, usize::MAX), offset_of(replica), wakeup)?;
-            self.gauges.push(LinkGauge::of_backlog(index, level_of(&source)).of_replica(number));
+            let level = level_of(&source);
+            self.gauges.push(LinkGauge::of_backlog(index, level.clone()).of_replica(number));
+            let inlet = Inlet { from: None, input, level, partitioner: None, contact: None };
 
-            let key = member.partition_by.clone();
+            let key = partition_key.clone();
             let filter =
                 ItemFilter { output: 0, path: None, key, replicas: member.replicas, replica: number };
-            replica.subscribe(input, |number| {
+            replica.subscribe(inlet, |number| {
                 let mut subscription =
                     LedgerSubscription::new(feed.id.clone(), (source, offset), (filter, usize::MAX), number);
                 subscription.backlog_rank = Some(backlog.rank);
@@ -395,22 +428,31 @@ impl FlowWiring {
         }
         Ok(())
     }
+
+    /// Adds the client that receives the items of `link` from the process of the upstream node.
+    fn add_client(
+        &mut self,
+        flow: &Arc<FlowScope>,
+        number: u32,
+        link: &FlowLink,
+        destination: LinkDestination,
+    ) -> Arc<LinkContact> {
+        let contact = Arc::<LinkContact>::default();
+        self.clients.push(LinkClient {
+            scope: Arc::clone(flow),
+            link: number,
+            node: flow.plan.members[link.from].id.clone(),
+            destination,
+            contact: Arc::clone(&contact),
+        });
+        contact
+    }
 }
 
 fn level_of(source: &LedgerSource) -> LinkLevel {
     match source {
         LedgerSource::Local(ledger, reader) => LinkLevel::Durable(Arc::clone(ledger.index()), *reader),
         LedgerSource::Remote(ledger_replica) => LinkLevel::Replicated(Arc::clone(ledger_replica)),
-    }
-}
-
-/// Creates the client that receives a link's items from the process of the upstream node.
-fn link_client(flow: &Arc<FlowScope>, link: u32, link_plan: &FlowLink, to: LinkDestination) -> LinkClient {
-    LinkClient {
-        scope: Arc::clone(flow),
-        link,
-        node: flow.plan.members[link_plan.from].id.clone(),
-        destination: to,
     }
 }
 

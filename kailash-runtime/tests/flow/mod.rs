@@ -19,4 +19,5 @@ mod shutdown;
 mod sources;
 mod system;
 mod thread_placement;
+mod upstream;
 mod validation;

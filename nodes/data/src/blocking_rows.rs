@@ -298,6 +298,10 @@ impl<R: RowReader> Source for FileSource<R> {
         chunk.emit(self.port, self.skip, cx, out).await?;
         Ok(Progress::More)
     }
+
+    fn has_backlog(&self) -> bool {
+        true
+    }
 }
 
 /// A stage that writes its input rows to a file and outputs `file_path` and `rows_written`.

@@ -232,6 +232,10 @@ impl Source for RowSource {
         }
     }
 
+    fn has_backlog(&self) -> bool {
+        true
+    }
+
     async fn finish(&mut self, _: &Context) -> Result<Outputs> {
         let summary = self.summary.take().ok_or_else(|| Error::internal("a stream of rows ended twice"))?;
         Ok(summary.outputs(self.elapsed))

@@ -237,6 +237,12 @@ impl LedgerIndex {
         usize::try_from(state.in_flight(reader).saturating_sub(skipped)).unwrap_or(usize::MAX)
     }
 
+    /// Returns the number of items that a reader has committed or skipped.
+    pub(in crate::flow) fn passed(&self, reader: usize) -> u64 {
+        let reader = &self.state.locked().readers[reader];
+        reader.committed.consumed.max(reader.skipped)
+    }
+
     /// Records that a reader has nothing to do among the first `consumed` items.
     pub(super) fn skip_to(&self, reader: usize, consumed: u64) {
         self.state.locked().readers[reader].skipped = consumed;

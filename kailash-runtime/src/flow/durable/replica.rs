@@ -178,6 +178,12 @@ impl LedgerReplica {
         self.state.locked().skipped = consumed;
     }
 
+    /// Returns the number of items that the consumer has committed or skipped.
+    pub(in crate::flow) fn passed(&self) -> u64 {
+        let committed = self.committed_offset().consumed;
+        committed.max(self.state.locked().skipped)
+    }
+
     /// Returns the [backlog](Self::backlog) without the items that the consumer has skipped.
     pub(in crate::flow) fn waiting(&self) -> usize {
         let committed = self.committed_offset().consumed;

@@ -102,6 +102,12 @@ impl RemoteLinkBuffer {
         self.state.locked().items.len()
     }
 
+    /// Returns the number of items that have left the buffer.
+    pub(in crate::flow) fn passed(&self) -> u64 {
+        let state = self.state.locked();
+        state.received.saturating_sub(state.items.len() as u64)
+    }
+
     /// Returns the number of received items.
     pub(super) fn received(&self) -> u64 {
         self.state.locked().received

@@ -28,6 +28,7 @@ use super::{
 use crate::flow::{
     durable::{LedgerReplica, STATE_LOST, state_lost},
     scope::{FlowPhase, FlowScope},
+    upstream::LinkContact,
 };
 
 /// The backoff between connection attempts.
@@ -49,6 +50,7 @@ pub(in crate::flow) struct LinkClient {
     pub(in crate::flow) link: u32,
     pub(in crate::flow) node: Text,
     pub(in crate::flow) destination: LinkDestination,
+    pub(in crate::flow) contact: Arc<LinkContact>,
 }
 
 /// The buffer that stores the received data.
@@ -230,10 +232,12 @@ impl LinkClient {
                 (LinkMessage::Heartbeat, _) => {}
                 (LinkMessage::End, LinkDestination::Memory(_)) => {
                     self.destination.end();
+                    self.contact.record_end();
                     return Ok(SessionEnd::Finished);
                 }
                 (LinkMessage::End, LinkDestination::Ledger(replica)) => {
                     replica.end();
+                    self.contact.record_end();
                     // Wait for the commit, so that the upstream ledger can purge its records.
                     replica.wait_until_committed().await;
                     return Ok(SessionEnd::Finished);
@@ -243,6 +247,7 @@ impl LinkClient {
                     return Err(Error::internal(format!("unexpected message on a link: {message:?}")));
                 }
             }
+            self.contact.record_message();
             *attempt = 0;
         }
     }

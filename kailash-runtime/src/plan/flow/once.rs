@@ -70,6 +70,10 @@ impl Source for SingleCall {
         Ok(Progress::End)
     }
 
+    fn has_backlog(&self) -> bool {
+        true
+    }
+
     async fn finish(&mut self, _: &Context) -> Result<Outputs> {
         Ok(std::mem::take(&mut self.outputs))
     }

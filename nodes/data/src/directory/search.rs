@@ -111,6 +111,10 @@ impl Source for DiscoverySource {
         Ok(progress)
     }
 
+    fn has_backlog(&self) -> bool {
+        true
+    }
+
     async fn finish(&mut self, _: &Context) -> Result<Outputs> {
         let mut outputs = Outputs::none(3);
         outputs.set(1, self.count);

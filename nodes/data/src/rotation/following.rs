@@ -33,12 +33,22 @@ pub(super) struct FollowingSource<R> {
     settings: SourceSettings,
     state: StageState,
     wait: Duration,
+    /// Whether the last poll has not found the end of all files.
+    is_behind: bool,
 }
 
 impl<R: RowReader> FollowingSource<R> {
     pub(super) fn new(pattern: FilePattern, open: SegmentOpener<R>, settings: SourceSettings) -> Self {
         let files = BlockingHandle::Consumed;
-        Self { pattern: Some(pattern), open, files, settings, state: StageState::default(), wait: MIN_WAIT }
+        Self {
+            pattern: Some(pattern),
+            open,
+            files,
+            settings,
+            state: StageState::default(),
+            wait: MIN_WAIT,
+            is_behind: true,
+        }
     }
 
     fn add_name(&self, chunk: RowChunk, name: &str) -> RowChunk {
@@ -72,6 +82,7 @@ impl<R: RowReader> Source for FollowingSource<R> {
         let task_cx = cx.clone();
         let poll = self.files.with(cx, move |files| Ok(files.poll(limit, now, &task_cx))).await?;
         cx.check()?;
+        self.is_behind = poll.rows.is_some() || poll.is_behind;
         match poll.rows {
             Some(NamedChunk { name, chunk: Ok(chunk) }) => {
                 self.wait = MIN_WAIT;
@@ -94,6 +105,10 @@ impl<R: RowReader> Source for FollowingSource<R> {
             }
         }
         Ok(Progress::More)
+    }
+
+    fn has_backlog(&self) -> bool {
+        self.is_behind
     }
 
     fn state(&mut self) -> Option<&mut StageState> {

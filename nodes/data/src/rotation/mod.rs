@@ -174,6 +174,10 @@ impl<R: RowReader> Source for RotatingSource<R> {
         Ok(Progress::More)
     }
 
+    fn has_backlog(&self) -> bool {
+        true
+    }
+
     fn state(&mut self) -> Option<&mut StageState> {
         Some(self.state.get_or_insert_default())
     }

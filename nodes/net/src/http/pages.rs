@@ -43,6 +43,10 @@ impl<P: PageStream> Source for PageSource<P> {
     async fn finish(&mut self, _: &Context) -> Result<Outputs> {
         Ok(self.0.outputs())
     }
+
+    fn has_backlog(&self) -> bool {
+        true
+    }
 }
 
 /// Creates the error for a page that the service has already returned.

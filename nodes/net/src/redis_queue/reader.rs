@@ -177,6 +177,10 @@ impl Source for QueueSource {
         Backpressure::Lossy
     }
 
+    fn peer_keeps_items(&self) -> bool {
+        true
+    }
+
     fn state(&mut self) -> Option<&mut StageState> {
         Some(&mut self.state)
     }

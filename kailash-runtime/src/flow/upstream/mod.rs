@@ -1,0 +1,85 @@
+//! Tells a stage whether items wait before it, so that an outage is not taken for silence.
+//!
+//! ```text
+//! source ──link──> node ──link──> stage
+//!    1      2       3      4                a marker follows the items that were on their way when it started
+//! ```
+//! A [`Marker`] is no item. It only reads counters, so a flow in which no stage asks pays nothing for it.
+
+mod lanes;
+mod marker;
+mod progress;
+
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+
+use kailash_core::{
+    locks::MutexExt,
+    node::{Item, Lane, LaneLag, Reach, Upstream},
+};
+
+pub(super) use self::progress::{LinkContact, ReplicaProgress};
+use self::{lanes::LaneMap, marker::Marker};
+use super::{link_gauge::LinkLevel, partitioning::Partitioner, scope::FlowScope};
+
+/// The end of a link at one replica of its consumer. A replica has one for each link of its inbox, in the same order.
+pub(super) struct Inlet {
+    /// The index of the producer in the plan. A backlog has none.
+    pub(super) from: Option<usize>,
+    pub(super) input: usize,
+    pub(super) level: LinkLevel,
+    /// Set if the items wait in a partition after they have left the link.
+    pub(super) partitioner: Option<Weak<Partitioner>>,
+    /// Set if the producer is in another process.
+    pub(super) contact: Option<Arc<LinkContact>>,
+}
+
+/// What can be seen of one replica.
+pub(super) struct ReplicaProbe {
+    pub(super) inlets: Vec<Inlet>,
+    pub(super) progress: Arc<ReplicaProgress>,
+}
+
+/// The replicas of all nodes, by their index in the plan. Those in other processes have no inlets.
+pub(super) struct FlowProbes {
+    pub(super) flow: Arc<FlowScope>,
+    pub(super) nodes: Vec<Vec<ReplicaProbe>>,
+}
+
+/// The view of one replica. Most nodes never look, so it finds its lanes at the first call.
+pub(super) struct UpstreamView {
+    probes: Arc<FlowProbes>,
+    node: usize,
+    replica: usize,
+    lanes: OnceLock<LaneMap>,
+    /// A marker for each lane and reach.
+    markers: Mutex<Vec<[Marker; 3]>>,
+}
+
+impl UpstreamView {
+    pub(super) fn new(probes: &Arc<FlowProbes>, node: usize, replica: usize) -> Self {
+        Self { probes: Arc::clone(probes), node, replica, lanes: OnceLock::new(), markers: Mutex::default() }
+    }
+
+    fn map(&self) -> &LaneMap {
+        self.lanes.get_or_init(|| LaneMap::new(&self.probes, self.node, self.replica))
+    }
+}
+
+impl Upstream for UpstreamView {
+    fn lanes(&self) -> &[Lane] {
+        &self.map().lanes
+    }
+
+    fn lanes_of(&self, input: usize, item: &Item) -> &[usize] {
+        let probe = &self.probes.nodes[self.node][self.replica];
+        let sender = probe.progress.inlet().and_then(|inlet| probe.inlets.get(inlet)?.from);
+        self.map().lanes_of(input, sender, item)
+    }
+
+    fn lag(&self, lane: usize, reach: Reach) -> LaneLag {
+        let routes = &self.map().routes;
+        let mut markers = self.markers.locked();
+        markers.resize_with(routes.len(), Default::default);
+        markers[lane][reach as usize].follow(&routes[lane], reach, &self.probes)
+    }
+}
