@@ -21,6 +21,7 @@ mod misses;
 mod nesting;
 mod operators;
 mod output;
+mod partial;
 mod path;
 mod program;
 mod rewrite;
@@ -43,7 +44,10 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use minijinja::{Environment, Expression, UndefinedBehavior, machinery::parse_expr};
+use minijinja::{
+    Environment, Expression, UndefinedBehavior,
+    machinery::{ast, parse_expr},
+};
 
 pub use self::{
     absent::{AbsentName, Names, absent_name},
@@ -53,6 +57,7 @@ pub use self::{
     columnar::ColumnExpr,
     convert::{from_jinja, to_jinja},
     limits::confine,
+    partial::PartialExpr,
     rewrite::template as rewrite_template,
     template::Template,
     variables::Variable,
@@ -116,6 +121,11 @@ pub fn check_operators(source: &str, max: usize) -> Result<()> {
         .with_fixed_limit(SPLIT_REMEDY))
 }
 
+fn syntax_error(source: &str, error: &minijinja::Error) -> Error {
+    let detail = error.detail().unwrap_or("not an expression");
+    catalog::with_syntax_hint(Error::invalid("expression.syntax", format!("`{source}`: {detail}")), source)
+}
+
 /// A compiled expression.
 pub struct Expr {
     source: Text,
@@ -140,18 +150,16 @@ impl Expr {
         }
         check_operators(source, MAX_OPERATORS)?;
         nesting::check(source, true)?;
-        let syntax_error = |error: minijinja::Error| {
-            let detail = error.detail().unwrap_or("not an expression");
-            catalog::with_syntax_hint(
-                Error::invalid("expression.syntax", format!("`{source}`: {detail}")),
-                source,
-            )
-        };
-        let parsed = parse_expr(source).map_err(syntax_error)?;
+        let parsed = parse_expr(source).map_err(|error| syntax_error(source, &error))?;
+        Self::of_tree(source, &parsed, path::parse(source))
+    }
+
+    /// Compiles the syntax tree of `source`, or a branch of it.
+    fn of_tree(source: &str, tree: &ast::Expr<'_>, path: Option<Box<[Text]>>) -> Result<Self> {
         let compile = |source| ENVIRONMENT.compile_expression_owned(source);
-        let program = LazyProgram::new(rewrite::expression(&parsed), compile).map_err(syntax_error)?;
-        let names = variables::of_expression(&parsed);
-        Ok(Self { source: source.into(), path: path::parse(source), program, names })
+        let program = LazyProgram::new(rewrite::expression(tree), compile)
+            .map_err(|error| syntax_error(source, &error))?;
+        Ok(Self { source: source.into(), path, program, names: variables::of_expression(tree) })
     }
 
     /// The source text.
