@@ -1,30 +1,112 @@
 //! Reads the time of an item.
 
-use jiff::{SignedDuration, Timestamp, tz::TimeZone};
+use jiff::{
+    SignedDuration, Timestamp,
+    civil::DateTime,
+    tz::{AmbiguousOffset, TimeZone},
+};
 use kailash_core::{
     Error, Result, Value,
     comparison::{as_number, display_value},
-    time_text::ParsedTime,
+    data_warnings,
+    time_text::{DateOrder, ParsedTime},
 };
 
 use crate::seconds::Micros;
 
-/// Reads the time of an item. Text without an offset is in `zone`.
+/// The years in which the digits of a number are taken for a date.
+const DIGIT_YEARS: std::ops::Range<i64> = 1970..2200;
+
+/// The time that an item states.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StatedTime {
+    /// The time, or its first occurrence.
+    pub first: Micros,
+    /// The second occurrence of a local time in the hour that the clocks repeat.
+    pub second: Option<Micros>,
+}
+
+/// Reads the time of an item. Text without an offset is in `zone`. A time that occurs twice there counts as the first
+/// one, with a warning.
 pub fn read_time(value: &Value, zone: &TimeZone) -> Result<Micros> {
-    let from_text = |text: &str| match text
-        .parse()
-        .map(ParsedTime::Instant)
-        .ok()
-        .or_else(|| ParsedTime::detect(text.trim()))?
-    {
-        ParsedTime::Instant(time) => Some(time),
-        ParsedTime::Local(time) => zone.to_timestamp(time).ok(),
+    let stated = read_stated_time(value, zone)?;
+    if stated.second.is_some() {
+        warn_of_repeated_time(value, "counts as the first one");
+    }
+    Ok(stated.first)
+}
+
+/// Reads the time of an item, and leaves the choice to the caller if it occurs twice in `zone`.
+pub fn read_stated_time(value: &Value, zone: &TimeZone) -> Result<StatedTime> {
+    let stated = match parse(value) {
+        Some(ParsedTime::Instant(time)) => Some(StatedTime { first: time.as_microsecond(), second: None }),
+        Some(ParsedTime::Local(time)) => in_zone(time, zone),
+        None => None,
     };
-    let time = value.as_str().and_then(from_text).or_else(|| from_number(&as_number(value)?));
-    time.map(Timestamp::as_microsecond).ok_or_else(|| {
+    stated.ok_or_else(|| {
         Error::invalid("state.time", format!("{} is not a time", display_value(value)))
             .with_hint("use RFC 3339 or a number since 1970, or convert it in `time` with `strptime`")
     })
+}
+
+/// Warns that the local time `value` occurs twice, and says what the node `does` about it.
+pub fn warn_of_repeated_time(value: &Value, does: &str) {
+    data_warnings::record("state.ambiguous", || {
+        let time = display_value(value);
+        let message = format!("the local time {time} occurs twice, because the clocks go back, and {does}");
+        Error::invalid("state.ambiguous", message).with_hint("send times in UTC, or with their offset")
+    });
+}
+
+fn parse(value: &Value) -> Option<ParsedTime> {
+    if let Some(text) = value.as_str() {
+        if let Ok(time) = text.parse() {
+            return Some(ParsedTime::Instant(time));
+        }
+        if let Some(time) = ParsedTime::detect(text.trim()) {
+            return Some(time);
+        }
+    }
+
+    let number = as_number(value)?;
+    if let Some(time) = number.as_i64().and_then(from_digits) {
+        return Some(ParsedTime::Local(time));
+    }
+    from_number(&number).map(ParsedTime::Instant)
+}
+
+fn in_zone(time: DateTime, zone: &TimeZone) -> Option<StatedTime> {
+    let ambiguous = zone.to_ambiguous_timestamp(time);
+    let mut second = None;
+    if let AmbiguousOffset::Fold { .. } = ambiguous.offset() {
+        second = Some(ambiguous.later().ok()?.as_microsecond());
+    }
+    Some(StatedTime { first: ambiguous.compatible().ok()?.as_microsecond(), second })
+}
+
+/// Reads a number such as 20260302083000, which is what a reader makes of a time without separators. Counted from 1970,
+/// it would be in the year 2612.
+fn from_digits(number: i64) -> Option<DateTime> {
+    let digits = number.checked_ilog10()? + 1;
+    if !matches!(digits, 8 | 10 | 12 | 14 | 17) || !DIGIT_YEARS.contains(&(number / 10_i64.pow(digits - 4))) {
+        return None;
+    }
+
+    let (whole, millis) = if digits == 17 { (number / 1000, number % 1000) } else { (number, 0) };
+    let ParsedTime::Local(time) = ParsedTime::parse(&whole.to_string(), DateOrder::YearFirst)? else {
+        return None;
+    };
+    // A count of seconds can have as few digits, such as the time since the start of a device.
+    if digits < 12 {
+        data_warnings::record("state.ambiguous", || {
+            let message =
+                format!("the time {number} counts as seconds since 1970, but may be the date {time}");
+            Error::invalid("state.ambiguous", message)
+                .with_hint("if it is a date, pass it as text, as in `time: day|string`")
+        });
+        return None;
+    }
+    time.checked_add(SignedDuration::from_millis(millis)).ok()
 }
 
 /// Tells the unit by the size: 10^11 seconds are in the year 5138, and as many milliseconds in 1973.

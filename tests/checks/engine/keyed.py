@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Compares windows and joins by key with SQLite, on random, disordered items and with kills.
+Then checks all keyed nodes under outages and with skewed clocks, as keyed_outages.py describes.
 
 Usage: keyed.py PROGRAM [CASES] [FIRST_SEED]
 """
@@ -11,8 +12,12 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
+from functools import partial
 from pathlib import Path
+
+import keyed_outages
 
 ITEMS = 4000
 KILLS = 4
@@ -70,8 +75,7 @@ def make_items(rng, disorder):
 
 def make_document(sizes, disorder):
     def window(**config):
-        # Time must not pass while the process is down.
-        shared = {"key": "k", "time": "at", "lateness": disorder + 1, "idle": "1h", "metrics": METRICS}
+        shared = {"key": "k", "time": "at", "lateness": disorder + 1, "metrics": METRICS}
         return {"type": "Window", "from": "read", "config": shared | config}
 
     fuse = {"streams": ["a", "b"], "key": "pair", "time": "at", "within": sizes["gap"], "lateness": disorder + 1}
@@ -146,9 +150,17 @@ def main():
     program = Path(sys.argv[1]).resolve()
     cases = int(sys.argv[2]) if sys.argv[2:] else 10
     first = int(sys.argv[3]) if sys.argv[3:] else 1
-    kills = sum(check(program, seed) for seed in range(first, first + cases))
+    seeds = range(first, first + cases)
+    # The flows with outages spend much of their time waiting, so the others run meanwhile.
+    with ThreadPoolExecutor(2) as pool:
+        outages = pool.map(partial(keyed_outages.check, program), seeds)
+        kills = sum(check(program, seed) for seed in seeds)
+        list(outages)
+
     assert kills, "every flow has ended before a kill"
-    print(f"{cases} flows with {kills} kills equal SQLite")
+    print(
+        f"{cases} flows with {kills} kills equal SQLite, and {cases} with outages and skewed clocks equal those without"
+    )
 
 
 if __name__ == "__main__":

@@ -16,15 +16,20 @@ impl<L: KeyedLogic> KeyedState for KeyedStage<L> {
     }
 
     fn describe(&self, key: &Value) -> Option<KeyState> {
-        let (state, due) = self.table.get(&Key::new(key.clone()).ok()?)?;
-        let due = due.map(|due| Timestamp::from_unix_micros(due - self.emitted.skew));
-        Some(KeyState::new(key.clone(), self.table.logic.describe(state, &self.emitted), due))
+        let own_key = Key::new(key.clone()).ok()?;
+        let (state, due) = self.table.get(&own_key)?;
+
+        let times = self.emitted.for_times(self.timeline.offset_of(&own_key).shift);
+        let due = due.map(|due| Timestamp::from_unix_micros(due - times.skew - times.shift));
+        Some(KeyState::new(key.clone(), self.table.logic.describe(state, &times), due))
     }
 
     fn forget(&mut self, key: &Value, cx: &Context) -> Result<bool> {
-        let had_state = self.table.remove(&Key::new(key.clone())?);
+        let key = Key::new(key.clone())?;
+        let had_state = self.table.remove(&key);
+        let had_clock = self.timeline.forget(&key);
         self.save(cx)?;
-        Ok(had_state)
+        Ok(had_state || had_clock)
     }
 
     fn take_over(&mut self, saves: bool, cx: &Context) -> Result<()> {

@@ -5,7 +5,9 @@ use std::cell::RefCell;
 use async_trait::async_trait;
 use jiff::tz::TimeZone;
 use kailash_core::{
-    Map, Result, Value, from_value,
+    Map, Result, Value,
+    comparison::display_value,
+    from_value,
     node::{Context, Item},
     to_value,
 };
@@ -25,8 +27,18 @@ pub(crate) struct Event<'e> {
     pub(crate) port: usize,
     pub(crate) key: &'e Key,
     pub(crate) time: Micros,
-    /// The time up to which timers have fired.
+    /// The time up to which the timers of its key have fired.
     pub(crate) watermark: Micros,
+}
+
+/// What becomes of an item that is older than the newest one of its key, if each key follows its own clock.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OldItems {
+    /// The logic gets it.
+    Taken,
+    /// It is counted in a warning.
+    Ignored,
+    Failed,
 }
 
 /// Converts the encoded state of one key to other settings.
@@ -40,6 +52,8 @@ pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
     /// The number of timers after which their items are emitted, and other tasks get their turn.
     const TIMER_BATCH: usize = 1024;
 
+    const OLD_ITEMS: OldItems = OldItems::Taken;
+
     /// Returns what must be the same for stored states to mean the same.
     fn settings(&self) -> Value;
 
@@ -50,6 +64,17 @@ pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
 
     /// Returns whether the results depend on time, so that a list needs the parameter `time`.
     fn needs_time(&self) -> bool;
+
+    /// Returns whether the times of other keys must not fire the timers of a key while items wait, because one of those
+    /// may still cancel them.
+    fn waits_for_own_key(&self) -> bool {
+        false
+    }
+
+    /// Returns whether `item` is meant to have no key, so that this is not worth a warning.
+    fn needs_no_key(&self, _item: &Value) -> bool {
+        false
+    }
 
     /// Returns the fields that items are expected to have.
     fn fields(&self) -> Vec<Field> {
@@ -90,6 +115,12 @@ pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
     /// Emits what a key still holds when it expires, or when the input ends.
     fn on_end(&self, _state: Self::State, _key: &Key, _out: &mut Emitted) {}
 
+    /// Adds the `older` state of another spelling of a key, such as `"1"` for 1, to the `newer` one. Returns whether
+    /// that has a meaning.
+    fn merge(&self, _newer: &mut Self::State, _older: Self::State) -> bool {
+        false
+    }
+
     /// Returns `state` as operators see it. `out` formats its times.
     fn describe(&self, state: &Self::State, _out: &Emitted) -> Value {
         self.encode(state).unwrap_or_default()
@@ -128,6 +159,10 @@ pub(crate) struct Emitted {
     zone: TimeZone,
     /// How far the stage's time is ahead of the one that people read.
     pub(super) skew: Micros,
+    /// How far the times of the present key are ahead of those that its items state.
+    pub(super) shift: Micros,
+    /// Whether the last item has come too late.
+    pub(super) is_late: bool,
     /// The last two times with their texts. The windows of all keys have the same bounds.
     recent_times: RefCell<[(Micros, Value); 2]>,
 }
@@ -135,7 +170,12 @@ pub(crate) struct Emitted {
 impl Emitted {
     pub(super) fn new(zone: TimeZone) -> Self {
         let recent_times = RefCell::new([0; 2].map(|time| (time, time_value(time, &zone))));
-        Self { ports: Vec::new(), zone, skew: 0, recent_times }
+        Self { ports: Vec::new(), zone, skew: 0, shift: 0, is_late: false, recent_times }
+    }
+
+    /// Returns one without items, which formats the times of a key with `shift`.
+    pub(super) fn for_times(&self, shift: Micros) -> Self {
+        Self { skew: self.skew, shift, ..Self::new(self.zone.clone()) }
     }
 
     pub(crate) fn push(&mut self, port: usize, item: impl Into<Item>) {
@@ -145,9 +185,15 @@ impl Emitted {
         self.ports[port].push(item.into());
     }
 
+    /// Emits an `item` that has come too late, so that the stage can say why.
+    pub(crate) fn push_late(&mut self, port: usize, item: Item) {
+        self.push(port, item);
+        self.is_late = true;
+    }
+
     /// Returns `time` as the text that an item gets.
     pub(crate) fn time(&self, time: Micros) -> Value {
-        let time = time - self.skew;
+        let time = time - self.skew - self.shift;
         let mut recent_times = self.recent_times.borrow_mut();
         if let Some((_, text)) = recent_times.iter().find(|(recent, _)| *recent == time) {
             return text.clone();
@@ -156,6 +202,22 @@ impl Emitted {
         recent_times.swap(0, 1);
         recent_times[1] = (time, text.clone());
         text
+    }
+}
+
+/// Returns the start of `value` for a message. Unlike [`display_value`], it also shows lists and maps.
+pub(super) fn short_text(value: &Value) -> String {
+    match value {
+        Value::List(_) | Value::Map(_) => display_value(&value.to_json().unwrap_or_default().into()),
+        other => display_value(other),
+    }
+}
+
+/// Returns the subject of a message about an item of `key`.
+pub(crate) fn an_item_of(key: &Key) -> String {
+    match key {
+        Key::Null => "an item".to_owned(),
+        key => format!("an item of the key {}", short_text(&key.to_value())),
     }
 }
 

@@ -4,14 +4,19 @@
 //! item ──> its key and time ──> timers that are due fire ──> KeyedLogic::on_item(state of the key) ──> items
 //! ```
 //! A node type only decides, in a [`KeyedLogic`]. The stage owns the states, their timers and their limit, and mirrors
-//! each changed key as one entry of the `StageState`.
+//! each changed key as one entry of the `StageState`. The rules for time are in `timeline/`, and hold for every type.
 
+mod gaps;
 mod inspection;
 mod logic;
+mod recovery;
+mod settings;
 mod stage;
 mod table;
 #[cfg(test)]
 pub(crate) mod testing;
+#[cfg(test)]
+mod tests;
 mod time;
 mod timeline;
 mod whole_list;
@@ -20,8 +25,10 @@ use kailash_core::node::{StateSetting, StateSpec};
 pub(crate) use kailash_nodes_kit::key::{Key, KeyConfig, KeyReader};
 
 pub(crate) use self::{
-    logic::{Emitted, Event, KeyedLogic, StateConverter, decode, encode, with_fields},
-    stage::{KeyedSettings, report_leftovers},
+    gaps::{count_gap, eval_unless_gap, finds_gap, is_bad_reading, is_gap, is_spoiled},
+    logic::{Emitted, Event, KeyedLogic, OldItems, StateConverter, an_item_of, decode, encode, with_fields},
+    settings::KeyedSettings,
+    stage::report_leftovers,
     time::{Micros, Seconds, seconds_value},
     timeline::{EventTime, TimeBase},
     whole_list::collect_outputs,

@@ -1,18 +1,69 @@
 //! Drives a stage with items at given times, on a clock that skips the waits.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use kailash_core::{
     Error, Registry, Result, RunId, Services, Text, UnitId, Value,
     event::EventKind,
-    exec::{Clock, ManualClock},
-    node::{BuildContext, Context, Emit, Inputs, Item, RunScope, Stage, StageFactory, Streaming, UnitKey},
+    exec::{Clock, ManualClock, Monotonic, Timestamp},
+    locks::MutexExt,
+    node::{
+        BuildContext, Context, Emit, Inputs, Item, Lane, LaneLag, Reach, RunScope, Stage, StageFactory,
+        Streaming, UnitKey, Upstream,
+    },
     validate::Nesting,
 };
 
+/// The second at which the wall clock of a stage with event time starts: 2030-01-01T00:00:00Z.
+pub(crate) const NOW: i64 = 1_893_456_000;
+
+/// A flow whose clock and whose waiting items a test controls.
 #[derive(Default)]
-struct ManualFlow(ManualClock);
+struct ManualFlow {
+    clock: ManualClock,
+    /// How far the wall clock is ahead of `clock`, in seconds.
+    wall_offset: AtomicI64,
+    lanes: Vec<Lane>,
+    /// The number of each lane, and that of the lane on which the current batch has come.
+    lane_numbers: Vec<usize>,
+    current_lane: AtomicUsize,
+    /// For each lane on which items wait, since when.
+    held_up: Mutex<HashMap<usize, Monotonic>>,
+    warnings: Mutex<Vec<Error>>,
+}
+
+impl Clock for ManualFlow {
+    fn now(&self) -> Timestamp {
+        Timestamp::from_unix_millis(self.clock.now().unix_millis() + 1000 * self.wall_offset.load(Relaxed))
+    }
+
+    fn monotonic(&self) -> Monotonic {
+        self.clock.monotonic()
+    }
+}
+
+impl Upstream for ManualFlow {
+    fn lanes(&self) -> &[Lane] {
+        &self.lanes
+    }
+
+    fn lanes_of(&self, _: usize, _: &Item) -> &[usize] {
+        std::slice::from_ref(&self.lane_numbers[self.current_lane.load(Relaxed)])
+    }
+
+    fn lag(&self, lane: usize, _: Reach) -> LaneLag {
+        let since = self.held_up.locked().get(&lane).copied().unwrap_or(self.monotonic());
+        LaneLag { lag: Some(self.monotonic().saturating_since(since)), has_ended: false }
+    }
+}
 
 impl RunScope for ManualFlow {
     fn unit_id(&self, _: UnitKey) -> UnitId {
@@ -24,7 +75,7 @@ impl RunScope for ManualFlow {
     }
 
     fn clock(&self) -> &dyn Clock {
-        &self.0
+        self
     }
 
     fn is_behind_durable_link(&self, _: UnitKey) -> bool {
@@ -32,6 +83,10 @@ impl RunScope for ManualFlow {
     }
 
     fn emit(&self, _: UnitKey, _: u32, _: EventKind) {}
+
+    fn warn(&self, _: UnitKey, _: &str, _: u64, example: Box<dyn FnOnce() -> Error + '_>) {
+        self.warnings.locked().push(example());
+    }
 
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {
         job();
@@ -72,7 +127,7 @@ impl Emit for Recording {
     }
 }
 
-/// A stage behind a durable link, whose clock starts in 1970.
+/// A stage behind a durable link, whose clock starts in 1970, or at [`NOW`] if the node has `time`.
 pub(crate) struct DrivenStage {
     factory: Arc<dyn StageFactory>,
     inputs: Inputs,
@@ -85,6 +140,25 @@ pub(crate) struct DrivenStage {
 
 impl DrivenStage {
     pub(crate) async fn start(type_name: &str, config: &Value) -> Self {
+        Self::start_with_lanes(type_name, config, None).await
+    }
+
+    /// Starts a stage whose only input has a lane for each of `sources`: its name, and whether it keeps its order.
+    pub(crate) async fn merging(type_name: &str, config: &Value, sources: &[(&str, bool)]) -> Self {
+        let lane = |(source, is_ordered): &(&str, bool)| Lane {
+            input: 0,
+            source: (*source).into(),
+            is_ordered: *is_ordered,
+        };
+        Self::start_with_lanes(type_name, config, Some(sources.iter().map(lane).collect())).await
+    }
+
+    async fn start_with_lanes(type_name: &str, config: &Value, lanes: Option<Vec<Lane>>) -> Self {
+        let wall_offset = if config.get("time").is_some() { NOW } else { 0 };
+        let streams = config.get("streams").and_then(Value::as_list).map_or(1, <[Value]>::len);
+        let lane_of = |input| Lane { input, source: "source".into(), is_ordered: true };
+        let lanes = lanes.unwrap_or_else(|| (0..streams).map(lane_of).collect());
+
         let mut registry = Registry::new();
         crate::register(&mut registry).unwrap();
         let config = registry
@@ -99,8 +173,15 @@ impl DrivenStage {
         let values = config.inputs.iter().zip(config.ports.inputs.iter());
         let inputs: Inputs =
             values.map(|(value, port)| value.clone().or_else(|| port.default.clone())).collect();
-        let flow = Arc::new(ManualFlow::default());
-        let cx = Context::new(Arc::clone(&flow) as _, UnitKey::default(), 1, None);
+
+        let flow = Arc::new(ManualFlow {
+            wall_offset: wall_offset.into(),
+            lane_numbers: (0..lanes.len()).collect(),
+            lanes,
+            ..ManualFlow::default()
+        });
+        let cx = Context::new(Arc::clone(&flow) as _, UnitKey::default(), 1, None)
+            .with_upstream(Arc::clone(&flow) as _);
         let stage = factory.open(inputs.clone(), &cx).unwrap();
         let mut driven =
             Self { factory, inputs, stage, flow, cx, saved: HashMap::new(), recording: Recording::default() };
@@ -130,23 +211,71 @@ impl DrivenStage {
         changes.into_iter().filter_map(|(_, value)| value).collect()
     }
 
-    /// Processes a batch without a checkpoint.
-    pub(crate) async fn process(&mut self, port: usize, values: &[Value]) {
+    /// Replaces the saved state with `entries`, as an earlier release has stored them, and resumes from it.
+    pub(crate) async fn resume_from(&mut self, entries: &Value) {
+        self.saved.retain(|name, _| name == "settings");
+        self.saved.extend(entries.as_map().unwrap().clone());
+        self.crash().await;
+    }
+
+    pub(crate) fn saved(&self, name: &str) -> Value {
+        self.saved[name].clone()
+    }
+
+    /// Returns the names of the saved entries that start with `prefix`, sorted.
+    pub(crate) fn saved_names(&self, prefix: &str) -> Vec<&str> {
+        let mut names: Vec<&str> = self.saved.keys().map(Text::as_str).collect();
+        names.retain(|name| name.starts_with(prefix));
+        names.sort_unstable();
+        names
+    }
+
+    /// Processes a batch from `lane` without a checkpoint. Unless the stage is merging, that is the input.
+    pub(crate) async fn process(&mut self, lane: usize, values: &[Value]) {
+        self.flow.current_lane.store(lane, Relaxed);
+        let port = self.flow.lanes[lane].input;
         self.stage.process(port, Item::all(values.to_vec()), &self.cx, &mut self.recording).await.unwrap();
     }
 
-    /// Advances the clock to `second`, and wakes the stage as often as it asks.
-    pub(crate) async fn wait_until(&mut self, second: u64) {
+    /// Lets items wait on `lane` from now on.
+    pub(crate) fn hold_up(&self, lane: usize) {
+        self.flow.held_up.locked().insert(lane, self.flow.monotonic());
+    }
+
+    pub(crate) fn release(&self, lane: usize) {
+        self.flow.held_up.locked().remove(&lane);
+    }
+
+    pub(crate) fn set_clock_by(&self, seconds: i64) {
+        self.flow.wall_offset.fetch_add(seconds, Relaxed);
+    }
+
+    /// Returns the messages of the warnings with `code`.
+    pub(crate) fn warnings(&self, code: &str) -> Vec<String> {
+        let warnings = self.flow.warnings.locked();
+        warnings
+            .iter()
+            .filter(|warning| warning.code() == code)
+            .map(|warning| warning.message().to_owned())
+            .collect()
+    }
+
+    /// Advances the clock to `second`, and wakes the stage as often as it asks. Returns how many entries it has written.
+    pub(crate) async fn wait_until(&mut self, second: u64) -> usize {
+        let mut written = 0;
         loop {
             let left = Duration::from_secs(second)
-                .saturating_sub(self.flow.0.monotonic().saturating_since(Default::default()));
+                .saturating_sub(self.flow.clock.monotonic().saturating_since(Default::default()));
             let Some(wait) = self.stage.next_wake(&self.cx).filter(|wait| *wait <= left) else {
-                return self.flow.0.advance(left);
+                self.flow.clock.advance(left);
+                return written;
             };
             // The manual wall clock counts milliseconds.
-            self.flow.0.advance(Duration::from_millis(wait.as_micros().div_ceil(1000).try_into().unwrap()));
+            self.flow
+                .clock
+                .advance(Duration::from_millis(wait.as_micros().div_ceil(1000).try_into().unwrap()));
             self.stage.wake(&self.cx, &mut self.recording).await.unwrap();
-            self.checkpoint();
+            written += self.checkpoint().len();
         }
     }
 

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 use kailash_core::{Result, Value, time_text::parse_zone};
-pub(super) use kailash_nodes_kit::item_time::read_time;
 pub(crate) use kailash_nodes_kit::seconds::{Micros, SECOND, Seconds};
 
 /// Returns a duration as a number of seconds, which is whole if it can be.
@@ -26,19 +25,23 @@ pub(super) fn time_zone(name: Option<&str>) -> Result<TimeZone> {
 }
 
 /// Writes a time as RFC 3339, with the offset of `zone`.
-pub(super) fn time_value(micros: Micros, zone: &TimeZone) -> Value {
+pub(super) fn time_text(micros: Micros, zone: &TimeZone) -> String {
     let time = Timestamp::from_microsecond(micros).unwrap_or(Timestamp::MAX);
     if *zone == TimeZone::UTC {
         time.to_string()
     } else {
         time.display_with_offset(zone.to_offset(time)).to_string()
     }
-    .into()
+}
+
+pub(super) fn time_value(micros: Micros, zone: &TimeZone) -> Value {
+    time_text(micros, zone).into()
 }
 
 #[cfg(test)]
 mod tests {
-    use kailash_core::value;
+    use kailash_core::{data_warnings::DataWarnings, value};
+    use kailash_nodes_kit::item_time::read_time;
 
     use super::*;
 
@@ -61,6 +64,9 @@ mod tests {
             "2026-03-02T08:00:00Z",
             "2026-03-02 09:00:00",
             "02.03.2026 09:00",
+            20_260_302_090_000_i64,
+            202_603_020_900_i64,
+            20_260_302_090_000_000_i64,
             1_772_438_400,
             1_772_438_400.0,
             1_772_438_400_000_i64,
@@ -72,5 +78,20 @@ mod tests {
         }
         assert_eq!(time_value(1_772_438_400 * SECOND, &vienna), value!("2026-03-02T09:00:00+01:00"));
         assert_eq!(read_time(&value!("01/02/2026"), &vienna).unwrap_err().code(), "state.time");
+    }
+
+    #[test]
+    fn a_time_with_two_meanings_is_reported() {
+        let vienna = parse_zone("Europe/Vienna").unwrap();
+        for (time, is_reported) in [
+            (value!(20_260_302), true),
+            (value!("2026-10-25 02:30"), true),
+            (value!("2026-10-25 03:30"), false),
+            (value!(1_772_438_400), false),
+        ] {
+            let mut warnings = DataWarnings::default();
+            warnings.collect(|| read_time(&time, &vienna)).unwrap();
+            assert_eq!(warnings.find("state.ambiguous").is_some(), is_reported, "{time:?}");
+        }
     }
 }

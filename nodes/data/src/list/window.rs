@@ -71,11 +71,23 @@ keyed_config! {
         /// With `time`, the silence after which time passes without items. Defaults to `lateness`, and at least 1 s.
         #[serde(default)]
         idle: Option<Seconds>,
+        /// With `time`, whose items close the windows of a key. By default, those of all keys do. Set `key` for devices
+        /// whose clocks differ.
+        #[serde(default)]
+        close_by: Option<CloseBy>,
         /// The metrics of a window, as for `Aggregate`. Windows by time default to `count`, and those of `size` to their
         /// items.
         #[serde(default)]
         metrics: Option<Metrics>,
     }
+}
+
+/// Whose items close the windows of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum CloseBy {
+    All,
+    Key,
 }
 
 fn default_partial() -> bool {
@@ -88,7 +100,7 @@ const MAX_OVERLAP: i64 = 3600;
 
 /// The open windows by key, or the items of a window by count that has neither a key nor metrics.
 fn state_spec() -> StateSpec {
-    let spans = ["length", "every", "calendar", "offset", "timezone"].map(StateSetting::Fixed);
+    let spans = ["length", "every", "calendar", "offset", "timezone", "close_by"].map(StateSetting::Fixed);
     let modes = ["time", "size", "gap", "expire"].map(StateSetting::Mode);
     let state = StateSpec::new(&["key/", "item/"]).by_key("key").shaped_by(spans).shaped_by(modes);
     state.shaped_by([StateSetting::Converted("step"), StateSetting::Entries("metrics")])
@@ -159,8 +171,9 @@ impl NodeType for WindowNode {
             (TimeBase::Event(event), _) => {
                 event.lateness = Some(self.lateness.unwrap_or_default().0);
                 event.idle = self.idle.map(|idle| idle.positive("idle")).transpose()?;
+                event.is_by_key = self.close_by == Some(CloseBy::Key);
             }
-            (base, WindowShape::Spans(_)) => *base = TimeBase::Wall,
+            (base, WindowShape::Spans(_)) => *base = TimeBase::ForwardWall,
             (_, WindowShape::Session(_)) => {}
         }
         let count = || Metrics(vec![("count".into(), MetricConfig { op: MetricOp::Count, field: None })]);
@@ -190,6 +203,7 @@ impl WindowNode {
             ("expire", self.expire.is_some(), has_size, "`size`; other keys end with their windows"),
             ("lateness", self.lateness.is_some(), self.time.is_some(), "`time`"),
             ("idle", self.idle.is_some(), self.time.is_some(), "`time`"),
+            ("close_by", self.close_by.is_some(), self.time.is_some(), "`time`"),
         ];
         match dependent.into_iter().find(|(_, is_set, is_allowed, _)| *is_set && !is_allowed) {
             Some((name, .., needs)) => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    expr::Expr,
+    expr::PartialExpr,
     node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
 };
 use kailash_insights::anomaly::{Detector, DetectorQuality, DetectorSettings};
@@ -86,7 +86,7 @@ impl NodeType for Detect {
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let settings = on_wall_clock(self.keyed_settings()?);
         let logic = DetectLogic {
-            value: Arc::new(Expr::compile(&self.value)?),
+            value: Arc::new(PartialExpr::value(&self.value)?),
             quality: match self.grade {
                 Grade::Deep => DetectorQuality::Deep,
                 Grade::Fast => DetectorQuality::Fast,
@@ -100,7 +100,7 @@ impl NodeType for Detect {
 
 #[derive(Clone)]
 struct DetectLogic {
-    value: Arc<Expr>,
+    value: Arc<PartialExpr>,
     quality: DetectorQuality,
     settings: DetectorSettings,
     has_event_time: bool,

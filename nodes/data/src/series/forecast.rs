@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     Error, Kind, Map, Result, Value,
-    expr::Expr,
+    expr::PartialExpr,
     node::{
         Body, BuildContext, Context, Effect, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax,
     },
@@ -95,7 +95,7 @@ impl NodeType for Forecast {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let settings = on_wall_clock(self.keyed_settings()?);
         let logic = ForecastLogic {
-            value: Arc::new(Expr::compile(&self.value)?),
+            value: Arc::new(PartialExpr::value(&self.value)?),
             key: settings.keys[0].clone(),
             horizon: self.horizon,
             step: self.step,
@@ -110,7 +110,7 @@ impl NodeType for Forecast {
 
 #[derive(Clone)]
 struct ForecastLogic {
-    value: Arc<Expr>,
+    value: Arc<PartialExpr>,
     key: KeyReader,
     horizon: Seconds,
     step: Seconds,

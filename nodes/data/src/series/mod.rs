@@ -9,11 +9,10 @@ mod tests;
 use kailash_core::{
     Registry, Result,
     comparison::{as_number, not_a_number},
-    expr::Expr,
+    expr::PartialExpr,
 };
-use kailash_nodes_kit::field::ITEM;
 
-use crate::keyed::{Event, KeyedSettings, TimeBase};
+use crate::keyed::{Event, KeyedSettings, TimeBase, eval_unless_gap, is_gap};
 
 pub(crate) fn register(registry: &mut Registry) -> Result<()> {
     registry.register_replaceable::<detect::Detect>()?;
@@ -33,11 +32,10 @@ fn on_wall_clock(mut settings: KeyedSettings) -> KeyedSettings {
     settings
 }
 
-/// Returns the number that `expression` reads from an item, or NaN for null and for an empty cell.
-fn read_number(expression: &Expr, event: Event<'_>) -> Result<f64> {
-    let value = expression.eval_item(ITEM, &event.item.value)?;
-    if value.is_null() || value.as_str().is_some_and(|text| text.trim().is_empty()) {
+/// Returns the number that `expression` reads from an item, or NaN for a gap.
+fn read_number(expression: &PartialExpr, event: Event<'_>) -> Result<f64> {
+    let Some(value) = eval_unless_gap(expression, &event.item.value)?.filter(|value| !is_gap(value)) else {
         return Ok(f64::NAN);
-    }
+    };
     as_number(&value).and_then(|number| number.as_f64()).ok_or_else(|| not_a_number("state.value", &value))
 }

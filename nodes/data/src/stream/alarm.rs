@@ -10,19 +10,22 @@ use std::sync::Arc;
 
 use kailash_core::{
     Error, Kind, Map, Result, Value,
-    expr::Expr,
+    expr::PartialExpr,
     node::{Body, BuildContext, Input, Item, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
     value,
 };
-use kailash_nodes_kit::field::ITEM;
 use serde::{Deserialize, Serialize};
 
 use crate::keyed::{
-    self, Emitted, Event, Key, KeyedLogic, Micros, Seconds, keyed_config, seconds_value, with_fields,
+    self, Emitted, Event, Key, KeyedLogic, Micros, OldItems, Seconds, count_gap, eval_unless_gap,
+    is_bad_reading, keyed_config, seconds_value, with_fields,
 };
 
 const RAISED: usize = 0;
 const CLEARED: usize = 1;
+
+/// How many reminders a leap of the event time may make up for.
+const MAX_MISSED_REMINDERS: i64 = 1000;
 
 keyed_config! {
     /// Raises one alarm for each key whose condition holds, or which is silent, and clears it when that is over.
@@ -97,7 +100,7 @@ impl NodeType for Alarm {
 
 impl Alarm {
     fn logic(&self) -> Result<AlarmLogic> {
-        let compile = |source: &String| Expr::compile(source).map(Arc::new);
+        let compile = |source: &String| PartialExpr::condition(source).map(Arc::new);
         let is_plain = self.hold.0 == 0 && self.clear_after.0 == 0 && self.until.is_none();
         let (when, hold) = match (&self.when, self.silent) {
             (Some(when), None) if self.expect.is_empty() => (Some(compile(when)?), self.hold.0),
@@ -116,6 +119,7 @@ impl Alarm {
             until: self.until.as_ref().map(compile).transpose()?,
             clear_after: self.clear_after.0,
             repeat: self.repeat.map(|repeat| repeat.positive("repeat")).transpose()?,
+            has_event_time: self.time.is_some(),
             expected: self.expect.iter().cloned().chain(only_key).map(Key::new).collect::<Result<_>>()?,
         })
     }
@@ -124,11 +128,12 @@ impl Alarm {
 #[derive(Clone)]
 struct AlarmLogic {
     /// `None` for an alarm on silence.
-    when: Option<Arc<Expr>>,
+    when: Option<Arc<PartialExpr>>,
     hold: Micros,
-    until: Option<Arc<Expr>>,
+    until: Option<Arc<PartialExpr>>,
     clear_after: Micros,
     repeat: Option<Micros>,
+    has_event_time: bool,
     expected: Vec<Key>,
 }
 
@@ -151,7 +156,7 @@ impl AlarmState {
         let fields = [
             ("key", key.to_value()),
             ("since", out.time(self.since)),
-            ("seconds", seconds_value(now - self.since)),
+            ("seconds", seconds_value((now - self.since).max(0))),
         ];
         with_fields(self.item.clone(), fields.into_iter().skip(usize::from(*key == Key::Null)))
     }
@@ -171,21 +176,49 @@ impl AlarmLogic {
     /// Raises or clears the alarm if that is due at `now`. The report has the origin of `cause`.
     fn settle(&self, slot: &mut Option<AlarmState>, key: &Key, now: Micros, out: &mut Emitted, cause: &Item) {
         let Some(state) = slot else { return };
-        if let Some(since) =
-            state.clearing_since.filter(|_| self.clears_at(state).is_some_and(|due| due <= now))
-        {
+        let clears_at = self.clears_at(state).filter(|due| *due <= now);
+        let raises_at = self.raises_at(state).filter(|due| *due <= now);
+
+        // With event time, an input that has waited gives the same reminders as one that has not.
+        let is_reminder_first = self.has_event_time && raises_at.is_some() && raises_at < clears_at;
+        if let (Some(since), Some(_), false) = (state.clearing_since, clears_at, is_reminder_first) {
             out.push(CLEARED, cause.with_value(state.report(key, since, out)));
             *slot = None;
-        } else if let Some(due) = self.raises_at(state).filter(|due| *due <= now) {
+        } else if let Some(due) = raises_at {
             out.push(RAISED, cause.with_value(state.report(key, due, out)));
-            // After downtime, one reminder stands for all that were missed.
-            state.raised_at = Some(self.repeat.map_or(due, |repeat| now - (now - due) % repeat));
+            state.raised_at = Some(self.last_reminder(due, now));
         }
+    }
+
+    /// Returns the time from which the next reminder counts. After downtime, one stands for all that were missed.
+    fn last_reminder(&self, due: Micros, now: Micros) -> Micros {
+        let Some(repeat) = self.repeat else { return due };
+        if self.has_event_time && (now - due) / repeat <= MAX_MISSED_REMINDERS {
+            return due;
+        }
+        now - (now - due) % repeat
+    }
+
+    /// Takes an item that is a sign of life.
+    fn end_silence(&self, slot: &mut Option<AlarmState>, event: Event<'_>, out: &mut Emitted) {
+        let item = &event.item.value;
+        if is_bad_reading(item) {
+            count_gap("silent", event.key);
+            return;
+        }
+
+        if let Some(state) = slot.as_mut().filter(|state| state.raised_at.is_some()) {
+            state.item = item.clone();
+            out.push(CLEARED, event.item.with_value(state.report(event.key, event.time, out)));
+        }
+        *slot = Some(AlarmState::pending(item.clone(), event.time));
     }
 }
 
 impl KeyedLogic for AlarmLogic {
     type State = AlarmState;
+
+    const OLD_ITEMS: OldItems = OldItems::Ignored;
 
     fn settings(&self) -> Value {
         if self.when.is_some() { "alarm" } else { "silence" }.into()
@@ -195,30 +228,41 @@ impl KeyedLogic for AlarmLogic {
         self.hold > 0 || self.clear_after > 0 || self.repeat.is_some()
     }
 
+    fn waits_for_own_key(&self) -> bool {
+        self.when.is_some()
+    }
+
     fn initial(&self, now: Micros) -> Vec<(Key, AlarmState)> {
         self.expected.iter().map(|key| (key.clone(), AlarmState::pending(Map::new().into(), now))).collect()
     }
 
     fn on_item(&self, slot: &mut Option<AlarmState>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
+        let Some(when) = &self.when else {
+            self.end_silence(slot, event, out);
+            return Ok(());
+        };
+
         let item = &event.item.value;
-        let holds = |expression: &Arc<Expr>| expression.eval_item(ITEM, item).map(|value| value.is_truthy());
-        let is_wrong = self.when.as_ref().map(holds).transpose()?.unwrap_or(false);
+        let is_raised = slot.as_ref().is_some_and(|state| state.raised_at.is_some());
+        let until = self.until.as_ref().filter(|_| is_raised);
+        let Some(holds) = eval_unless_gap(until.unwrap_or(when), item)?.map(|value| value.is_truthy()) else {
+            count_gap(if until.is_some() { "until" } else { "when" }, event.key);
+            return Ok(());
+        };
+
         match slot {
-            Some(state) if state.raised_at.is_some() => {
-                let is_over = self.until.as_ref().map(holds).transpose()?.unwrap_or(!is_wrong);
+            Some(state) if is_raised => {
+                let is_over = if until.is_some() { holds } else { !holds };
                 state.clearing_since = is_over.then(|| state.clearing_since.unwrap_or(event.time));
                 state.item = item.clone();
             }
-            Some(state) if is_wrong => state.item = item.clone(),
-            Some(state) if self.when.is_none() && event.time < state.since => return Ok(()),
-            _ => *slot = is_wrong.then(|| AlarmState::pending(item.clone(), event.time)),
+            Some(state) if holds => state.item = item.clone(),
+            _ => *slot = holds.then(|| AlarmState::pending(item.clone(), event.time)),
         }
+
         // An alarm that waits is raised by its timer, which a restart may postpone.
         if slot.as_ref().is_some_and(|state| state.clearing_since.is_some() || self.hold == 0) {
             self.settle(slot, event.key, event.time, out, event.item);
-        }
-        if self.when.is_none() {
-            *slot = Some(AlarmState::pending(item.clone(), event.time));
         }
         Ok(())
     }
@@ -229,6 +273,14 @@ impl KeyedLogic for AlarmLogic {
 
     fn on_timer(&self, slot: &mut Option<AlarmState>, key: &Key, now: Micros, out: &mut Emitted) {
         self.settle(slot, key, now, out, &Item::default());
+    }
+
+    /// An alarm that was raised stays so, because only then does the next good item clear it.
+    fn merge(&self, newer: &mut AlarmState, older: AlarmState) -> bool {
+        if newer.raised_at.is_none() && older.raised_at.is_some() {
+            *newer = older;
+        }
+        true
     }
 
     fn describe(&self, state: &AlarmState, out: &Emitted) -> Value {

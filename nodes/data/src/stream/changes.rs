@@ -4,16 +4,19 @@ use std::sync::Arc;
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    comparison::{Comparison, as_number, not_a_number},
-    expr::Expr,
-    node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
+    comparison::{Comparison, as_number, display_value, not_a_number},
+    data_warnings,
+    expr::PartialExpr,
+    node::{Body, BuildContext, Input, Item, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
     value,
 };
 use kailash_nodes_kit::field::ITEM;
 use serde::{Deserialize, Serialize};
 
+use super::meter::{Meter, Movement, difference};
 use crate::keyed::{
-    self, Emitted, Event, KeyedLogic, Micros, Seconds, keyed_config, seconds_value, with_fields,
+    self, Emitted, Event, Key, KeyedLogic, Micros, OldItems, Seconds, an_item_of, count_gap, eval_unless_gap,
+    is_gap, keyed_config, seconds_value, with_fields,
 };
 
 keyed_config! {
@@ -34,12 +37,25 @@ keyed_config! {
         /// Whether the first item of a key passes, which has nothing to be compared with.
         #[serde(default = "passes_first")]
         first: bool,
-        /// Whether the value only counts up. A smaller one then means that it has restarted at 0.
+        /// Whether the value only counts up. One that is smaller by more than `tolerance` then means that it has
+        /// restarted at 0.
         #[serde(default)]
         counter: bool,
         /// The value at which a counter wraps around to 0, such as 65536. It implies `counter`.
         #[serde(default)]
         wraps_at: Option<f64>,
+        /// By how much a counter may go down without a restart. Nothing is counted until it has passed its highest value
+        /// again. Defaults to a tenth of that value.
+        #[serde(default)]
+        tolerance: Option<f64>,
+        /// Whether a restart of a counter counts only once the next reading is low too. If that one is back at the former
+        /// value, the low one was wrong.
+        #[serde(default = "confirms_restart")]
+        confirm_restart: bool,
+        /// Whether null, an empty text and a reading with the quality `bad` count as values. By default, an item with such
+        /// a gap does not pass, and the next one is compared with the last value.
+        #[serde(default)]
+        keep_gaps: bool,
     }
 }
 
@@ -48,6 +64,10 @@ fn whole_item() -> String {
 }
 
 fn passes_first() -> bool {
+    true
+}
+
+fn confirms_restart() -> bool {
     true
 }
 
@@ -71,14 +91,23 @@ impl NodeType for Changes {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.expression("value", &self.value)?;
-        for (name, number) in [("deadband", self.deadband), ("wraps_at", self.wraps_at)] {
+        for (name, number) in
+            [("deadband", self.deadband), ("wraps_at", self.wraps_at), ("tolerance", self.tolerance)]
+        {
             if number.is_some_and(|number| !number.is_finite() || number < 0.0) {
                 return Err(
                     Error::invalid("config.limit", format!("`{name}` must be a number from 0")).at(name)
                 );
             }
         }
-        self.keyed_settings().map(|settings| settings.warn(setup))
+        if self.tolerance.is_some() && self.meter().is_none() {
+            return Err(
+                Error::invalid("config.invalid", "`tolerance` needs `counter` or `wraps_at`").at("tolerance")
+            );
+        }
+
+        self.keyed_settings()?.warn(setup);
+        Ok(())
     }
 
     fn always_emits(&self, _: &str) -> bool {
@@ -86,52 +115,188 @@ impl NodeType for Changes {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let logic =
-            ChangeLogic { value: Arc::new(Expr::compile(&self.value)?), config: Arc::new(self.clone()) };
+        let value = Arc::new(PartialExpr::value(&self.value)?);
+        let logic = ChangeLogic { value, meter: self.meter(), config: Arc::new(self.clone()) };
         Ok(self.keyed_settings()?.body(logic, 1))
+    }
+}
+
+impl Changes {
+    fn meter(&self) -> Option<Meter> {
+        let is_counter = self.counter || self.wraps_at.is_some();
+        is_counter.then_some(Meter { wraps_at: self.wraps_at, tolerance: self.tolerance })
     }
 }
 
 #[derive(Clone)]
 struct ChangeLogic {
-    value: Arc<Expr>,
+    value: Arc<PartialExpr>,
+    meter: Option<Meter>,
     config: Arc<Changes>,
 }
 
-/// The last value that was emitted for a key.
+/// The value with which the next item of a key is compared: the last one that was emitted, and trusted.
 #[derive(Serialize, Deserialize)]
 struct LastValue {
     value: Value,
     at: Micros,
+    /// When a later reading was emitted that has counted nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    passed_at: Option<Micros>,
+    /// Whether the counter has since read 0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_read_zero: bool,
+    /// A low reading of a counter that waits for the next one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    held: Option<Box<HeldReading>>,
 }
 
-/// Removes the noise of binary fractions, so that 20.3 − 20.1 reaches a deadband of 0.2.
-fn rounded(difference: f64, magnitude: f64) -> f64 {
-    let scale = 10_f64.powf(13.0 - magnitude.abs().max(1.0).log10().ceil());
-    (difference * scale).round() / scale
+#[derive(Serialize, Deserialize)]
+struct HeldReading {
+    item: Value,
+    value: Value,
+    at: Micros,
+}
+
+/// An item with its value and its time.
+#[derive(Clone, Copy)]
+struct Reading<'r> {
+    item: &'r Item,
+    value: &'r Value,
+    at: Micros,
+}
+
+impl LastValue {
+    fn new(value: Value, at: Micros) -> Self {
+        Self { value, at, passed_at: None, has_read_zero: false, held: None }
+    }
+}
+
+impl Reading<'_> {
+    /// Emits the item, compared with the `last` value if there is one.
+    fn emit(self, last: Option<&LastValue>, difference: Option<Value>, out: &mut Emitted) {
+        let mut comparison = [const { Value::Null }; 5];
+        if let Some(last) = last {
+            let seconds = seconds_value((self.at - last.at).max(0));
+            let mut rate = Value::Null;
+            if let (Some(size), Some(seconds)) =
+                (difference.as_ref().and_then(Value::as_f64), seconds.as_f64())
+                && seconds > 0.0
+            {
+                rate = (size / seconds).into();
+            }
+            comparison = [last.value.clone(), out.time(last.at), seconds, difference.into(), rate];
+        }
+
+        let fields = ["previous", "since", "seconds", "difference", "rate"].into_iter().zip(comparison);
+        out.push(0, self.item.with_value(with_fields(self.item.value.clone(), fields)));
+    }
 }
 
 impl ChangeLogic {
-    /// Returns `new` minus `old` if both are numbers. It is whole if both are.
-    fn difference(&self, old: &Value, new: &Value) -> Option<Value> {
-        let old = as_number(old)?;
-        let new = as_number(new)?;
-        let has_restarted =
-            (self.config.counter || self.config.wraps_at.is_some()) && new.as_f64()? < old.as_f64()?;
-        let exact = new.as_i64().zip(old.as_i64()).and_then(|(new, old)| new.checked_sub(old));
-        let carry = match (has_restarted, self.config.wraps_at, exact) {
-            (true, None, _) => return Some(new),
-            (false, _, Some(exact)) => return Some(exact.into()),
-            (_, wraps_at, _) => wraps_at.filter(|_| has_restarted).unwrap_or(0.0),
+    /// Returns the value of an item, or `None` for a gap.
+    fn read(&self, item: &Value) -> Result<Option<Value>> {
+        let value = if self.config.keep_gaps {
+            self.value.expression().eval_item(ITEM, item)?
+        } else {
+            let Some(value) = eval_unless_gap(&self.value, item)?.filter(|value| !is_gap(value)) else {
+                return Ok(None);
+            };
+            value
         };
-        let magnitude = new.as_f64()?.abs().max(old.as_f64()?.abs());
-        let difference = Value::from(rounded(new.as_f64()? - old.as_f64()? + carry, magnitude));
-        Some(difference.as_i64().filter(|_| exact.is_some()).map_or(difference, Value::Int))
+
+        let needs_number = self.config.deadband.is_some() || self.meter.is_some();
+        if needs_number && !as_number(&value).and_then(|number| number.as_f64()).is_some_and(f64::is_finite) {
+            return Err(not_a_number("state.value", &value));
+        }
+        Ok(Some(value))
     }
+
+    /// Returns whether an item at `time` passes even if its value is unchanged.
+    fn passes_unchanged(&self, last: &LastValue, time: Micros) -> bool {
+        let waited = time - last.passed_at.unwrap_or(last.at);
+        self.config.all || self.config.at_least_every.is_some_and(|every| waited >= every.0)
+    }
+
+    /// Takes a `reading` that is trusted.
+    fn compare(&self, last: &mut LastValue, reading: Reading<'_>, out: &mut Emitted) {
+        let difference = match self.meter {
+            Some(meter) => meter.counted(&last.value, reading.value),
+            None => difference(&last.value, reading.value, 0.0),
+        };
+        let size = difference.as_ref().and_then(Value::as_f64);
+        let is_below_deadband =
+            self.config.deadband.zip(size).is_some_and(|(deadband, size)| size.abs() < deadband);
+        let is_change = !is_below_deadband && !Comparison::default().equal(&last.value, reading.value);
+
+        last.has_read_zero = false;
+        if is_change || self.passes_unchanged(last, reading.at) {
+            reading.emit(Some(last), difference, out);
+            *last = LastValue::new(reading.value.clone(), reading.at);
+        }
+    }
+
+    /// Takes the `reading` of a counter, which may be a dip or a wrong one.
+    fn count(
+        &self,
+        meter: Meter,
+        last: &mut LastValue,
+        (key, reading): (&Key, Reading<'_>),
+        out: &mut Emitted,
+    ) {
+        let mut movement = meter.movement(&last.value, reading.value);
+        if let Some(held) = last.held.take() {
+            if movement == Movement::Fall {
+                self.release(last, *held, out);
+                movement = meter.movement(&last.value, reading.value);
+            } else {
+                warn_of_wrong_reading(key, &held.value, &last.value);
+            }
+        }
+
+        let is_confirmed = !self.config.confirm_restart || last.has_read_zero && movement == Movement::Fall;
+        match movement {
+            Movement::Forward => self.compare(last, reading, out),
+            Movement::Fall | Movement::Zero if is_confirmed => self.compare(last, reading, out),
+            Movement::Fall => {
+                let item = reading.item.value.clone();
+                last.held =
+                    Some(Box::new(HeldReading { item, value: reading.value.clone(), at: reading.at }));
+            }
+            Movement::Dip | Movement::Zero => {
+                let is_zero = movement == Movement::Zero;
+                let is_change = is_zero && !last.has_read_zero && self.config.deadband.is_none();
+                last.has_read_zero = is_zero;
+                if is_change || self.passes_unchanged(last, reading.at) {
+                    reading.emit(Some(last), Some(Value::Int(0)), out);
+                    last.passed_at = Some(reading.at);
+                }
+            }
+        }
+    }
+
+    /// Counts a `held` reading as a restart.
+    fn release(&self, last: &mut LastValue, held: HeldReading, out: &mut Emitted) {
+        let item = Item::from(held.item);
+        self.compare(last, Reading { item: &item, value: &held.value, at: held.at }, out);
+    }
+}
+
+fn warn_of_wrong_reading(key: &Key, wrong: &Value, last: &Value) {
+    data_warnings::record("state.reading", || {
+        let values = format!("{} after {}", display_value(wrong), display_value(last));
+        let message =
+            format!("{} has read {values}, and is dropped: the next one shows no restart", an_item_of(key));
+        Error::invalid("state.reading", message)
+            .with_hint("if the counter restarts that quickly, set `confirm_restart: false`")
+    });
 }
 
 impl KeyedLogic for ChangeLogic {
     type State = LastValue;
+
+    // An earlier reading of a counter would pass for a restart.
+    const OLD_ITEMS: OldItems = OldItems::Failed;
 
     fn settings(&self) -> Value {
         "changes".into()
@@ -142,43 +307,40 @@ impl KeyedLogic for ChangeLogic {
     }
 
     fn on_item(&self, slot: &mut Option<LastValue>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
-        let config = &*self.config;
-        let value = self.value.eval_item(ITEM, &event.item.value)?;
-        let needs_number = config.deadband.is_some() || config.counter || config.wraps_at.is_some();
-        if needs_number && !as_number(&value).and_then(|number| number.as_f64()).is_some_and(f64::is_finite) {
-            return Err(not_a_number("state.value", &value));
-        }
-        let mut comparison = [const { Value::Null }; 5];
-        if let Some(last) = slot {
-            // An earlier reading of a counter would pass for a restart.
-            if event.time < last.at {
-                let error =
-                    Error::invalid("state.time", "the item is older than the previous one of its key");
-                return Err(error.with_hint("sort the items by time, or handle such items with `on_error`"));
+        let Some(value) = self.read(&event.item.value)? else {
+            count_gap("value", event.key);
+            return Ok(());
+        };
+
+        let reading = Reading { item: event.item, value: &value, at: event.time };
+        match (slot.as_mut(), self.meter) {
+            (Some(last), Some(meter)) => self.count(meter, last, (event.key, reading), out),
+            (Some(last), None) => self.compare(last, reading, out),
+            (None, _) => {
+                if self.config.first {
+                    reading.emit(None, None, out);
+                }
+                *slot = Some(LastValue::new(value, event.time));
             }
-            let difference = self.difference(&last.value, &value);
-            let size = difference.as_ref().and_then(Value::as_f64);
-            let elapsed = event.time - last.at;
-            let is_change = !Comparison::default().equal(&last.value, &value)
-                && config.deadband.zip(size).is_none_or(|(deadband, size)| size.abs() >= deadband);
-            if !(is_change || config.all || config.at_least_every.is_some_and(|every| elapsed >= every.0)) {
-                return Ok(());
-            }
-            let seconds = seconds_value(elapsed);
-            let rate = size
-                .zip(seconds.as_f64().filter(|seconds| *seconds > 0.0))
-                .map(|(size, seconds)| size / seconds);
-            comparison = [last.value.clone(), out.time(last.at), seconds, difference.into(), rate.into()];
-        }
-        if slot.replace(LastValue { value, at: event.time }).is_some() || config.first {
-            let fields = ["previous", "since", "seconds", "difference", "rate"].into_iter().zip(comparison);
-            out.push(0, event.item.with_value(with_fields(event.item.value.clone(), fields)));
         }
         Ok(())
     }
 
+    /// No further reading can refute a held one.
+    fn on_end(&self, mut last: LastValue, _: &Key, out: &mut Emitted) {
+        if let Some(held) = last.held.take() {
+            self.release(&mut last, *held, out);
+        }
+    }
+
+    /// Only the last value of a key matters.
+    fn merge(&self, _: &mut LastValue, _: LastValue) -> bool {
+        true
+    }
+
     fn describe(&self, state: &LastValue, out: &Emitted) -> Value {
-        value!({"value": (state.value.clone()), "since": (out.time(state.at))})
+        let described = value!({"value": (state.value.clone()), "since": (out.time(state.at))});
+        with_fields(described, state.held.as_ref().map(|held| ("held", held.value.clone())))
     }
 
     fn encode(&self, state: &LastValue) -> Result<Value> {

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Retry, Size, Value,
-    expr::Expr,
+    expr::{Expr, PartialExpr},
     node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
 };
 use kailash_nodes_kit::field::ITEM;
 
-use crate::keyed::{self, Emitted, Event, KeyedLogic, keyed_config, with_fields};
+use crate::keyed::{self, Emitted, Event, KeyedLogic, count_gap, finds_gap, keyed_config, with_fields};
 
 /// The maximum size of one key's state, which each checkpoint writes whole.
 const MAX_STATE_BYTES: u64 = 1 << 20;
@@ -30,6 +30,10 @@ keyed_config! {
         /// default each one is.
         #[serde(default)]
         emit: Option<String>,
+        /// Whether `update` also runs for an item in which a field that it needs is null, an empty text or a reading with
+        /// the quality `bad`. By default, such an item leaves the state as it is.
+        #[serde(default)]
+        keep_gaps: bool,
     }
 }
 
@@ -57,19 +61,35 @@ impl NodeType for KeyState {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let compile = |source: &String| Expr::compile(source).map(Arc::new);
-        let emit = self.emit.as_ref().map(compile).transpose()?;
-        Ok(self
-            .keyed_settings()?
-            .body(StateLogic { update: compile(&self.update)?, initial: self.initial.clone(), emit }, 1))
+        let logic = StateLogic {
+            update: Arc::new(PartialExpr::value(&self.update)?),
+            initial: self.initial.clone(),
+            emit: self.emit.as_deref().map(Expr::compile).transpose()?.map(Arc::new),
+            keeps_gaps: self.keep_gaps,
+        };
+        Ok(self.keyed_settings()?.body(logic, 1))
     }
 }
 
 #[derive(Clone)]
 struct StateLogic {
-    update: Arc<Expr>,
+    update: Arc<PartialExpr>,
     initial: Value,
     emit: Option<Arc<Expr>>,
+    keeps_gaps: bool,
+}
+
+impl StateLogic {
+    /// Returns the state after the item of `event`.
+    fn next_state(&self, previous: &Value, event: Event<'_>) -> Result<Value> {
+        let item = &event.item.value;
+        let mut from_item = self.update.needs().filter(|lookup| lookup[0] != STATE);
+        if !self.keeps_gaps && from_item.any(|lookup| finds_gap(item, lookup)) {
+            count_gap("update", event.key);
+            return Ok(previous.clone());
+        }
+        evaluate(self.update.expression(), item, [(STATE, previous.clone())])
+    }
 }
 
 /// Evaluates `expression` with the fields of `item`, the `item` itself, and `states`.
@@ -92,7 +112,7 @@ impl KeyedLogic for StateLogic {
     fn on_item(&self, slot: &mut Option<Value>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         let item = &event.item.value;
         let previous = slot.as_ref().unwrap_or(&self.initial).clone();
-        let state = evaluate(&self.update, item, [(STATE, previous.clone())])?;
+        let state = self.next_state(&previous, event)?;
         if Size::of(&state, MAX_STATE_BYTES).bytes > MAX_STATE_BYTES {
             let error = Error::new(
                 ErrorKind::Limit,

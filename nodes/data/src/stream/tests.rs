@@ -58,15 +58,55 @@ async fn changes_compare_with_the_last_value_that_passed() {
     assert_eq!(played.errors, ["state.value"]);
 }
 
+/// Returns the differences that `Changes` with `settings` emits for the `readings` of a counter, with crashes.
+async fn counted(settings: Value, readings: &Value) -> Value {
+    let mut config = settings.into_map().unwrap();
+    config.extend([("all".into(), true.into()), ("first".into(), false.into())]);
+    let mut driven = DrivenStage::start("Changes", &config.into()).await;
+    for reading in readings.as_list().unwrap() {
+        driven.process(0, std::slice::from_ref(reading)).await;
+        driven.checkpoint();
+        driven.crash().await;
+    }
+
+    let items = driven.finish().await.items;
+    items.iter().map(|(_, item)| item.get("difference").unwrap().clone()).collect()
+}
+
 #[tokio::test]
 async fn a_counter_restarts_or_wraps() {
-    let script = value!([[0, 65_530], [10, 65_530], [20, 4]]);
-    for (config, last) in [(value!({"counter": true}), 4), (value!({"wraps_at": 65_536}), 10)] {
-        let mut config = config.into_map().unwrap();
-        config.extend([("all".into(), true.into()), ("first".into(), false.into())]);
-        let played = play("Changes", config.into(), script.clone(), 20).await;
-        assert_eq!(played.fields(0, &["difference"]), value!([[0], [last]]));
+    let top = 18_446_744_073_709_551_616.0;
+    for (config, readings, expected) in [
+        (value!({"counter": true}), value!([65_530, 65_530, 4]), value!([0, 4])),
+        (value!({"counter": true}), value!([100, 4, 4, 9]), value!([4, 0, 5])),
+        (value!({"counter": true}), value!([100, 0, 0, 3, 5]), value!([0, 0, 3, 2])),
+        (value!({"wraps_at": 65_536}), value!([65_530, 65_530, 4]), value!([0, 10])),
+        (value!({"wraps_at": 65_536}), value!([65_535, 0, 1]), value!([1, 1])),
+        (value!({"wraps_at": 1000}), value!([700, 100, 500]), value!([400, 400])),
+        (value!({"wraps_at": top}), value!([(u64::MAX - 399), (u64::MAX - 99), 5]), value!([300, 105])),
+    ] {
+        assert_eq!(counted(config, &readings).await, expected, "{readings}");
     }
+}
+
+#[tokio::test]
+async fn a_dip_or_a_wrong_reading_does_not_book_the_total() {
+    for config in [value!({"counter": true}), value!({"wraps_at": 100_000})] {
+        for (readings, expected) in [
+            (value!([13_423.71, 13_423.7, 13_423.96]), value!([0, 0.25])),
+            (value!([13_423, 0, 13_425]), value!([0, 2])),
+            (value!([13_423, 0, 0, 13_425]), value!([0, 0, 2])),
+            (value!([13_423, 1342, 13_425]), value!([2])),
+        ] {
+            assert_eq!(counted(config.clone(), &readings).await, expected, "{config} {readings}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn settings_make_every_decrease_a_restart() {
+    let config = value!({"counter": true, "tolerance": 0, "confirm_restart": false});
+    assert_eq!(counted(config, &value!([100, 99, 0, 120])).await, value!([99, 0, 120]));
 }
 
 #[tokio::test]
@@ -212,6 +252,7 @@ async fn a_run_warns_of_late_items_and_of_those_without_a_row() {
         let outputs = node.run(value!({"data": [{"t": 50}, {"t": 1}]})).await.unwrap();
         assert_eq!(outputs.get(output), Some(&value!([{"t": 1}])));
         let [(1, warning)] = &node.warnings()[..] else { panic!("{:?}", node.warnings()) };
-        assert!(warning.message().contains(output) && warning.hint().is_none(), "{warning}");
+        assert!(warning.message().contains(output), "{warning}");
+        assert_eq!(warning.hint(), None);
     }
 }

@@ -14,7 +14,7 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::keyed::{self, Emitted, Event, Key, KeyedLogic, Micros, Seconds, keyed_config};
+use crate::keyed::{self, Emitted, Event, Key, KeyedLogic, Micros, OldItems, Seconds, keyed_config};
 
 keyed_config! {
     /// Thins out the items of each key. Those that it holds back are dropped.
@@ -88,6 +88,8 @@ struct Pause {
 impl KeyedLogic for ThrottleLogic {
     type State = Pause;
 
+    const OLD_ITEMS: OldItems = OldItems::Ignored;
+
     fn settings(&self) -> Value {
         "throttle".into()
     }
@@ -101,6 +103,12 @@ impl KeyedLogic for ThrottleLogic {
         while slot.as_ref().is_some_and(|pause| pause.until <= event.time) {
             self.on_timer(slot, event.key, event.time, out);
         }
+
+        // The items of other keys may have ended a pause that is not over by the clock of this one.
+        if slot.is_none() && event.time < event.watermark {
+            *slot = Some(Pause { until: event.watermark, held: Vec::new() });
+        }
+
         let held = vec![event.item.value.clone()];
         match (*self, slot.as_mut()) {
             (Self::Quiet(quiet), _) => *slot = Some(Pause { until: event.time + quiet, held }),
@@ -128,6 +136,14 @@ impl KeyedLogic for ThrottleLogic {
 
     fn on_end(&self, pause: Pause, _: &Key, out: &mut Emitted) {
         pause.held.into_iter().for_each(|item| out.push(0, item));
+    }
+
+    /// Only the last item of a key is held back.
+    fn merge(&self, newer: &mut Pause, older: Pause) -> bool {
+        if newer.held.is_empty() {
+            newer.held = older.held;
+        }
+        true
     }
 
     fn describe(&self, pause: &Pause, out: &Emitted) -> Value {

@@ -76,6 +76,12 @@ impl KeyedLogic for CountWindows {
         buffer.partial_window().into_iter().for_each(|window| self.emit(window, key, out));
     }
 
+    /// The items that have been in no window yet join the next one.
+    fn merge(&self, newer: &mut WindowBuffer, older: WindowBuffer) -> bool {
+        newer.buffered.extend(older.buffered.into_iter().skip(older.seen));
+        true
+    }
+
     fn encode(&self, buffer: &WindowBuffer) -> Result<Value> {
         keyed::encode(&(&buffer.buffered, buffer.skip, buffer.seen, buffer.index))
     }

@@ -166,6 +166,11 @@ impl KeyedLogic for TimeWindows {
         (port == LATE).then_some("late")
     }
 
+    /// An item without values is a tick, which only advances the time.
+    fn needs_no_key(&self, item: &Value) -> bool {
+        self.metrics.lacks_all_fields(item)
+    }
+
     fn on_item(&self, slot: &mut Option<Vec<OpenWindow>>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         if *event.key == Key::Null && !self.key.is_empty() {
             return Ok(());
@@ -178,7 +183,7 @@ impl KeyedLogic for TimeWindows {
         };
         slot.take_if(|windows| windows.is_empty());
         if is_late? && self.has_event_time {
-            out.push(LATE, event.item.clone());
+            out.push_late(LATE, event.item.clone());
         }
         Ok(())
     }
@@ -195,6 +200,26 @@ impl KeyedLogic for TimeWindows {
 
     fn on_end(&self, windows: Vec<OpenWindow>, key: &Key, out: &mut Emitted) {
         windows.into_iter().for_each(|window| self.emit(window, key, out));
+    }
+
+    fn merge(&self, windows: &mut Vec<OpenWindow>, mut older: Vec<OpenWindow>) -> bool {
+        older.append(windows);
+        older.sort_by_key(|window| (window.start, window.end));
+
+        for window in older {
+            let belongs_to = |last: &&mut OpenWindow| match self.shape {
+                WindowShape::Session(gap) => window.start <= last.end + gap,
+                WindowShape::Spans(_) => window.start == last.start,
+            };
+            match windows.last_mut().filter(belongs_to) {
+                Some(last) => {
+                    last.end = last.end.max(window.end);
+                    self.metrics.merge(&mut last.accumulators, window.accumulators);
+                }
+                None => windows.push(window),
+            }
+        }
+        true
     }
 
     fn encode(&self, windows: &Vec<OpenWindow>) -> Result<Value> {

@@ -4,7 +4,10 @@ use kailash_core::{Result, Text, Value};
 use kailash_nodes_kit::field::Field;
 use smallvec::SmallVec;
 
-use crate::list::metric::{Accumulator, Metrics};
+use crate::{
+    keyed::{is_bad_reading, is_spoiled},
+    list::metric::{Accumulator, Metrics},
+};
 
 /// Each metric with its name, its field and its empty accumulator.
 pub(super) struct WindowMetrics(Vec<(Text, Option<Field>, Accumulator)>);
@@ -38,16 +41,27 @@ impl WindowMetrics {
     /// # Errors
     /// A value that [`WindowMetrics::add`] would refuse, so that an item counts in all metrics or in none.
     pub(super) fn read(&self, item: &Value) -> Result<SmallVec<[Value; 4]>> {
+        let is_bad = is_bad_reading(item);
         let mut values = SmallVec::new();
         for (_, field, empty) in &self.0 {
-            let value =
-                field.as_ref().map_or_else(|| item.clone(), |field| field.get(item).unwrap_or_default());
-            if let Some(field) = field {
-                empty.check(field, &value)?;
-            }
+            let value = match field {
+                None => item.clone(),
+                Some(field) if is_bad && is_spoiled(item, field.name()) => Value::Null,
+                Some(field) => {
+                    let value = field.get(item).unwrap_or_default();
+                    empty.check(field, &value)?;
+                    value
+                }
+            };
             values.push(value);
         }
         Ok(values)
+    }
+
+    /// Returns whether the metrics have fields, and `item` has a value in none of them.
+    pub(super) fn lacks_all_fields(&self, item: &Value) -> bool {
+        let mut fields = self.0.iter().filter_map(|(_, field, _)| field.as_ref()).peekable();
+        fields.peek().is_some() && fields.all(|field| field.get(item).is_none_or(|value| value.is_null()))
     }
 
     pub(super) fn add(&self, accumulators: &mut [Accumulator], values: &[Value], time: i64) -> Result<()> {

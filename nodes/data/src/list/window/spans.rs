@@ -105,6 +105,12 @@ fn calendar_bounds(
     zone: &TimeZone,
     offset: SignedDuration,
 ) -> Option<Bounds> {
+    if let CalendarUnit::PartOfDay(part) = unit
+        && let Some(bounds) = even_bounds(time, part, zone, offset)
+    {
+        return Some(bounds);
+    }
+
     let local = zone.to_datetime(Timestamp::from_microsecond(time).ok()?);
     let floor = unit.floor(local.checked_sub(offset).ok()?)?;
     let bound = |count| {
@@ -119,4 +125,20 @@ fn calendar_bounds(
         count += 1;
     }
     Some((bound(count)?, bound(count + 1)?))
+}
+
+/// Returns the window of `time` if the clocks change only by whole windows around it, as for quarters of an hour. The
+/// hour that is repeated in autumn then has its windows twice.
+fn even_bounds(time: Micros, part: Micros, zone: &TimeZone, offset: SignedDuration) -> Option<Bounds> {
+    let utc_offset = |time| {
+        let seconds = zone.to_offset(Timestamp::from_microsecond(time).ok()?).seconds();
+        Some(Micros::from(seconds) * 1_000_000)
+    };
+    let earlier = utc_offset(time - DAY)?;
+    if (utc_offset(time + DAY)? - earlier) % part != 0 {
+        return None;
+    }
+
+    let start = time - (time + earlier - Micros::try_from(offset.as_micros()).ok()?).rem_euclid(part);
+    Some((start, start + part))
 }

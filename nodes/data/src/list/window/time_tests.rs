@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kailash_core::{Value, value};
 use proptest::prelude::*;
 
-use crate::keyed::testing::{DrivenStage, Recording, play};
+use crate::keyed::testing::{DrivenStage, NOW, Recording, play};
 
 #[tokio::test]
 async fn windows_by_arrival_close_without_a_further_item() {
@@ -43,6 +43,64 @@ async fn calendar_windows_follow_the_clocks() {
         ["2026-03-28T22:00:00+01:00", "2026-03-29T06:00:00+02:00", 2]
     ]);
     assert_eq!(play("Window", config, script, 0).await.fields(0, &["start", "end", "count"]), expected);
+}
+
+/// Returns the number of items in each window of `config` for the `times`.
+async fn counts(config: Value, times: impl Iterator<Item = Value>) -> Value {
+    let mut driven = DrivenStage::start("Window", &config).await;
+    driven.process(0, &times.collect::<Vec<_>>()).await;
+    driven
+        .finish()
+        .await
+        .items
+        .iter()
+        .map(|(_, window)| window.get("count").cloned().unwrap_or_default())
+        .collect()
+}
+
+/// When the clocks of Vienna go back: 2026-10-25T01:00:00Z.
+const AUTUMN: i64 = 1_792_890_000;
+
+#[tokio::test]
+async fn parts_of_the_repeated_hour_keep_their_length() {
+    for (unit, windows) in [("15m", 12), ("hour", 3)] {
+        let config = value!({"calendar": unit, "timezone": "Europe/Vienna", "time": "item"});
+        let times = (0..36).map(|step| Value::from(AUTUMN - 3600 + 300 * step));
+        assert_eq!(
+            counts(config, times).await,
+            Value::list(vec![Value::from(36 / windows); windows]),
+            "{unit}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn local_times_of_the_repeated_hour_are_placed_by_their_order() {
+    let clocks = ["01:30", "02:00", "02:31", "02:30", "02:00", "02:30", "03:00"];
+    let times = clocks.into_iter().map(|clock| Value::from(format!("2026-10-25 {clock}")));
+    let config = value!({"length": "1h", "timezone": "Europe/Vienna", "time": "item"});
+    assert_eq!(counts(config, times).await, value!([1, 3, 2, 1]));
+}
+
+#[tokio::test]
+async fn window_by_arrival_is_emitted_once_when_the_clock_is_set_back() {
+    for (setback, expected) in
+        [(25, value!([[1], [1], [1], [3], [1], [1]])), (86_400, Value::list(vec![value!([1]); 8]))]
+    {
+        let mut driven = DrivenStage::start("Window", &value!({"length": 10})).await;
+        driven.set_clock_by(NOW);
+        for step in 0..8 {
+            driven.wait_until(1 + step * 10).await;
+            driven.process(0, &[step.into()]).await;
+            if step == 3 {
+                driven.set_clock_by(-setback + 5);
+            }
+        }
+        driven.wait_until(200).await;
+
+        assert_eq!(driven.recording.fields(0, &["count"]), expected, "{setback}");
+        assert!(driven.warnings("state.clock")[0].contains("set back"));
+    }
 }
 
 #[tokio::test]

@@ -56,6 +56,11 @@ impl KeyedLogic for KeyedFuse {
         (port == UNMATCHED).then_some("unmatched")
     }
 
+    /// Such an item leaves by `unmatched`, which has a warning of its own.
+    fn needs_no_key(&self, _: &Value) -> bool {
+        true
+    }
+
     fn on_item(&self, slot: &mut Option<Waiting>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         let item = event.item.value.clone();
         if *event.key == Key::Null {

@@ -147,8 +147,12 @@ impl Fuse {
                 _ => Err(Error::invalid("fuse.key", "a stream has one time")),
             });
             let expressions = expressions.collect::<Result<_>>().map_err(|error| error.at("time"))?;
-            settings.time =
-                TimeBase::Event(EventTime { expressions, lateness: Some(self.lateness.0), idle: None });
+            settings.time = TimeBase::Event(EventTime {
+                expressions,
+                lateness: Some(self.lateness.0),
+                idle: None,
+                is_by_key: false,
+            });
         }
         Ok(Some((
             settings,

@@ -1,0 +1,102 @@
+//! Gaps: what a sensor or its connector sends in place of a value that it does not have.
+
+use kailash_core::{Error, Result, Text, Value, data_warnings, expr::PartialExpr};
+use kailash_nodes_kit::field::ITEM;
+
+use super::{Key, logic::an_item_of};
+
+/// The fields of a reading that hold its value, and how far that can be trusted.
+const VALUE: &str = "value";
+const QUALITY: &str = "quality";
+
+/// Returns whether `value` is null, blank text, NaN, or a reading with the quality `bad`.
+pub(crate) fn is_gap(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Str(text) => text.trim().is_empty(),
+        Value::Float(number) => number.is_nan(),
+        other => is_bad_reading(other),
+    }
+}
+
+/// Returns whether `item` states that its quality is `bad`.
+pub(crate) fn is_bad_reading(item: &Value) -> bool {
+    item.get(QUALITY).and_then(Value::as_str).is_some_and(|quality| quality.eq_ignore_ascii_case("bad"))
+}
+
+/// Returns whether the field `name` of `item` has no value to trust, because `item` is a bad reading. One that has the
+/// field `value` still tells its name, its time and its error.
+pub(crate) fn is_spoiled(item: &Value, name: &str) -> bool {
+    name != QUALITY && is_bad_reading(item) && (name == VALUE || item.get(VALUE).is_none())
+}
+
+/// Returns whether the `lookup` of an expression ends in a gap of `item`, or passes through one. A field that the item
+/// lacks is no gap, because it may be a mistake in the expression.
+pub(crate) fn finds_gap(item: &Value, lookup: &[Text]) -> bool {
+    let steps = match lookup {
+        [first, rest @ ..] if first == ITEM => rest,
+        all => all,
+    };
+
+    let mut value = item.clone();
+    for step in steps {
+        if is_spoiled(&value, step) {
+            return true;
+        }
+        let next = match &value {
+            Value::Map(fields) => fields.get_cloned(step),
+            Value::List(values) => step.parse().ok().and_then(|index: usize| values.get(index).cloned()),
+            other => return is_gap(other),
+        };
+        let Some(next) = next else { return false };
+        value = next;
+    }
+    is_gap(&value)
+}
+
+/// Evaluates `expression` for `item`. Returns `None` if a gap would decide the result.
+pub(crate) fn eval_unless_gap(expression: &PartialExpr, item: &Value) -> Result<Option<Value>> {
+    expression.eval_item(ITEM, item, &|lookup| finds_gap(item, lookup))
+}
+
+/// Counts an item that leaves the state of its `key` as it is, because it has no value for the setting `name`.
+pub(crate) fn count_gap(name: &str, key: &Key) {
+    data_warnings::record("state.gap", || {
+        let message = format!("{} has no value for `{name}`, so the state stays as it is", an_item_of(key));
+        Error::invalid("state.gap", message)
+            .with_hint("to react to such gaps, ask for them, as in `celsius is none` or `quality == 'bad'`")
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::value;
+
+    use super::*;
+
+    #[test]
+    fn lookup_finds_the_gaps_on_its_way() {
+        let item = value!({
+            "null": null, "blank": " ", "zero": 0, "list": [1, null],
+            "reading": {"name": "t", "value": 7, "quality": "bad"}, "row": {"celsius": 7, "quality": "Bad"}
+        });
+        for (path, expected) in [
+            ("null", true),
+            ("item.null", true),
+            ("null.deeper", true),
+            ("blank", true),
+            ("list.1", true),
+            ("reading", true),
+            ("reading.value", true),
+            ("row.celsius", true),
+            ("zero", false),
+            ("list.0", false),
+            ("reading.name", false),
+            ("row.quality", false),
+            ("absent", false),
+        ] {
+            let lookup: Vec<Text> = path.split('.').map(Text::from).collect();
+            assert_eq!(finds_gap(&item, &lookup), expected, "{path}");
+        }
+    }
+}

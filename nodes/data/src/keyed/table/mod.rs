@@ -1,0 +1,233 @@
+//! The states of all keys with their timers. It has no clock and does no I/O.
+
+mod saved;
+
+use std::collections::HashSet;
+
+use indexmap::IndexMap;
+use kailash_core::{Error, ErrorKind, Result, Retry, node::Timers};
+
+pub(super) use self::saved::{KEY_PREFIX, SNAPSHOT_PREFIX};
+use super::{
+    Emitted, Event, Key, KeyedLogic, Micros,
+    timeline::{KeyOffset, Timeline},
+};
+
+const NEVER: Micros = Micros::MAX;
+
+struct KeyEntry<S> {
+    /// `None` only during a call of the logic.
+    state: Option<S>,
+    /// The time of the last item.
+    seen: Micros,
+    /// The key's one timer, as a position on the timeline. It may be too early, because moving it for each item would be slow.
+    timer: Micros,
+}
+
+/// The states of a keyed node.
+pub(super) struct KeyTable<L: KeyedLogic> {
+    pub(super) logic: L,
+    /// Dense, so that spare capacity costs little, and keys that report in turn lie side by side.
+    entries: IndexMap<Key, KeyEntry<L::State>>,
+    pub(super) timers: Timers<Key>,
+    expire: Option<Micros>,
+    max_keys: usize,
+    /// The keys that have changed since the last save. `None` if nothing is saved.
+    changed: Option<HashSet<Key>>,
+    /// The keys that were removed since then, in the spellings that name their entries.
+    removed: Vec<Key>,
+}
+
+impl<L: KeyedLogic> KeyTable<L> {
+    pub(super) fn new(logic: L, expire: Option<Micros>, max_keys: usize) -> Self {
+        Self {
+            logic,
+            entries: IndexMap::new(),
+            timers: Timers::default(),
+            expire,
+            max_keys,
+            changed: None,
+            removed: Vec::new(),
+        }
+    }
+
+    /// Adds `key` with `state`, unless it has one.
+    pub(super) fn insert(&mut self, key: &Key, state: L::State, seen: Micros, timeline: &Timeline) {
+        self.insert_at(key, state, seen, timeline.offset_of(key));
+    }
+
+    fn insert_at(&mut self, key: &Key, state: L::State, seen: Micros, offset: KeyOffset) {
+        let entry = self.entries.entry(key.clone());
+        let index = entry.index();
+        entry.or_insert(KeyEntry { state: Some(state), seen, timer: NEVER });
+        self.settle(index, offset);
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.entries.len() >= self.max_keys
+    }
+
+    pub(super) fn contains(&self, key: &Key) -> bool {
+        self.entries.contains_key(key)
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.entries.keys()
+    }
+
+    /// Returns the state of `key`, and when it is next due or expires.
+    pub(super) fn get(&self, key: &Key) -> Option<(&L::State, Option<Micros>)> {
+        let entry = self.entries.get(key)?;
+        let state = entry.state.as_ref()?;
+        let expiry = self.expire.map(|expire| entry.seen + expire);
+        Some((state, self.logic.due(state).into_iter().chain(expiry).min()))
+    }
+
+    /// Removes `key` with its timer. Returns whether it had a state.
+    pub(super) fn remove(&mut self, key: &Key) -> bool {
+        let Some((index, _, entry)) = self.entries.get_full_mut(key) else { return false };
+        entry.state = None;
+        self.settle(index, KeyOffset::NONE);
+        true
+    }
+
+    /// Passes an item to the logic.
+    ///
+    /// # Errors
+    /// Those of the logic; code `state.keys` for a new key beyond the limit.
+    pub(super) fn add(&mut self, event: Event<'_>, offset: KeyOffset, out: &mut Emitted) -> Result<()> {
+        out.shift = offset.shift;
+        let is_full = self.is_full();
+        let Some((index, _, entry)) = self.entries.get_full_mut(event.key) else {
+            if is_full {
+                let message = format!("there are more than {} keys", self.max_keys);
+                return Err(Error::new(ErrorKind::Limit, "state.keys", message)
+                    .with_retry(Retry::Never)
+                    .with_hint("choose a key with fewer values, set `expire`, or raise `max_keys`"));
+            }
+
+            let mut slot = None;
+            self.logic.on_item(&mut slot, event, out)?;
+            if let Some(state) = slot {
+                self.insert_at(event.key, state, event.time, offset);
+            }
+            return Ok(());
+        };
+
+        self.logic.on_item(&mut entry.state, event, out)?;
+        entry.seen = entry.seen.max(event.time);
+        self.settle(index, offset);
+        Ok(())
+    }
+
+    /// Records a change of the key at `index`, and removes the key if it has no state.
+    fn settle(&mut self, index: usize, offset: KeyOffset) {
+        let Some((key, entry)) = self.entries.get_index(index) else { return };
+        if entry.state.is_some() {
+            if let Some(changed) = &mut self.changed {
+                changed.insert(key.clone());
+            }
+            self.schedule(index, offset);
+            return;
+        }
+
+        let Some((key, entry)) = self.entries.swap_remove_index(index) else { return };
+        if entry.timer != NEVER {
+            self.timers.cancel(entry.timer, key.clone());
+        }
+        if self.changed.is_some() {
+            self.removed.push(key);
+        }
+    }
+
+    /// Makes sure that the timer of the key at `index` is early enough.
+    fn schedule(&mut self, index: usize, offset: KeyOffset) {
+        let Some((key, entry)) = self.entries.get_index_mut(index) else { return };
+        let own = entry.state.as_ref().and_then(|state| self.logic.due(state)).unwrap_or(NEVER);
+        let due = own.min(self.expire.map_or(NEVER, |expire| entry.seen + expire));
+        let position = offset.position_of(due);
+        if due == NEVER || position >= entry.timer {
+            return;
+        }
+
+        if entry.timer != NEVER {
+            self.timers.cancel(entry.timer, key.clone());
+        }
+        self.timers.set(position, key.clone());
+        entry.timer = position;
+    }
+
+    /// Moves the timer of `key`, whose place on the timeline has changed.
+    pub(super) fn retime(&mut self, key: &Key, timeline: &Timeline) {
+        if let Some(index) = self.entries.get_index_of(key) {
+            self.schedule(index, timeline.offset_of(key));
+        }
+    }
+
+    /// Fires the first timer if the timeline has reached it. Returns whether there was one.
+    pub(super) fn fire_next(&mut self, timeline: &mut Timeline, out: &mut Emitted) -> bool {
+        let limit = timeline.limit();
+        let Some((position, key)) = self.timers.pop_due(limit) else { return false };
+        let Some((index, _, entry)) = self.entries.get_full_mut(&key) else { return true };
+        entry.timer = NEVER;
+
+        let offset = timeline.offset_of(&key);
+        out.shift = offset.shift;
+        let is_due = |time: Micros| offset.position_of(time) <= position;
+        match self.fire(index, is_due, offset.time_at(limit), out) {
+            Some(due) => {
+                timeline.record_fired(&key, due);
+                self.settle(index, offset);
+            }
+            None => self.schedule(index, offset),
+        }
+        true
+    }
+
+    /// Fires all timers of `key` that are due at its own time `now`.
+    pub(super) fn fire_own(&mut self, key: &Key, (now, offset): (Micros, KeyOffset), out: &mut Emitted) {
+        out.shift = offset.shift;
+        while let Some(index) = self.entries.get_index_of(key) {
+            if self.fire(index, |time| time <= now, now, out).is_none() {
+                return self.schedule(index, offset);
+            }
+            self.settle(index, offset);
+        }
+    }
+
+    /// Does the first thing that is due for the key at `index`, and returns its time. `now` is the key's present.
+    fn fire(
+        &mut self,
+        index: usize,
+        is_due: impl Fn(Micros) -> bool,
+        now: Micros,
+        out: &mut Emitted,
+    ) -> Option<Micros> {
+        let (key, entry) = self.entries.get_index_mut(index)?;
+        let own = self.logic.due(entry.state.as_ref()?).unwrap_or(NEVER);
+        let expiry = self.expire.map_or(NEVER, |expire| entry.seen + expire);
+        let due = own.min(expiry);
+        if due == NEVER || !is_due(due) {
+            return None;
+        }
+
+        if own <= expiry {
+            self.logic.on_timer(&mut entry.state, key, now.clamp(own, expiry), out);
+        } else {
+            self.logic.on_end(entry.state.take()?, key, out);
+        }
+        Some(due)
+    }
+
+    /// Removes all keys, and returns them with their states in the order in which they must end.
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = (Key, L::State)> + use<L> {
+        let entries = std::mem::take(&mut self.entries);
+        let sorted =
+            entries.sorted_unstable_by(|a, first, b, second| (first.timer, a).cmp(&(second.timer, b)));
+        sorted.filter_map(|(key, entry)| Some((key, entry.state?)))
+    }
+}

@@ -1,0 +1,314 @@
+//! Event time in which each key follows its own clock.
+//!
+//! An item fires the timers of its own key. Those of a key that has fallen silent follow the *stream's time*:
+//!
+//! ```text
+//! present of a key = time of its last item + how far the stream's time has moved since that item
+//! ```
+//! An item moves the stream's time by the smaller of two steps: that of its own key, and that of the leading clock. So
+//! neither the difference between two clocks nor a clock that catches up counts as time that has passed. The first item
+//! of a key has no step of its own, and moves nothing until other items bear it out.
+
+mod new_keys;
+mod silence;
+
+use indexmap::IndexSet;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    KeyOffset,
+    guard::is_ahead,
+    key_clock::{ClockTable, KeyClock},
+    moment::{MIN_SILENCE, Moment},
+};
+use crate::keyed::{Key, Micros, logic::OldItems};
+
+/// How long the stage may have seen no progress before an item tells it that the input was held up, and not silent.
+const MAX_UNCHECKED: Micros = 3 * MIN_SILENCE;
+
+/// What the node and its settings demand of the clocks.
+#[derive(Clone, Copy)]
+pub(super) struct ClockRules {
+    pub(super) old_items: OldItems,
+    /// Whether only its own items fire the timers of a key while items wait.
+    pub(super) waits_for_own_key: bool,
+    /// For windows: how long they wait for items that are out of order, and for a key that is silent.
+    pub(super) lateness: Option<Micros>,
+    pub(super) idle: Micros,
+    pub(super) expire: Option<Micros>,
+}
+
+/// The stream's time, which a restart continues.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct StreamTime {
+    pub(super) present: Micros,
+    /// How far the leading clock is ahead of `present`.
+    pub(super) lead: Micros,
+    /// The position of the latest item that was borne out. Between two items of the leading clock, it is ahead of `present`.
+    pub(super) latest: Micros,
+    /// Whether all items so far were ahead of the machine's clock, so that it says nothing about them.
+    pub(super) is_machine_behind: bool,
+}
+
+impl StreamTime {
+    pub(super) fn starting_at(present: Micros) -> Self {
+        Self { present, lead: 0, latest: present, is_machine_behind: false }
+    }
+}
+
+/// What becomes of an item.
+pub(super) enum Verdict {
+    /// The first item of its key.
+    First,
+    Known,
+    /// It corrects a clock that was ahead, and stated this time.
+    Corrects(Micros),
+    /// It is older than the newest item of its key, at this time.
+    Old(Micros),
+    /// It leaps far ahead.
+    Doubtful,
+}
+
+pub(super) struct KeyClocks {
+    pub(super) rules: ClockRules,
+    pub(super) clocks: ClockTable,
+    /// `None` before the first item.
+    pub(super) stream: Option<StreamTime>,
+    /// The stream's time up to which timers may fire.
+    pub(super) limit: Micros,
+    /// Whether the limit follows the stream's time only as far as no item waits.
+    is_cautious: bool,
+    /// A stream's time that becomes the limit once the items that were on their way at the steady time are here.
+    candidate: Option<(Micros, Micros)>,
+    /// The stream's time when an item last moved it, and the steady time of that.
+    moved_to: Micros,
+    moved_at: Micros,
+    /// Whether the input has since been found empty, so that the stream's time runs with the machine's clock.
+    is_silent: bool,
+    /// The new keys whose only item is ahead of the stream.
+    unproven: Vec<Key>,
+    /// The keys whose position is ahead of the stream, and the steady time since which there are any.
+    leading: IndexSet<Key>,
+    leading_since: Micros,
+    /// The keys whose timers have become earlier without an item of their own.
+    pub(super) retimed: Vec<Key>,
+}
+
+impl KeyClocks {
+    pub(super) fn new(rules: ClockRules) -> Self {
+        Self {
+            rules,
+            clocks: ClockTable::default(),
+            stream: None,
+            limit: Micros::MIN,
+            is_cautious: rules.waits_for_own_key,
+            candidate: None,
+            moved_to: Micros::MIN,
+            moved_at: 0,
+            is_silent: false,
+            unproven: Vec::new(),
+            leading: IndexSet::new(),
+            leading_since: 0,
+            retimed: Vec::new(),
+        }
+    }
+
+    pub(super) fn start(&mut self, now: &Moment<'_>) {
+        // One source or replica can overtake another, whose keys would then look silent.
+        let lanes = now.upstream.map(|upstream| upstream.lanes()).unwrap_or_default();
+        let can_overtake = lanes.len() > 1 || lanes.iter().any(|lane| !lane.is_ordered);
+        self.is_cautious = self.rules.waits_for_own_key || can_overtake;
+        self.candidate = None;
+        self.restart_silence(now);
+
+        let present = self.present();
+        self.unproven = self.keys_where(|clock| clock.is_unproven);
+        self.leading = self.keys_where(|clock| clock.position > present);
+        self.leading_since = now.steady;
+        self.follow_stream();
+    }
+
+    fn keys_where<C: FromIterator<Key>>(&self, holds: impl Fn(&KeyClock) -> bool) -> C {
+        self.clocks.iter().filter(|(_, clock)| holds(clock)).map(|(key, _)| key.clone()).collect()
+    }
+
+    pub(super) fn present(&self) -> Micros {
+        self.stream.map_or(Micros::MIN, |stream| stream.present)
+    }
+
+    /// Returns the time of the leading clock.
+    pub(super) fn front(&self) -> Option<Micros> {
+        self.stream.map(|stream| stream.present + stream.lead)
+    }
+
+    /// Returns where the times of `key` lie in the stream's time.
+    pub(super) fn offset_of(&self, key: &Key) -> KeyOffset {
+        let Some(clock) = self.clocks.get(key) else { return KeyOffset::NONE };
+
+        let mut offset =
+            KeyOffset { lag: clock.position - clock.time, shift: clock.shift, ..KeyOffset::NONE };
+        if let Some(lateness) = self.rules.lateness {
+            offset.lag += lateness;
+            offset.earliest = clock.position + self.rules.idle;
+        }
+        offset
+    }
+
+    /// Takes the `stated` time of an item, and returns the clock of its key after it.
+    pub(super) fn observe(
+        &mut self,
+        key: &Key,
+        (stated, entered_at): (Micros, Micros),
+        now: &Moment<'_>,
+    ) -> (Verdict, KeyClock) {
+        if !self.is_silent && now.steady - self.moved_at > MAX_UNCHECKED {
+            self.restart_silence(now);
+        }
+
+        let has_expired =
+            |clock: &KeyClock| self.rules.expire.is_some_and(|expire| clock.position + expire <= self.limit);
+        let known = self.clocks.get(key).filter(|clock| stated >= clock.stated() || !has_expired(clock));
+        let Some(mut clock) = known else {
+            return (Verdict::First, self.add_key(key, (stated, entered_at), now));
+        };
+
+        let mut verdict = Verdict::Known;
+        if clock.is_corrected_by(stated, entered_at) && self.rules.lateness.is_none() {
+            verdict = Verdict::Corrects(clock.stated());
+            clock.shift = clock.time - stated;
+        } else if stated < clock.stated() && !self.follows_old_items() {
+            return (Verdict::Old(clock.stated()), clock);
+        } else if now.is_in_flow() && clock.is_doubtful_leap(stated, entered_at) {
+            clock.refused = Some(stated);
+            self.clocks.set(key, clock);
+            return (Verdict::Doubtful, clock);
+        }
+        (verdict, self.move_key(key, clock, (stated, entered_at), now))
+    }
+
+    /// Returns whether the present of a key is the time of its latest item, even if that is an old one.
+    fn follows_old_items(&self) -> bool {
+        self.rules.old_items == OldItems::Taken && self.rules.lateness.is_none()
+    }
+
+    fn move_key(
+        &mut self,
+        key: &Key,
+        mut clock: KeyClock,
+        (stated, entered_at): (Micros, Micros),
+        now: &Moment<'_>,
+    ) -> KeyClock {
+        let is_ahead = is_ahead(stated, entered_at);
+        let step = stated - clock.stated();
+        if std::mem::take(&mut clock.is_unproven) {
+            self.unproven.retain(|unproven| unproven != key);
+            clock.position = self.stream.map_or(clock.floor, |stream| stream.latest.max(clock.floor));
+        }
+        let by_own_clock = clock.position + step;
+
+        if let Some(by_leading_clock) = self.by_leading_clock(stated, is_ahead) {
+            if self.move_stream(by_leading_clock.min(clock.floor + step), now) {
+                self.refute_new_keys(by_own_clock);
+            }
+            self.follow_leader(stated);
+        }
+
+        let elapsed = self.running_present(now);
+        // A clock that was set forward would otherwise stay ahead of the stream by that step.
+        let was_set = clock.is_leap(step) && clock.is_leap(by_own_clock - elapsed);
+        clock.position = if was_set { elapsed } else { by_own_clock.max(elapsed) };
+        clock.floor = (clock.floor + step).clamp(elapsed, clock.position);
+        clock.time += step;
+        clock.refused = None;
+        if step > 0 {
+            clock.step = step;
+        }
+        if !is_ahead {
+            clock.trusted = Some(stated);
+        }
+        if clock.position > elapsed + MIN_SILENCE {
+            self.note_leading(key, now);
+        }
+
+        if let Some(stream) = &mut self.stream {
+            stream.latest = clock.position;
+        }
+        self.clocks.set(key, clock);
+        clock
+    }
+
+    /// Returns the stream's time for an item at `stated` if its key follows the leading clock. An item that is ahead of
+    /// the machine's clock, while others are not, says nothing about the stream.
+    fn by_leading_clock(&mut self, stated: Micros, is_ahead: bool) -> Option<Micros> {
+        let stream = self.stream.as_mut()?;
+        if stream.is_machine_behind && !is_ahead {
+            stream.is_machine_behind = false;
+            stream.lead = stated - stream.present;
+        }
+        (!is_ahead || stream.is_machine_behind).then_some(stated - stream.lead)
+    }
+
+    /// Makes the clock that shows `stated` now the leading one, if it is ahead of that.
+    fn follow_leader(&mut self, stated: Micros) {
+        if let Some(stream) = &mut self.stream {
+            stream.lead = stream.lead.max(stated - stream.present);
+        }
+    }
+
+    /// Returns the stream's time, with the silence that no timer has asked about yet.
+    fn running_present(&self, now: &Moment<'_>) -> Micros {
+        if self.is_silent {
+            self.present().max(self.moved_to + now.steady - self.moved_at)
+        } else {
+            self.present()
+        }
+    }
+
+    /// Returns whether the stream's time was before `time`.
+    fn move_stream(&mut self, time: Micros, now: &Moment<'_>) -> bool {
+        let Some(stream) = self.stream.as_mut().filter(|stream| time > stream.present) else { return false };
+        stream.present = time;
+        self.restart_silence(now);
+        self.follow_stream();
+        true
+    }
+
+    fn restart_silence(&mut self, now: &Moment<'_>) {
+        self.moved_to = self.present();
+        self.moved_at = now.steady;
+        self.is_silent = false;
+    }
+
+    fn follow_stream(&mut self) {
+        if !self.is_cautious {
+            self.limit = self.present();
+        }
+    }
+
+    fn note_leading(&mut self, key: &Key, now: &Moment<'_>) {
+        if self.leading.is_empty() {
+            self.leading_since = now.steady;
+        }
+        self.leading.insert(key.clone());
+    }
+
+    /// Records that the timers of `key` have fired up to its own time `due`.
+    pub(super) fn record_fired(&mut self, key: &Key, due: Micros) {
+        if let Some(clock) = self.clocks.get(key).filter(|clock| due > clock.fired) {
+            self.clocks.set(key, KeyClock { fired: due, ..clock });
+        }
+    }
+
+    /// Gives a restored key a clock that shows `seen`, unless it has one that is at least as new.
+    pub(super) fn adopt(&mut self, key: &Key, seen: Micros, has_saved_clocks: bool) {
+        let is_outdated = match self.clocks.get(key) {
+            Some(clock) => clock.time < seen && !self.follows_old_items(),
+            // Among saved clocks, a key has none if it is only expected.
+            None => !has_saved_clocks,
+        };
+        if is_outdated {
+            let stream = *self.stream.get_or_insert(StreamTime::starting_at(seen));
+            self.clocks.set(key, KeyClock::new(seen, stream.present.min(seen - stream.lead)));
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! The time of a keyed stage: which time an item has, and which timers may fire.
+//!
+//! | time of the items | nodes | file |
+//! |---|---|---|
+//! | their arrival | all without `time` | `arrival.rs` |
+//! | their own, with one watermark | `Window`, `Fuse` | `watermark.rs` |
+//! | their own, with a clock for each key | all others | `by_key/` |
+//!
+//! In each of them, time passes without items only as far as none waits before the stage (`moment.rs`).
+
+mod arrival;
+mod by_key;
+mod guard;
+mod key_clock;
+mod moment;
+mod placement;
+mod saved;
+mod watermark;
+
+use std::sync::Arc;
+
+use jiff::tz::TimeZone;
+use kailash_core::expr::Expr;
+
+use self::{
+    arrival::{ArrivalTime, WallTime},
+    by_key::{ClockRules, KeyClocks},
+    moment::MIN_SILENCE,
+    watermark::Watermark,
+};
+pub(super) use self::{
+    moment::{Moment, TimerWait},
+    placement::Placement,
+};
+use super::{Key, KeyedLogic, KeyedSettings, Micros};
+
+/// Where the time of an item comes from.
+#[derive(Clone, Debug)]
+pub(crate) enum TimeBase {
+    /// The steady time at its arrival, for durations.
+    Steady,
+    /// The wall-clock time at its arrival, for daily patterns.
+    Wall,
+    /// The same, except that it does not go back, for windows that start on the minute.
+    ForwardWall,
+    Event(EventTime),
+}
+
+/// Time that the items carry.
+#[derive(Clone, Debug)]
+pub(crate) struct EventTime {
+    /// One expression for each input.
+    pub(crate) expressions: Vec<Arc<Expr>>,
+    /// How long the stage waits for items that are out of order. Only windows and joins do.
+    pub(crate) lateness: Option<Micros>,
+    /// The pause after which time passes without items.
+    pub(crate) idle: Option<Micros>,
+    /// Whether each key follows its own clock.
+    pub(crate) is_by_key: bool,
+}
+
+/// Where the times of one key lie on the timeline.
+#[derive(Clone, Copy)]
+pub(super) struct KeyOffset {
+    lag: Micros,
+    earliest: Micros,
+    /// How far the times in its state are ahead of those that its items state.
+    pub(super) shift: Micros,
+}
+
+impl KeyOffset {
+    pub(super) const NONE: Self = Self { lag: 0, earliest: Micros::MIN, shift: 0 };
+
+    /// Returns the point of the timeline at which the key reaches its own `time`.
+    pub(super) fn position_of(self, time: Micros) -> Micros {
+        time.saturating_add(self.lag).max(self.earliest)
+    }
+
+    /// Returns the key's own time at a `position` on the timeline.
+    pub(super) fn time_at(self, position: Micros) -> Micros {
+        position.saturating_sub(self.lag)
+    }
+}
+
+enum StageTime {
+    Arrival(ArrivalTime),
+    Wall(WallTime),
+    Shared(Watermark),
+    ByKey(Box<KeyClocks>),
+}
+
+/// Follows the time of a stage.
+pub(super) struct Timeline {
+    time: StageTime,
+    /// One expression for each input, or none without event time.
+    expressions: Vec<Arc<Expr>>,
+    zone: TimeZone,
+    /// Whether the restored state has come with the clocks of its keys.
+    has_saved_clocks: bool,
+}
+
+impl Timeline {
+    pub(super) fn new<L: KeyedLogic>(settings: &KeyedSettings, logic: &L) -> Self {
+        let mut expressions = Vec::new();
+        let time = match &settings.time {
+            TimeBase::Steady => StageTime::Arrival(ArrivalTime::new()),
+            TimeBase::Wall => StageTime::Wall(WallTime::new(false)),
+            TimeBase::ForwardWall => StageTime::Wall(WallTime::new(true)),
+            TimeBase::Event(event) => {
+                expressions.clone_from(&event.expressions);
+                let lateness = event.lateness.unwrap_or(0);
+                let idle = event.idle.unwrap_or(lateness.max(MIN_SILENCE));
+                if event.is_by_key {
+                    StageTime::ByKey(Box::new(KeyClocks::new(ClockRules {
+                        old_items: L::OLD_ITEMS,
+                        waits_for_own_key: logic.waits_for_own_key(),
+                        lateness: event.lateness,
+                        idle,
+                        expire: settings.expire,
+                    })))
+                } else {
+                    StageTime::Shared(Watermark::new(expressions.len(), lateness, idle))
+                }
+            }
+        };
+        Self { time, expressions, zone: settings.zone.clone(), has_saved_clocks: false }
+    }
+
+    pub(super) fn has_event_time(&self) -> bool {
+        !self.expressions.is_empty()
+    }
+
+    pub(super) fn is_steady(&self) -> bool {
+        matches!(self.time, StageTime::Arrival(_))
+    }
+
+    /// Starts, or continues after a pause in which no item could come.
+    pub(super) fn start(&mut self, now: &Moment<'_>) {
+        match &mut self.time {
+            StageTime::Arrival(_) | StageTime::Wall(_) => {}
+            StageTime::Shared(watermark) => watermark.start(now),
+            StageTime::ByKey(clocks) => clocks.start(now),
+        }
+    }
+
+    pub(super) fn start_batch(&mut self, now: &Moment<'_>) {
+        match &mut self.time {
+            StageTime::Arrival(arrival) => arrival.start_batch(now),
+            StageTime::Wall(wall) => wall.advance(now),
+            StageTime::Shared(_) | StageTime::ByKey(_) => {}
+        }
+    }
+
+    /// Returns the event time that the items have reached, or `None` before the first one.
+    pub(super) fn reached(&self) -> Option<Micros> {
+        match &self.time {
+            StageTime::Arrival(_) | StageTime::Wall(_) => None,
+            StageTime::Shared(watermark) => watermark.front,
+            StageTime::ByKey(clocks) => clocks.stream.map(|stream| stream.present),
+        }
+    }
+
+    /// Returns the point up to which timers may fire.
+    pub(super) fn limit(&self) -> Micros {
+        match &self.time {
+            StageTime::Arrival(arrival) => arrival.limit,
+            StageTime::Wall(wall) => wall.limit(),
+            StageTime::Shared(watermark) => watermark.time,
+            StageTime::ByKey(clocks) => clocks.limit,
+        }
+    }
+
+    /// Records that all timers up to the limit have fired.
+    pub(super) fn end_firing(&mut self) {
+        if let StageTime::Wall(wall) = &mut self.time {
+            wall.is_flushing = false;
+        }
+    }
+
+    /// Returns what the first timer, at `due`, waits for.
+    pub(super) fn wait(&self, due: Micros, now: &Moment<'_>) -> TimerWait {
+        match &self.time {
+            StageTime::Arrival(arrival) => arrival.wait(due, now),
+            StageTime::Wall(wall) => wall.wait(due, now),
+            StageTime::Shared(watermark) => watermark.wait(due, now),
+            StageTime::ByKey(clocks) => clocks.wait(due, now),
+        }
+    }
+
+    /// Advances the limit for the time that has passed without items, if the first timer, at `due`, waits for that.
+    pub(super) fn advance(&mut self, due: Micros, now: &Moment<'_>) {
+        let waits_for_upstream = self.wait(due, now) == TimerWait::ForUpstream;
+        match &mut self.time {
+            StageTime::Wall(wall) => wall.advance(now),
+            _ if !waits_for_upstream => {}
+            StageTime::Arrival(arrival) => arrival.advance(due, now),
+            StageTime::Shared(watermark) => watermark.advance(now),
+            StageTime::ByKey(clocks) => clocks.advance(now),
+        }
+    }
+
+    /// Advances the limit to where the items have taken the time, because none follows.
+    pub(super) fn finish(&mut self, now: &Moment<'_>) {
+        if let StageTime::ByKey(clocks) = &mut self.time {
+            clocks.prove_new_keys(now);
+            clocks.limit = clocks.present();
+        }
+    }
+
+    #[inline]
+    pub(super) fn offset_of(&self, key: &Key) -> KeyOffset {
+        match &self.time {
+            StageTime::ByKey(clocks) => clocks.offset_of(key),
+            _ => KeyOffset::NONE,
+        }
+    }
+
+    /// Lets the times of new keys count at once, so that keys expire and make room for them.
+    pub(super) fn prove_new_keys(&mut self, now: &Moment<'_>) {
+        if let StageTime::ByKey(clocks) = &mut self.time {
+            clocks.prove_new_keys(now);
+        }
+    }
+
+    /// Returns a key whose timers have become earlier without an item of its own.
+    pub(super) fn next_retimed(&mut self) -> Option<Key> {
+        let StageTime::ByKey(clocks) = &mut self.time else { return None };
+        clocks.retimed.pop()
+    }
+
+    /// Records that the timers of `key` have fired up to its own time `due`.
+    pub(super) fn record_fired(&mut self, key: &Key, due: Micros) {
+        if let StageTime::ByKey(clocks) = &mut self.time {
+            clocks.record_fired(key, due);
+        }
+    }
+
+    /// Forgets the clock of `key`. Returns whether it had one.
+    pub(super) fn forget(&mut self, key: &Key) -> bool {
+        let StageTime::ByKey(clocks) = &mut self.time else { return false };
+        clocks.clocks.remove(key)
+    }
+
+    /// Limits the number of clocks beside those of the `states` keys for which `has_state` holds.
+    pub(super) fn trim(&mut self, states: usize, has_state: impl Fn(&Key) -> bool) {
+        if let StageTime::ByKey(clocks) = &mut self.time {
+            clocks.clocks.trim(states, has_state);
+        }
+    }
+}

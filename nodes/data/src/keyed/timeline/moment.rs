@@ -1,0 +1,82 @@
+//! The present of the machine, and how far the input of a stage is behind it.
+
+use kailash_core::{
+    exec::ClockReading,
+    node::{Context, Reach, Upstream},
+};
+
+use crate::keyed::{Micros, time::SECOND};
+
+/// The shortest pause that counts as silence.
+pub(super) const MIN_SILENCE: Micros = SECOND;
+
+/// One reading of the clocks, with the view of what waits before the stage.
+#[derive(Clone, Copy)]
+pub(in crate::keyed) struct Moment<'c> {
+    /// The time that does not jump when the wall clock is set.
+    pub(in crate::keyed) steady: Micros,
+    pub(in crate::keyed) wall: Micros,
+    /// `None` in a run.
+    pub(super) upstream: Option<&'c dyn Upstream>,
+}
+
+/// How far the stage has taken the items of one lane.
+pub(super) struct Drained {
+    /// The stage has every item that was on its way at this steady time.
+    pub(super) at: Micros,
+    pub(super) has_ended: bool,
+}
+
+/// When a timer may fire, if no item comes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::keyed) enum TimerWait {
+    Due,
+    /// The timeline must be advanced at this steady time.
+    Until(Micros),
+    /// Its time has come, unless items wait that would cancel it.
+    ForUpstream,
+    ForItems,
+}
+
+impl<'c> Moment<'c> {
+    pub(in crate::keyed) fn new(reading: ClockReading, cx: &'c Context) -> Self {
+        Self {
+            steady: reading.steady.unix_micros(),
+            wall: reading.wall.unix_micros(),
+            upstream: cx.upstream(),
+        }
+    }
+
+    pub(super) fn is_in_flow(&self) -> bool {
+        self.upstream.is_some()
+    }
+
+    /// In a run, the rest of the input always counts as waiting.
+    pub(super) fn drained(&self, lane: usize, reach: Reach) -> Drained {
+        let Some(upstream) = self.upstream else { return Drained { at: Micros::MIN, has_ended: false } };
+
+        let lane = upstream.lag(lane, reach);
+        let at = match lane.lag.and_then(|lag| Micros::try_from(lag.as_micros()).ok()) {
+            Some(lag) => self.steady - lag,
+            None => Micros::MIN,
+        };
+        Drained { at, has_ended: lane.has_ended }
+    }
+
+    /// Returns the steady time up to which the stage has the items of all lanes.
+    pub(super) fn all_drained(&self, reach: Reach) -> Micros {
+        let lanes = self.upstream.map_or(0, |upstream| upstream.lanes().len());
+        (0..lanes).map(|lane| self.drained(lane, reach).at).min().unwrap_or(Micros::MIN)
+    }
+
+    /// Returns the wait for a silence that is long enough at the steady time `end`.
+    pub(super) fn wait_for_silence(&self, end: Micros) -> TimerWait {
+        if !self.is_in_flow() {
+            TimerWait::ForItems
+        } else if end > self.steady {
+            TimerWait::Until(end)
+        } else {
+            TimerWait::ForUpstream
+        }
+    }
+}
