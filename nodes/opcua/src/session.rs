@@ -142,6 +142,11 @@ impl ServerSession {
         self.in_batches(attributes, send).await
     }
 
+    /// Checks that the server answers, by reading its state. A server that has frozen leaves its sessions open.
+    pub(crate) async fn ping(&self) -> Result<()> {
+        self.read(&[NodeId::from(VariableId::Server_ServerStatus_State).into()]).await.map(drop)
+    }
+
     /// Reads the namespaces, which a new program of a PLC may renumber.
     pub(crate) async fn namespaces(&self) -> Result<Namespaces> {
         let table = self.read(&[NodeId::from(VariableId::Server_NamespaceArray).into()]).await?;

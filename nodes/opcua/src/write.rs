@@ -1,20 +1,15 @@
 //! `OPCUAWrite`: writes values to the variables of a server.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex},
-    time::Instant,
-};
+use std::{collections::HashMap, sync::Arc, time::Instant};
 
 use kailash_core::{
-    Error, ErrorKind, Kind, Map, Result, Text, Value,
-    locks::MutexExt,
-    nearest,
+    Error, ErrorKind, Kind, Map, Result, Text, Value, nearest,
     node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
 };
 use kailash_nodes_kit::{policy::FileAccess, seconds::Seconds};
 use kailash_nodes_site::machine_write::{WritePolicy, default_max_age, named_values};
 use opcua_types::{AttributeId, DataValue, ReadValueId, StatusCode, Variant, WriteValue};
+use tokio::sync::Mutex;
 
 use crate::{
     config::{Server, opcua_config},
@@ -110,17 +105,20 @@ struct VariableWriter {
 }
 
 impl VariableWriter {
-    /// Checks that the session for the next write is open, or opens it. A session ends by itself with its server.
+    /// Checks that the server answers in the session for the next write, or opens another.
     async fn check(&self, cx: &Context) -> Result<()> {
-        if self.idle_session.locked().as_ref().is_some_and(ServerSession::is_open) {
+        // A write waits for the check, because a PLC has room for only a few sessions.
+        let mut idle_session = self.idle_session.lock().await;
+
+        // The session is taken out, so that a check that is given up closes it.
+        if let Some(session) = idle_session.take()
+            && session.ping().await.is_ok()
+        {
+            *idle_session = Some(session);
             return Ok(());
         }
 
-        let session = ServerSession::open(&self.server, cx).await?;
-        let replaced = self.idle_session.locked().replace(session);
-        if let Some(replaced) = replaced {
-            replaced.close().await;
-        }
+        *idle_session = Some(ServerSession::open(&self.server, cx).await?);
         Ok(())
     }
 
@@ -129,7 +127,7 @@ impl VariableWriter {
         let is_in_flow = cx.flow_start().is_some();
         let values = named_values(values, self.ids.contains_key("value"));
         let ids = values.keys().map(|name| self.id(name)).collect::<Result<Vec<_>>>()?;
-        let idle_session = self.idle_session.locked().take();
+        let idle_session = self.idle_session.lock().await.take();
         let session = match idle_session.filter(ServerSession::is_open) {
             Some(session) => session,
             None => ServerSession::open(&self.server, cx).await?,
@@ -145,7 +143,7 @@ impl VariableWriter {
         let written = written.await;
         let is_sound = written.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Invalid);
         match is_sound && is_in_flow {
-            true => *self.idle_session.locked() = Some(session),
+            true => *self.idle_session.lock().await = Some(session),
             false => session.close().await,
         }
         written.map(|()| values.len())

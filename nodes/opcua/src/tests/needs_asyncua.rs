@@ -137,6 +137,20 @@ async fn write_takes_the_type_of_its_variable_and_says_what_has_happened() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn check_of_an_idle_writer_fails_while_the_server_is_frozen() {
+    let oven = Oven::start(&[]);
+    let writer = oven.node("OPCUAWrite", &["Setpoint"], value!({"timeout": 0.5}));
+    let check = async || writer.body().peer_check.as_ref().unwrap().run(flow_context()).await;
+    Wait::new("the session is open").value(check, Result::is_ok).await.unwrap();
+
+    oven.process.signal("-STOP");
+    assert_eq!(check().await.unwrap_err().code(), "opcua.failed");
+
+    oven.process.signal("-CONT");
+    Wait::new("the server is back").value(check, Result::is_ok).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn subscription_survives_a_new_program_and_finds_a_variable_that_comes_later() {
     let mut oven = Oven::start(&[]);
     let mut subscriber = Subscriber::new(&oven.node("OPCUARead", &["Door", "Fan"], value!({"every": 0.02})));
