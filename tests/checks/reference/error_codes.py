@@ -36,7 +36,8 @@ NOT_CODES = {
         app.py function.toml function.wasm function.wat hub.db unfinished.tmp formats.json index.html keys.json
         kailash.toml models.sqlite tokenizer.json sensors.csv source.yaml today.jsonl workflow.test.yaml workflow.yaml cpu.cfs_* memory.current memory.max memory.stat
         compose.*yaml host.toml kubernetes.yaml own.der own.key requirements.txt upgrades.json""",
-    "settings": """*.tls.* audit.max_bytes columns.field columns.limit devices.ke*_days devices.max_* host.data host.drain_s host.folder http.*_timeout_s
+    "settings": """*.tls.* audit.max_bytes columns.clear columns.f* columns.limit columns.rule columns.when
+        devices.ke*_days devices.max_* host.data host.drain_s host.folder http.*_timeout_s
         http.listen http.max_body_bytes http.max_connections http.max_requests http.max_streams_per_client http.rate_per_s
         journal.cluster_bytes journal.keep_runs nodes.machine_writes nodes.python runs.max_* runs.slow_start_s runs.timeout_s
         devices.database distributed.redis edge.cloud_url workflows.folder cluster.founders cluster.join cluster.stop_wait_s
@@ -45,7 +46,8 @@ NOT_CODES = {
         monitor.deep monitor.detailed monitor.every_s monitor.interval_s""",
     "paths in documents": """signature.secret auth.api_key.* auth.basic.* auth.bearer auth.digest.* auth.oauth2.* config.item config.output
         config.steps config.workflow config.workflow_file item.topic meta.next nodes.*.config.* pagination.allowed_origins
-        grants.* tcp.idle_timeout_s tcp.listen settings.url response.status_code services.url spec.environment targets.*""",
+        grants.* tcp.idle_timeout_s tcp.listen settings.url response.status_code services.url spec.environment targets.*
+        command.[01] table.config.*""",
     "events": """cycle.turned disk.full disk.has_room entry.deleted entry.put event.ordered leader.changed lease.freed
         lease.granted member.stopped members.changed node.failed node.finished node.progress node.retrying
         node.skipped node.started node.suspended node.woken peer.back peer.lost proposal.accepted quorum.lost

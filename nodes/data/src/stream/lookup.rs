@@ -16,8 +16,11 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::live_table::{KeyColumns, LiveTable, TableConfig, TableSource, default_refresh, unknown_column};
-use crate::keyed::{self, Key, KeyConfig, KeyReader, Seconds, collect_outputs, with_fields};
+use super::live_table::{
+    KeyColumns, LiveTable, TableConfig, TableSource, Trimming, default_refresh, default_settle, find_by_key,
+    tidy_rows, unknown_column,
+};
+use crate::keyed::{self, Key, KeyConfig, KeyReader, Seconds, collect_outputs, is_gap, with_fields};
 
 const MISSING: &str = "missing";
 
@@ -30,7 +33,7 @@ pub(super) struct Lookup {
     table: TableConfig,
     /// An expression for the key of an item, or a list of them. Text that holds a number matches that number.
     key: KeyConfig,
-    /// The column that holds the key, or a list of them. Defaults to the name of the item's field.
+    /// The column that holds the key, or a list of them, in any letter case. Defaults to the name of the item's field.
     #[serde(default, rename = "match")]
     columns: Option<KeyColumns>,
     /// The field that receives the row. If omitted, the item gets each column that it has no field for.
@@ -43,6 +46,10 @@ pub(super) struct Lookup {
     /// How old the table may be when an item arrives. A file is read only if it has changed.
     #[serde(default = "default_refresh")]
     refresh: Seconds,
+    /// How long a file must stay unchanged before it is read, so that one which is being saved does not count. With 0,
+    /// it is read at once, even if it is empty.
+    #[serde(default = "default_settle")]
+    settle: Seconds,
     #[serde(skip)]
     source: Option<TableSource>,
 }
@@ -89,7 +96,7 @@ impl NodeType for Lookup {
         let mut key = KeyReader::new(Some(&self.key))?;
         key.is_matched = true;
         let stage = LookupStage {
-            table: LiveTable::new(self.source.as_ref(), self.refresh, cx)?,
+            table: LiveTable::new(self.source.as_ref(), self.refresh, self.settle, cx)?,
             columns: KeyColumns::resolve(self.columns.as_ref(), &key)?.into(),
             key,
             field: self.field.clone(),
@@ -123,10 +130,15 @@ fn index(rows: &[Value], columns: &[Text], cx: &Context) -> Result<HashMap<Key, 
         return Err(unknown_column(column, "match", rows));
     }
     let mut by_key = HashMap::with_capacity(rows.len());
-    for row in rows.iter().rev() {
+    for (position, row) in rows.iter().enumerate().rev() {
+        if columns.iter().all(|column| row.get(column).is_none_or(is_gap)) {
+            report_row_without_key(position + 1, row, cx);
+            continue;
+        }
+
         let key =
             Key::for_matching(columns.iter().map(|column| row.get(column).cloned().unwrap_or_default()))?;
-        if key != Key::Null && by_key.insert(key.clone(), row.clone()).is_some_and(|later| later != *row) {
+        if by_key.insert(key.clone(), row.clone()).is_some_and(|later| later != *row) {
             let message =
                 || format!("several rows have the key {}; the first counts", display_value(&key.to_value()));
             cx.warn("table.duplicate", 1, || Error::invalid("table.duplicate", message()));
@@ -135,7 +147,32 @@ fn index(rows: &[Value], columns: &[Text], cx: &Context) -> Result<HashMap<Key, 
     Ok(by_key)
 }
 
+/// Warns of a row that no item can get, unless it is blank.
+fn report_row_without_key(number: usize, row: &Value, cx: &Context) {
+    if row.as_map().is_some_and(|cells| !cells.values().all(is_gap)) {
+        cx.warn("table.key", 1, || {
+            Error::missing("table.key", format!("row {number} of the table has no key, so no item gets it"))
+                .with_hint("fill in its key, or remove the row")
+        });
+    }
+}
+
 impl LookupStage {
+    /// Returns the current rows by their key.
+    async fn rows(&mut self, cx: &Context) -> Result<Arc<HashMap<Key, Value>>> {
+        // Spaces in the values of a query or a document may be meant.
+        let trimming = if self.table.is_file() { Trimming::AllColumns } else { Trimming::KnownColumns };
+        let read = |rows: &[Value]| {
+            // Items get the same fields from a row as from the default.
+            let default =
+                self.default.as_ref().and_then(Value::as_map).filter(|_| trimming == Trimming::AllColumns);
+            let known: Vec<Text> =
+                self.columns.iter().chain(default.into_iter().flat_map(Map::keys)).cloned().collect();
+            index(&tidy_rows(rows, &known, trimming, cx), &self.columns, cx)
+        };
+        self.table.refresh(cx, read).await
+    }
+
     fn with_row(&self, item: &Value, row: &Value, cx: &Context) -> Value {
         if let Some(field) = &self.field {
             return with_fields(item.clone(), [(field.as_str(), row.clone())]);
@@ -160,8 +197,7 @@ impl LookupStage {
 #[async_trait]
 impl Stage for LookupStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
-        let columns = Arc::clone(&self.columns);
-        let rows = self.table.refresh(cx, |rows| index(rows, &columns, cx)).await?;
+        let rows = self.rows(cx).await?;
         let mut found = Vec::with_capacity(items.len());
         let mut missing = Vec::new();
         for item in items {
@@ -169,7 +205,7 @@ impl Stage for LookupStage {
                 let _now = EvaluationTime::set(cx.logical_time());
                 self.key.read(&item.value)
             };
-            match key.map(|key| (rows.get(&key).or(self.default.as_ref()), key)) {
+            match key.map(|key| (find_by_key(&rows, &key).or(self.default.as_ref()), key)) {
                 Ok((Some(row), _)) => found.push(item.with_value(self.with_row(&item.value, row, cx))),
                 Ok((None, key)) if cx.discards(MISSING) => {
                     let error = Error::missing(

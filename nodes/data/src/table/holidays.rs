@@ -8,7 +8,10 @@ use kailash_core::{
     time_text::{DateOrder, ParsedTime},
 };
 
-use super::{Table, TableSettings};
+use super::{
+    Table, TableSettings,
+    edited::{read_settled, trim_cell},
+};
 
 const ORDERS: [DateOrder; 3] = [DateOrder::YearFirst, DateOrder::DayFirst, DateOrder::MonthFirst];
 const MAX_UNPACKED_BYTES: u64 = 16 << 20;
@@ -21,12 +24,17 @@ const MAX_DAYS_IN_A_ROW: usize = 80;
 /// What a text means in each of the [`ORDERS`].
 type DateReadings = [Option<Date>; ORDERS.len()];
 
-/// Reads the dates of a text file or a workbook, and returns them ascending and distinct. Blocks.
+/// Reads the dates of a text file or a workbook, and returns them ascending and distinct. Blocks, also while
+/// the file is being saved.
 ///
 /// # Errors
 /// Those of [`Table::open`]; `table.value` unless each row has one date; `table.ambiguous` if no row shows the order
-/// of day and month.
+/// of day and month; `table.stale` for a file that stays empty or keeps changing.
 pub fn read_holidays(path: &Path) -> Result<Vec<Date>> {
+    read_settled(path, || read_dates(path))
+}
+
+fn read_dates(path: &Path) -> Result<Vec<Date>> {
     let refusal = |code: &'static str, line: u64, message: String| {
         Error::invalid(code, message).at(format!("{} line {line}", path.display())).with_hint(HINT)
     };
@@ -38,7 +46,7 @@ pub fn read_holidays(path: &Path) -> Result<Vec<Date>> {
     let mut orders: Vec<usize> = (0..ORDERS.len()).collect();
     while let Some(batch) = table.next_batch()? {
         for row in 0..batch.len() {
-            let cells = (0..batch.columns().len()).map(|column| batch.text(row, column).trim());
+            let cells = (0..batch.columns().len()).map(|column| trim_cell(batch.text(row, column)));
             let cells: Vec<_> = cells.filter(|cell| !cell.is_empty()).collect();
             let text = cells.join(" ");
             // A title may name a year. With other numbers, the row may be a mistyped date.
@@ -128,7 +136,7 @@ mod tests {
     fn read(bytes: impl AsRef<[u8]>) -> Result<Vec<Date>> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), bytes).unwrap();
-        read_holidays(file.path())
+        read_dates(file.path())
     }
 
     #[test]

@@ -11,6 +11,8 @@ mod batch;
 mod cells;
 mod column;
 mod column_warnings;
+#[doc(hidden)]
+pub mod edited;
 mod format;
 mod header;
 #[cfg(test)]

@@ -3,172 +3,257 @@
 use std::collections::HashMap;
 
 use kailash_core::{
-    Error, Map, Result, Text, Value,
+    Error, Result, Text, Value,
     comparison::{as_number, display_value},
+    node::Context,
 };
 use kailash_nodes_kit::field::Field;
-use schemars::JsonSchema;
-use serde::Deserialize;
+use smallvec::SmallVec;
 
-use crate::{
-    keyed::{Key, Micros, Seconds},
-    stream::live_table::unknown_column,
+use super::{
+    columns::{Comparison, RuleLayout, cell},
+    usage::RuleUsage,
 };
-
-/// The names of a table's columns.
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-pub(super) struct RuleColumns {
-    /// The name of a rule, by which it keeps its state when the table changes. Optional.
-    rule: Text,
-    /// The field or dot path that a rule reads. Needed unless the node has `value`.
-    field: Text,
-    /// `above`, `below`, `>`, `>=`, `<`, `<=`, `==` or `!=`. Without this column, all rules are `above`.
-    when: Text,
-    /// The number to compare with.
-    limit: Text,
-    /// How long the rule must be broken. Optional.
-    #[serde(rename = "for")]
-    hold: Text,
-    /// The limit that replaces `limit` while the alarm is raised, for a hysteresis. Optional.
-    clear: Text,
-}
-
-impl Default for RuleColumns {
-    fn default() -> Self {
-        Self {
-            rule: "rule".into(),
-            field: "field".into(),
-            when: "when".into(),
-            limit: "limit".into(),
-            hold: "for".into(),
-            clear: "clear".into(),
-        }
-    }
-}
+use crate::{
+    keyed::{Key, Micros, Seconds, is_gap},
+    stream::live_table::{Trimming, find_by_key, tidy_rows},
+};
 
 /// One row of the table.
 pub(super) struct Rule {
+    /// The name of its state: its name and key, or else its content. Stored states depend on this form.
     pub(super) id: Text,
-    compare: fn(&f64, &f64) -> bool,
+    pub(super) name: Option<Text>,
+    /// The number of its row, from 1.
+    pub(super) number: usize,
+    key: Key,
+    /// The field that it reads, which is empty for the node's `value`.
+    field: Text,
+    comparison: Comparison,
     limit: f64,
     clear: f64,
     pub(super) hold: Micros,
     pub(super) row: Value,
 }
 
-impl Rule {
-    pub(super) fn is_broken_by(&self, value: f64, is_raised: bool) -> bool {
-        (self.compare)(&value, if is_raised { &self.clear } else { &self.limit })
+pub(super) fn text_of(value: &Value) -> Text {
+    match value.as_str() {
+        Some(text) => text.into(),
+        None => value.to_json().unwrap_or_default().into(),
     }
 }
 
-/// The rules of one key by the field that they read, which is empty for the node's `value`.
-#[derive(Default)]
+/// Returns what an edit of a rule leaves as it is: its `name`, or else its `id` without the limit and the duration.
+pub(super) fn family_of<'r>(id: &'r str, name: Option<&'r Text>) -> &'r str {
+    if let Some(name) = name {
+        return name;
+    }
+
+    let is_number = |word: &str| word.parse::<f64>().is_ok();
+    match id.rsplitn(3, ' ').collect::<Vec<_>>()[..] {
+        [hold, limit, family] if is_number(hold) && is_number(limit) => family,
+        // A stored state may have the name of its rule only as its id.
+        _ => id,
+    }
+}
+
+impl Rule {
+    fn read(row: &Value, number: usize, layout: &RuleLayout) -> Result<Self> {
+        let columns = &layout.columns;
+        let invalid = |column: &str, expected: &str| {
+            let actual = cell(row, column).map_or_else(|| "empty".to_owned(), display_value);
+            Error::invalid("rules.row", format!("`{column}` is {actual}, not {expected}"))
+        };
+        let read_number = |column: &str| {
+            let number = cell(row, column).and_then(as_number).and_then(|number| number.as_f64());
+            number.ok_or_else(|| invalid(column, "a number"))
+        };
+
+        let comparison = match row.get(&columns.when) {
+            Some(when) => Comparison::parse(when)
+                .ok_or_else(|| invalid(&columns.when, "one of above, below, >, >=, <, <=, ==, !="))?,
+            None => Comparison::Above,
+        };
+        let limit = read_number(&columns.limit)?;
+        let clear = if cell(row, &columns.clear).is_some() { read_number(&columns.clear)? } else { limit };
+        let hold = match cell(row, &columns.hold) {
+            Some(hold) => Seconds::parse(hold).ok_or_else(|| invalid(&columns.hold, "a duration"))?.0,
+            None => 0,
+        };
+        let field = match cell(row, &columns.field) {
+            _ if layout.has_value => Text::default(),
+            Some(field) => text_of(field),
+            None => return Err(invalid(&columns.field, "the name of a field")),
+        };
+
+        let parts: Vec<Value> =
+            layout.keys.iter().map(|key| cell(row, key).cloned().unwrap_or_default()).collect();
+        let key = if parts.iter().all(Value::is_null) { Key::Null } else { Key::for_matching(parts)? };
+        let key_text = text_of(&key.to_value());
+        let name = cell(row, &columns.rule).map(text_of);
+        let id = match &name {
+            Some(name) if key == Key::Null => name.clone(),
+            Some(name) => format!("{name} ({key_text})").into(),
+            None => {
+                let when = cell(row, &columns.when).map(text_of).unwrap_or_default().to_lowercase();
+                format!("{key_text} {field} {when} {limit} {hold}").into()
+            }
+        };
+        Ok(Self { id, name, number, key, field, comparison, limit, clear, hold, row: row.clone() })
+    }
+
+    pub(super) fn family(&self) -> &str {
+        family_of(&self.id, self.name.as_ref())
+    }
+
+    pub(super) fn is_broken_by(&self, value: f64, is_raised: bool) -> bool {
+        self.comparison.holds(value, if is_raised { self.clear } else { self.limit })
+    }
+
+    /// Returns whether a value can both raise and clear the alarm, which then flaps.
+    fn clears_beyond_limit(&self) -> bool {
+        self.clear != self.limit && self.comparison.holds(self.clear, self.limit)
+    }
+}
+
+/// The rules of one key.
 pub(super) struct RuleGroup {
+    /// Its position in [`RuleIndex::groups`].
+    pub(super) position: usize,
+    /// The key, in which an empty part is null and stands for any value.
+    pub(super) key: Key,
+    pub(super) rules: Vec<usize>,
     pub(super) by_field: HashMap<Text, Vec<usize>>,
     /// Those fields that are dot paths.
     pub(super) paths: Vec<Field>,
 }
 
-/// All rules. Those under the null key apply to every key.
-#[derive(Default)]
+/// The groups that apply to one key.
+pub(super) type Groups<'i> = SmallVec<[&'i RuleGroup; 2]>;
+
+/// All rules of one version of the table.
 pub(super) struct RuleIndex {
+    /// Counts the tables of a node, from 1.
+    pub(super) version: u64,
     pub(super) rules: Vec<Rule>,
-    pub(super) groups: HashMap<Key, RuleGroup>,
+    pub(super) groups: Vec<RuleGroup>,
+    pub(super) usage: RuleUsage,
+    by_key: HashMap<Key, usize>,
     by_id: HashMap<Text, usize>,
-}
-
-fn cell<'r>(row: &'r Map, column: &str) -> Option<&'r Value> {
-    row.get(column)
-        .filter(|value| !value.is_null() && value.as_str().is_none_or(|text| !text.trim().is_empty()))
-}
-
-fn text_of(value: &Value) -> Text {
-    value.as_str().map_or_else(|| value.to_json().unwrap_or_default().into(), |text| text.trim().into())
+    /// Which parts are filled in, for each kind of key that has empty parts.
+    partial_keys: Vec<Vec<bool>>,
 }
 
 impl RuleIndex {
-    /// Reads `rows`. `keys` names the columns of the key, and `has_value` tells that rules name no field.
-    pub(super) fn new(rows: &[Value], columns: &RuleColumns, keys: &[Text], has_value: bool) -> Result<Self> {
-        let required = [(&columns.limit, "columns.limit")]
-            .into_iter()
-            .chain((!has_value).then_some((&columns.field, "columns.field")));
-        // Rules that read their own fields may apply to every key.
-        for (column, parameter) in required.chain(keys.iter().filter(|_| has_value).map(|key| (key, "match")))
-        {
-            if !rows.is_empty() && rows.iter().all(|row| row.get(column).is_none()) {
-                return Err(unknown_column(column, parameter, rows));
+    pub(super) fn new(rows: &[Value], layout: &RuleLayout, version: u64, cx: &Context) -> Result<Self> {
+        let rows = tidy_rows(rows, &layout.names(), Trimming::AllColumns, cx);
+        layout.check(&rows, cx)?;
+
+        let mut index = Self {
+            version,
+            rules: Vec::new(),
+            groups: Vec::new(),
+            usage: RuleUsage::default(),
+            by_key: HashMap::new(),
+            by_id: HashMap::new(),
+            partial_keys: Vec::new(),
+        };
+        for (number, row) in (1..).zip(&rows) {
+            if row.as_map().is_some_and(|cells| !cells.values().all(is_gap)) {
+                let added = Rule::read(row, number, layout).and_then(|rule| index.add(rule, layout));
+                added.map_err(|error| error.at(format!("row {number}")))?;
             }
         }
-        let mut index = Self::default();
-        for (number, row) in (1..).zip(rows) {
-            let fields =
-                row.as_map().filter(|fields| fields.keys().any(|column| cell(fields, column).is_some()));
-            let added = fields.map_or(Ok(()), |fields| index.add(row, fields, columns, keys, has_value));
-            added.map_err(|error| error.at(format!("row {number}")))?;
+
+        for rule in index.rules.iter().filter(|rule| rule.clears_beyond_limit()) {
+            cx.warn("rules.row clear", 1, || {
+                let message = format!(
+                    "`{}` lies beyond the limit, so a value that raises the alarm may also clear it",
+                    layout.columns.clear
+                );
+                Error::invalid("rules.row", message)
+                    .at(format!("row {}", rule.number))
+                    .with_hint("choose a value at which the rule is not broken")
+            });
         }
+        index.usage = RuleUsage::new(&index, layout, cx);
         Ok(index)
     }
 
-    fn add(
-        &mut self,
-        row: &Value,
-        fields: &Map,
-        columns: &RuleColumns,
-        keys: &[Text],
-        has_value: bool,
-    ) -> Result<()> {
-        let invalid = |column: &str, expected: &str| {
-            let actual = cell(fields, column).map_or_else(|| "empty".to_owned(), display_value);
-            Error::invalid("rules.row", format!("`{column}` is {actual}, not {expected}"))
-        };
-        let number = |column: &str| {
-            cell(fields, column)
-                .and_then(as_number)
-                .and_then(|number| number.as_f64())
-                .ok_or_else(|| invalid(column, "a number"))
-        };
-        let when = cell(fields, &columns.when).map(|when| text_of(when).to_lowercase());
-        let compare: fn(&f64, &f64) -> bool = match when.as_deref() {
-            None if !fields.contains_key(&columns.when) => f64::gt,
-            Some("above" | "over" | ">") => f64::gt,
-            Some("below" | "under" | "<") => f64::lt,
-            Some(">=") => f64::ge,
-            Some("<=") => f64::le,
-            Some("==" | "=") => f64::eq,
-            Some("!=" | "<>") => f64::ne,
-            _ => return Err(invalid(&columns.when, "one of above, below, >, >=, <, <=, ==, !=")),
-        };
-        let limit = number(&columns.limit)?;
-        let clear = cell(fields, &columns.clear).map_or(Ok(limit), |_| number(&columns.clear))?;
-        let hold = cell(fields, &columns.hold)
-            .map_or(Some(Seconds(0)), Seconds::parse)
-            .ok_or_else(|| invalid(&columns.hold, "a duration"))?;
-        let field = match cell(fields, &columns.field) {
-            _ if has_value => Text::default(),
-            field => field.map(text_of).ok_or_else(|| invalid(&columns.field, "the name of a field"))?,
-        };
-        let parts: Option<Vec<Value>> = keys.iter().map(|column| cell(fields, column).cloned()).collect();
-        let key = Key::for_matching(parts.unwrap_or_default())?;
-        let content = || {
-            format!("{} {field} {} {limit} {}", text_of(&key.to_value()), when.unwrap_or_default(), hold.0)
-                .into()
-        };
-        let id = cell(fields, &columns.rule).map_or_else(content, text_of);
-        if self.by_id.insert(id.clone(), self.rules.len()).is_some() {
-            return Err(Error::invalid("rules.row", format!("an earlier row is the same rule: `{id}`")));
+    fn add(&mut self, rule: Rule, layout: &RuleLayout) -> Result<()> {
+        let position = self.rules.len();
+        if let Some(earlier) = self.by_id.insert(rule.id.clone(), position) {
+            let earlier = self.rules[earlier].number;
+            let hint = match layout.keys.iter().find(|key| rule.row.get(key).is_none()) {
+                Some(key) => {
+                    format!("the table has no column `{key}`; set `match` if another one holds the key")
+                }
+                None => "remove one of them, or give them different names".to_owned(),
+            };
+            let message = format!("row {earlier} is the same rule: `{}`", rule.id);
+            return Err(Error::invalid("rules.row", message).with_hint(hint));
         }
-        let group = self.groups.entry(key).or_default();
-        if field.contains(['.', '[']) && !group.by_field.contains_key(&field) {
-            group.paths.push(Field::new(&field));
+
+        let filled: Vec<bool> = layout.keys.iter().map(|key| cell(&rule.row, key).is_some()).collect();
+        if filled.contains(&true) && filled.contains(&false) && !self.partial_keys.contains(&filled) {
+            self.partial_keys.push(filled);
         }
-        group.by_field.entry(field).or_default().push(self.rules.len());
-        self.rules.push(Rule { id, compare, limit, clear, hold: hold.0, row: row.clone() });
+
+        let group = *self.by_key.entry(rule.key.clone()).or_insert(self.groups.len());
+        if group == self.groups.len() {
+            self.groups.push(RuleGroup {
+                position: group,
+                key: rule.key.clone(),
+                rules: Vec::new(),
+                by_field: HashMap::new(),
+                paths: Vec::new(),
+            });
+        }
+        let group = &mut self.groups[group];
+        if rule.field.contains(['.', '[']) && !group.by_field.contains_key(&rule.field) {
+            group.paths.push(Field::new(&rule.field));
+        }
+        group.by_field.entry(rule.field.clone()).or_default().push(position);
+        group.rules.push(position);
+        self.rules.push(rule);
         Ok(())
     }
 
     pub(super) fn get(&self, id: &str) -> Option<&Rule> {
-        self.by_id.get(id).map(|index| &self.rules[*index])
+        self.by_id.get(id).map(|position| &self.rules[*position])
+    }
+
+    /// Returns the groups whose rules apply to `key`.
+    pub(super) fn groups_of(&self, key: &Key) -> Groups<'_> {
+        let mut groups = Groups::new();
+        let mut add = |key: &Key| {
+            if let Some(position) = find_by_key(&self.by_key, key)
+                && groups.iter().all(|group| group.position != *position)
+            {
+                groups.push(&self.groups[*position]);
+            }
+        };
+
+        add(key);
+        for filled in &self.partial_keys {
+            let whole = key.to_value();
+            let parts = whole.as_list().unwrap_or_default().iter().zip(filled);
+            let parts = parts.map(|(part, is_filled)| if *is_filled { part.clone() } else { Value::Null });
+            if let Ok(partial) = Key::for_matching(parts) {
+                add(&partial);
+            }
+        }
+        add(&Key::Null);
+        groups
+    }
+
+    /// Returns the rules of `family` that apply to `key`, by rising limit.
+    pub(super) fn family(&self, family: &str, key: &Key) -> Vec<&Rule> {
+        let positions = self.groups_of(key).into_iter().flat_map(|group| &group.rules);
+        let rules = positions.map(|position| &self.rules[*position]);
+        let mut members: Vec<&Rule> =
+            rules.filter(|rule| rule.id.starts_with(family) && rule.family() == family).collect();
+        members.sort_by(|first, second| first.limit.total_cmp(&second.limit));
+        members
     }
 }

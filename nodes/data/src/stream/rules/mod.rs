@@ -1,25 +1,34 @@
 //! `Rules`: checks values against a table of limits, and reports each broken rule once.
 
+mod breaches;
+mod columns;
 mod index;
+#[cfg(test)]
+mod tests;
+mod usage;
+mod values;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use kailash_core::{
-    Kind, Result, Text, Value,
-    comparison::{as_number, not_a_number},
-    expr::Expr,
+    Kind, Map, Result, Text, Value,
+    expr::PartialExpr,
     node::{Body, BuildContext, Context, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
 };
-use kailash_nodes_kit::field::ITEM;
-use serde::{Deserialize, Serialize};
 
-use self::index::{Rule, RuleColumns, RuleGroup, RuleIndex};
-use super::live_table::{KeyColumns, LiveTable, TableConfig, TableSource, default_refresh};
-use crate::keyed::{self, Emitted, Event, Key, KeyedLogic, Micros, Seconds, keyed_config, with_fields};
+use self::{
+    breaches::{Breach, Breaches, follow_table},
+    columns::{RuleColumns, RuleLayout},
+    index::RuleIndex,
+};
+use super::live_table::{KeyColumns, LiveTable, TableConfig, TableSource, default_refresh, default_settle};
+use crate::keyed::{self, Emitted, Event, Key, KeyedLogic, Micros, OldItems, Seconds, keyed_config};
 
 const RAISED: usize = 0;
 const CLEARED: usize = 1;
+/// How often the raised alarms of a key that sends nothing are compared with the table: each minute.
+const REVIEW_INTERVAL: Micros = 60_000_000;
 
 keyed_config! {
     /// Raises an alarm when a value has broken a rule for long enough, and clears it when the value is fine again.
@@ -33,12 +42,17 @@ keyed_config! {
         /// rule in which it is empty applies to every key.
         #[serde(default, rename = "match")]
         key_columns: Option<KeyColumns>,
-        /// The names of the other columns, if they are not `rule`, `field`, `when`, `limit`, `for` and `clear`.
+        /// The names of the other columns, if they are not `rule`, `field`, `when`, `limit`, `for` and `clear`. The
+        /// letter case of a header does not matter.
         #[serde(default)]
         columns: RuleColumns,
         /// How old the table may be when an item arrives. A file is read only if it has changed.
         #[serde(default = "default_refresh")]
         refresh: Seconds,
+        /// How long a file must stay unchanged before it is read, so that one which is being saved does not count. With 0,
+        /// it is read at once, even if it is empty.
+        #[serde(default = "default_settle")]
+        settle: Seconds,
         #[serde(skip)]
         source: Option<TableSource>,
     }
@@ -59,7 +73,7 @@ impl NodeType for Rules {
                 "The row of the rule, with `key`, `value` and `since` (a time).",
             )
             .streaming(),
-            Output::new("cleared", Kind::List, "The same, when the value is fine again.").streaming(),
+            Output::new("cleared", Kind::List, "The same, when the value is fine again, or with `removed: true` when the rule has left the table.").streaming(),
         ])
         .state(keyed::state_spec(["table", "value", "match", "columns"].map(StateSetting::Converted)))
     }
@@ -84,11 +98,16 @@ impl NodeType for Rules {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let mut settings = self.keyed_settings()?;
         settings.keys[0].is_matched = true;
-        let logic = RuleLogic {
-            table: LiveTable::new(self.source.as_ref(), self.refresh, cx)?,
-            value: self.value.as_deref().map(Expr::compile).transpose()?.map(Arc::new),
-            key_columns: KeyColumns::resolve(self.key_columns.as_ref(), &settings.keys[0])?,
+        let layout = RuleLayout {
             columns: self.columns.clone(),
+            keys: KeyColumns::resolve(self.key_columns.as_ref(), &settings.keys[0])?,
+            has_match: self.key_columns.is_some(),
+            has_value: self.value.is_some(),
+        };
+        let logic = RuleLogic {
+            table: LiveTable::new(self.source.as_ref(), self.refresh, self.settle, cx)?,
+            value: self.value.as_deref().map(PartialExpr::value).transpose()?.map(Arc::new),
+            layout,
         };
         Ok(settings.body(logic, 2))
     }
@@ -97,60 +116,15 @@ impl NodeType for Rules {
 #[derive(Clone)]
 struct RuleLogic {
     table: LiveTable<RuleIndex>,
-    value: Option<Arc<Expr>>,
-    key_columns: Vec<Text>,
-    columns: RuleColumns,
-}
-
-/// A rule that the last value of a key has broken.
-#[derive(Serialize, Deserialize)]
-struct Breach {
-    value: Value,
-    since: Micros,
-    /// When the alarm is due, or `None` once it is raised.
-    due: Option<Micros>,
-}
-
-/// The broken rules of a key, by id. One that leaves the table stays here, because a table that is being saved may
-/// lack it for a moment.
-type Breaches = BTreeMap<Text, Breach>;
-
-impl Breach {
-    fn report(&self, rule: &Rule, key: &Key, out: &Emitted) -> Value {
-        let fields =
-            [("key", key.to_value()), ("value", self.value.clone()), ("since", out.time(self.since))];
-        with_fields(rule.row.clone(), fields.into_iter().skip(usize::from(*key == Key::Null)))
-    }
-}
-
-impl RuleLogic {
-    /// Adds each rule of `group` for which `item` has a value to `checks`, with that value.
-    fn find_checks(
-        &self,
-        group: &RuleGroup,
-        item: &Value,
-        checks: &mut Vec<(usize, Value, f64)>,
-    ) -> Result<()> {
-        let mut add = |field: &str, value: &Value| {
-            let Some(rules) = group.by_field.get(field).filter(|_| !value.is_null()) else { return Ok(()) };
-            let number = value.as_bool().map(|flag| Value::Int(flag.into())).or_else(|| as_number(value));
-            let float = number.as_ref().and_then(Value::as_f64).filter(|float| !float.is_nan());
-            let (number, float) = number.zip(float).ok_or_else(|| not_a_number("state.value", value))?;
-            checks.extend(rules.iter().map(|rule| (*rule, number.clone(), float)));
-            Ok(())
-        };
-        if let Some(value) = &self.value {
-            return add("", &value.eval_item(ITEM, item)?);
-        }
-        item.as_map().into_iter().flatten().try_for_each(|(field, value)| add(field, value))?;
-        let mut nested = group.paths.iter().filter(|path| item.get(path.name()).is_none());
-        nested.try_for_each(|path| add(path.name(), &path.get(item).unwrap_or_default()))
-    }
+    value: Option<Arc<PartialExpr>>,
+    layout: RuleLayout,
 }
 
 #[async_trait]
 impl KeyedLogic for RuleLogic {
     type State = Breaches;
+
+    const OLD_ITEMS: OldItems = OldItems::Ignored;
 
     fn settings(&self) -> Value {
         "rules".into()
@@ -160,72 +134,79 @@ impl KeyedLogic for RuleLogic {
         self.table.index.as_ref().is_some_and(|index| index.rules.iter().any(|rule| rule.hold > 0))
     }
 
+    fn waits_for_own_key(&self) -> bool {
+        true
+    }
+
     async fn prepare(&mut self, cx: &Context) -> Result<()> {
-        let has_value = self.value.is_some();
-        self.table
-            .refresh(cx, |rows| RuleIndex::new(rows, &self.columns, &self.key_columns, has_value))
-            .await
-            .map(drop)
+        let version = self.table.index.as_ref().map_or(0, |index| index.version) + 1;
+        let index = self.table.refresh(cx, |rows| RuleIndex::new(rows, &self.layout, version, cx)).await?;
+        index.usage.report_when_due(&index, cx);
+        Ok(())
     }
 
     fn on_item(&self, slot: &mut Option<Breaches>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         let Some(index) = &self.table.index else { return Ok(()) };
-        let mut checks = Vec::new();
-        let keys = std::iter::once(event.key).chain((*event.key != Key::Null).then_some(&Key::Null));
-        for group in keys.filter_map(|key| index.groups.get(key)) {
-            self.find_checks(group, &event.item.value, &mut checks)?;
-        }
-        checks.sort_unstable_by_key(|(rule, ..)| *rule);
+        let groups = index.groups_of(event.key);
+        index.usage.observe(index, &groups, event);
+        let checks = values::find_checks(&groups, self.value.as_deref(), &event.item.value)?;
+
         let breaches = slot.get_or_insert_default();
-        for (rule, value, float) in checks {
-            let rule = &index.rules[rule];
-            let is_raised = breaches.get(&rule.id).is_some_and(|breach| breach.due.is_none());
-            if !rule.is_broken_by(float, is_raised) {
-                if let Some(breach) = breaches.remove(&rule.id).filter(|_| is_raised) {
-                    out.push(
-                        CLEARED,
-                        event.item.with_value(Breach { value, ..breach }.report(rule, event.key, out)),
-                    );
+        for removed in follow_table(breaches, index, event.key, event.time, out) {
+            out.push(CLEARED, event.item.with_value(removed));
+        }
+
+        for check in checks {
+            let rule = &index.rules[check.rule];
+            let is_raised = breaches.get(&rule.id).is_some_and(Breach::is_raised);
+            if !rule.is_broken_by(check.float, is_raised) {
+                if let Some(mut breach) = breaches.remove(&rule.id).filter(|_| is_raised) {
+                    breach.value = check.value;
+                    out.push(CLEARED, event.item.with_value(breach.report(&rule.row, event.key, out)));
                 }
             } else if !is_raised {
-                let since = breaches.get(&rule.id).map_or(event.time, |breach| breach.since);
-                let breach = Breach { value, since, due: (rule.hold > 0).then_some(since + rule.hold) };
-                if breach.due.is_none() {
-                    out.push(RAISED, event.item.with_value(breach.report(rule, event.key, out)));
+                let breach = breaches
+                    .entry(rule.id.clone())
+                    .or_insert_with(|| Breach::new(rule, index, event.key, event.time));
+                breach.value = check.value;
+                if rule.hold == 0 {
+                    out.push(RAISED, event.item.with_value(breach.raise(rule, event.key, out)));
                 }
-                breaches.insert(rule.id.clone(), breach);
             }
         }
+
         slot.take_if(|breaches| breaches.is_empty());
         Ok(())
     }
 
     fn due(&self, breaches: &Breaches) -> Option<Micros> {
-        breaches.values().filter_map(|breach| breach.due).min()
+        let review_interval = self.table.can_change().then_some(REVIEW_INTERVAL);
+        breaches.values().filter_map(|breach| breach.next_timer(review_interval)).min()
     }
 
-    fn on_timer(&self, slot: &mut Option<Breaches>, key: &Key, _: Micros, out: &mut Emitted) {
+    fn on_timer(&self, slot: &mut Option<Breaches>, key: &Key, now: Micros, out: &mut Emitted) {
         let (Some(breaches), Some(index)) = (slot.as_mut(), &self.table.index) else { return };
-        let first = self.due(breaches);
-        breaches.retain(|id, breach| {
-            if breach.due.take_if(|due| Some(*due) == first).is_none() {
-                return true;
+        let Some(first) = self.due(breaches) else { return };
+
+        for removed in follow_table(breaches, index, key, now.max(first), out) {
+            out.push(CLEARED, removed);
+        }
+        for (id, breach) in breaches.iter_mut().filter(|(_, breach)| breach.is_due_by(first)) {
+            if let Some(rule) = index.get(id) {
+                out.push(RAISED, breach.raise(rule, key, out));
             }
-            index.get(id).map(|rule| out.push(RAISED, breach.report(rule, key, out))).is_some()
-        });
+        }
+
         slot.take_if(|breaches| breaches.is_empty());
     }
 
     fn describe(&self, breaches: &Breaches, out: &Emitted) -> Value {
-        let describe = |breach: &Breach| {
-            let alarm = if breach.due.is_some() { "pending" } else { "raised" };
-            kailash_core::value!({"alarm": alarm, "since": (out.time(breach.since)), "value": (breach.value.clone())})
-        };
-        breaches
-            .iter()
-            .map(|(rule, breach)| (rule.clone(), describe(breach)))
-            .collect::<kailash_core::Map>()
-            .into()
+        let mut described = Map::new();
+        for (id, breach) in breaches {
+            let free_name: Option<&Text> = breach.name.as_ref().filter(|name| !described.contains_key(name));
+            described.insert(free_name.unwrap_or(id), breach.describe(out));
+        }
+        described.into()
     }
 
     fn encode(&self, breaches: &Breaches) -> Result<Value> {

@@ -1,10 +1,10 @@
 //! A table that a node reads through another node type, and reads again while items arrive.
 
-use std::{
-    path::PathBuf,
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+mod columns;
+#[cfg(test)]
+mod tests;
+
+use std::{sync::Arc, time::Duration};
 
 use kailash_core::{
     Error, ErrorKind, Map, NodeConfig, Path, Result, Text, Value,
@@ -17,11 +17,17 @@ use kailash_nodes_kit::policy::FileAccess;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+pub(super) use self::columns::{KeyColumns, Trimming, find_by_key, tidy_rows, unknown_column};
 use super::split::elements_of;
-use crate::keyed::Seconds;
+use crate::{
+    keyed::Seconds,
+    table::edited::{DEFAULT_SETTLE, EditedFile, FileState},
+};
 
 /// A table may take at most this share of the time to be read again.
 const MIN_PAUSE_PER_READ: u32 = 10;
+/// The node types that read a table from their `file_path`.
+const FILE_READERS: [&str; 3] = ["CSVReader", "JSONReader", "JSONLinesReader"];
 
 /// Where the rows of a table come from.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -55,6 +61,10 @@ pub(super) fn default_refresh() -> Seconds {
     Seconds(2_000_000)
 }
 
+pub(super) fn default_settle() -> Seconds {
+    Seconds(DEFAULT_SETTLE.as_micros().try_into().unwrap_or_default())
+}
+
 /// A validated [`TableConfig`].
 #[derive(Clone, Debug)]
 pub(super) enum TableSource {
@@ -65,9 +75,9 @@ pub(super) enum TableSource {
 impl TableConfig {
     /// Validates the source as any node is, including by the node policy. Returns `None` after it has reported issues.
     pub(super) fn configure(&self, setup: &mut Setup<'_>) -> Result<Option<TableSource>> {
-        let (node, file) = match self {
+        let node = match self {
             Self::Rows(rows) => return Ok(Some(TableSource::Rows(Value::list(rows.clone())))),
-            Self::Node(node) => (node.clone(), None),
+            Self::Node(node) => node.clone(),
             Self::File(path) => {
                 let type_name = match path.to_lowercase().rsplit('.').next() {
                     Some("json") => "JSONReader",
@@ -75,12 +85,16 @@ impl TableConfig {
                     _ => "CSVReader",
                 };
                 let config = value!({"file_path": (path.as_str())}).into_map().unwrap_or_default();
-                (TableNode { type_name: type_name.to_owned(), config, output: None }, Some(path.clone()))
+                TableNode { type_name: type_name.to_owned(), config, output: None }
             }
         };
         let registered = setup.registry.get(&node.type_name).map_err(|error| error.at("table.type"))?;
         let in_table = |issue: Issue| {
-            let place = issue.place.as_ref().filter(|_| file.is_none()).map(|place| format!(".{place}"));
+            let place = issue
+                .place
+                .as_ref()
+                .filter(|_| matches!(self, Self::Node(_)))
+                .map(|place| format!(".{place}"));
             issue.at(format!("config.table{}", place.unwrap_or_default()))
         };
         let config = match registered.configure(&node.config, setup.registry, &setup.nesting.inner()) {
@@ -100,6 +114,8 @@ impl TableConfig {
         let output = Path::parse(
             node.output.as_deref().or(default.map(|output| output.name.as_str())).unwrap_or_default(),
         );
+        let file_path = node.config.get("file_path").and_then(Value::as_str);
+        let file = file_path.filter(|_| FILE_READERS.contains(&registered.spec().name)).map(str::to_owned);
         setup.effect = Effect::Idempotent;
         Ok(Some(TableSource::Node {
             config: Box::new(config),
@@ -116,8 +132,6 @@ struct TableReader {
     inputs: Inputs,
     outputs: Arc<[Output]>,
     output: Path,
-    /// The file, if the table need not be read while that is unchanged.
-    file: Option<PathBuf>,
 }
 
 impl TableReader {
@@ -141,12 +155,6 @@ impl TableReader {
             Error::missing("table.source", format!("the table's node has returned no rows at `{missing}`"))
         })
     }
-
-    /// Returns what tells that the file has changed.
-    fn stamp(&self) -> Option<(SystemTime, u64)> {
-        let file = std::fs::metadata(self.file.as_ref()?).ok()?;
-        Some((file.modified().ok()?, file.len()))
-    }
 }
 
 fn not_a_reader() -> Error {
@@ -157,10 +165,11 @@ fn not_a_reader() -> Error {
 /// The index `T` of a table's current rows.
 pub(super) struct LiveTable<T> {
     reader: Option<Arc<TableReader>>,
+    /// The file that the reader reads, if it reads one.
+    file: Option<EditedFile>,
     refresh: Duration,
     rows: Value,
     pub(super) index: Option<Arc<T>>,
-    stamp: Option<(SystemTime, u64)>,
     next_read: Option<Monotonic>,
 }
 
@@ -169,20 +178,25 @@ impl<T> Clone for LiveTable<T> {
     fn clone(&self) -> Self {
         Self {
             reader: self.reader.clone(),
+            file: self.file.as_ref().map(EditedFile::unread),
             refresh: self.refresh,
             rows: self.rows.clone(),
             index: None,
-            stamp: None,
             next_read: None,
         }
     }
 }
 
 impl<T> LiveTable<T> {
-    pub(super) fn new(source: Option<&TableSource>, refresh: Seconds, cx: &BuildContext<'_>) -> Result<Self> {
-        let refresh = Duration::from_micros(refresh.0.unsigned_abs());
+    pub(super) fn new(
+        source: Option<&TableSource>,
+        refresh: Seconds,
+        settle: Seconds,
+        cx: &BuildContext<'_>,
+    ) -> Result<Self> {
+        let refresh = refresh.duration();
         let mut table =
-            Self { reader: None, refresh, rows: Value::Null, index: None, stamp: None, next_read: None };
+            Self { reader: None, file: None, refresh, rows: Value::Null, index: None, next_read: None };
         match source.ok_or_else(|| Error::internal("a table was not configured"))? {
             TableSource::Rows(rows) => table.rows = rows.clone(),
             TableSource::Node { config, requires, output, file } => {
@@ -199,11 +213,22 @@ impl<T> LiveTable<T> {
                         .collect(),
                     outputs: Arc::clone(&ports.outputs),
                     output: output.clone(),
-                    file: file.as_deref().map(|file| FileAccess::of(cx).readable(file)).transpose()?,
                 }));
+                if let Some(file) = file {
+                    table.file = Some(EditedFile::new(FileAccess::of(cx).readable(file)?, settle.duration()));
+                }
             }
         }
         Ok(table)
+    }
+
+    /// Returns whether the rows can change while the node runs.
+    pub(super) fn can_change(&self) -> bool {
+        self.reader.is_some()
+    }
+
+    pub(super) fn is_file(&self) -> bool {
+        self.file.is_some()
     }
 
     /// Reads the table if it is due, and gives rows that have changed to `index`. A table that cannot be read again
@@ -216,52 +241,88 @@ impl<T> LiveTable<T> {
         cx: &Context,
         index: impl FnOnce(&[Value]) -> Result<T> + Send,
     ) -> Result<Arc<T>> {
-        let started = cx.clock().monotonic();
-        let is_due = self.reader.is_some() && self.next_read.is_some_and(|next| next <= started);
+        let now = cx.clock().monotonic();
+        let is_due = self.can_change() && self.next_read.is_some_and(|next| next <= now);
         if let Some(current) = self.index.as_ref().filter(|_| !is_due) {
             return Ok(Arc::clone(current));
         }
-        let read = self.read(cx, index).await;
-        let took = cx.clock().monotonic().saturating_since(started);
-        self.next_read = Some(started.after(self.refresh.max(took * MIN_PAUSE_PER_READ)));
-        let described = |error: &Error| {
-            let place = error.place().map(|place| format!("{place}: ")).unwrap_or_default();
-            format!("cannot read the table: {place}{}", error.message())
+
+        self.next_read = Some(now.after(self.refresh));
+        let error = match self.update(cx, index).await {
+            Ok(current) => return Ok(current),
+            Err(error) => error,
         };
-        match (read, &self.index) {
-            (Ok(current), _) => Ok(current),
-            (Err(error), Some(previous)) => {
-                cx.warn("table.stale", 1, || {
-                    Error::invalid("table.stale", described(&error))
-                        .with_hint("the previous rows still apply")
-                });
-                Ok(Arc::clone(previous))
-            }
-            (Err(error), None) if cx.flow_start().is_some() && error.kind() != ErrorKind::Cancelled => {
-                let waiting = Error::new(ErrorKind::Unavailable, "table.source", described(&error));
-                Err(error.hint().into_iter().fold(waiting, Error::with_hint))
-            }
-            (Err(error), None) => Err(error),
+
+        let place = error.place().map(|place| format!("{place}: ")).unwrap_or_default();
+        let message = format!("cannot read the table: {place}{}", error.message());
+        if let Some(previous) = &self.index {
+            let way_out = error.hint().map(|hint| format!("; {hint}")).unwrap_or_default();
+            cx.warn("table.stale", 1, || {
+                Error::invalid("table.stale", message)
+                    .with_hint(format!("the previous rows still apply{way_out}"))
+            });
+            return Ok(Arc::clone(previous));
         }
+        if cx.flow_start().is_some() && error.kind() != ErrorKind::Cancelled {
+            let waiting = Error::new(ErrorKind::Unavailable, "table.source", message);
+            return Err(error.hint().into_iter().fold(waiting, Error::with_hint));
+        }
+        Err(error)
     }
 
-    async fn read(
+    /// Returns the index of the latest rows that have settled.
+    async fn update(
         &mut self,
         cx: &Context,
         index: impl FnOnce(&[Value]) -> Result<T> + Send,
     ) -> Result<Arc<T>> {
-        let stamp = self.reader.as_ref().and_then(|reader| reader.stamp());
-        let rows = match &self.reader {
-            Some(reader) if stamp.is_none() || stamp != self.stamp => reader.read(cx).await?,
-            _ => self.rows.clone(),
+        let (rows, started) = loop {
+            match (self.check_file()?, &self.index) {
+                (FileState::Unchanged, Some(current)) => return Ok(Arc::clone(current)),
+                (FileState::Unsettled { wait, has_known_age: true }, Some(current)) => {
+                    self.next_read = Some(cx.clock().monotonic().after(wait.min(self.refresh)));
+                    return Ok(Arc::clone(current));
+                }
+                // Items wait if there are no other rows, or if those may have been replaced long ago.
+                (FileState::Unsettled { wait, .. }, _) => tokio::time::sleep(wait).await,
+                (FileState::Settled | FileState::Unchanged, _) => {
+                    let started = cx.clock().monotonic();
+                    let rows = match &self.reader {
+                        Some(reader) => reader.read(cx).await,
+                        None => Ok(self.rows.clone()),
+                    };
+                    if !self.file.as_ref().is_some_and(EditedFile::has_changed) {
+                        break (rows, started);
+                    }
+                }
+            }
         };
+
+        let current = rows.and_then(|rows| self.replace_rows(rows, index));
+        let took = cx.clock().monotonic().saturating_since(started);
+        self.next_read = Some(started.after(self.refresh.max(took * MIN_PAUSE_PER_READ)));
+        current
+    }
+
+    fn check_file(&mut self) -> Result<FileState> {
+        let Some(file) = &mut self.file else { return Ok(FileState::Settled) };
+        file.check().map_err(|error| match error.kind() {
+            ErrorKind::Unavailable => error.with_hint("if a program replaces it as a whole, set `settle: 0`"),
+            _ => error,
+        })
+    }
+
+    fn replace_rows(&mut self, rows: Value, index: impl FnOnce(&[Value]) -> Result<T>) -> Result<Arc<T>> {
         let current = match &self.index {
             Some(current) if rows == self.rows => Arc::clone(current),
             _ => Arc::new(index(&rows_of(rows.clone())?)?),
         };
+
         self.index = Some(Arc::clone(&current));
         self.rows = rows;
-        self.stamp = stamp;
+        if let Some(file) = &mut self.file {
+            file.accept();
+        }
         Ok(current)
     }
 }
@@ -273,39 +334,4 @@ fn rows_of(table: Value) -> Result<Vec<Value>> {
         .iter()
         .map(|(key, row)| crate::keyed::with_fields(row.clone(), [("key", key.clone().into())]))
         .collect())
-}
-
-/// Returns the error for a `column` that no row has.
-pub(super) fn unknown_column(column: &str, parameter: &str, rows: &[Value]) -> Error {
-    let columns: Vec<&str> =
-        rows.iter().take(1).filter_map(Value::as_map).flat_map(Map::keys).map(Text::as_str).collect();
-    Error::missing("table.column", format!("the table has no column `{column}`"))
-        .with_hint(format!("set `{parameter}` to one of: {}", columns.join(", ")))
-}
-
-/// The columns of a table that hold the parts of a key.
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "expected a column or a list of columns")]
-pub(super) enum KeyColumns {
-    One(Text),
-    Several(Vec<Text>),
-}
-
-impl KeyColumns {
-    /// Returns the columns for the parts of `key`, which by default have their names.
-    pub(super) fn resolve(columns: Option<&Self>, key: &crate::keyed::KeyReader) -> Result<Vec<Text>> {
-        let columns = match columns {
-            Some(Self::One(column)) => vec![column.clone()],
-            Some(Self::Several(columns)) => columns.clone(),
-            None => key.names().cloned().collect(),
-        };
-        if columns.len() != key.names().len() {
-            return Err(Error::invalid(
-                "table.column",
-                "`match` must name one column for each part of `key`",
-            )
-            .at("match"));
-        }
-        Ok(columns)
-    }
 }
