@@ -78,7 +78,19 @@ pub(crate) fn has_side_effect(workflow: &Workflow, index: usize) -> bool {
         && (config.get("url").is_some() || config.get("device").is_some());
     leaves_sandbox
         || opens_camera
-        || node.config.effect != Effect::Pure && !FILE_READERS.contains(&node.registered.spec().name)
+        || node.config.effect != Effect::Pure && !only_reads_files(node.registered.spec().name, config)
+}
+
+/// Returns whether a node of the type `type_name` reaches nothing but local files, which it reads.
+fn only_reads_files(type_name: &str, config: &Map) -> bool {
+    match type_name {
+        "Forecast" => true,
+        "Lookup" | "Rules" => match config.get("table").and_then(|table| table.get("type")?.as_str()) {
+            Some(reader) => FILE_READERS.contains(&reader.trim_end_matches("Node")),
+            None => true,
+        },
+        _ => FILE_READERS.contains(&type_name),
+    }
 }
 
 fn run_once(test: &WorkflowTest) -> Result<TrialReport, Issues> {

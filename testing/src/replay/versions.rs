@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, fs, sync::Arc, time::UNIX_EPOCH};
 
 use kailash_core::{
-    Error, Path, Result, Text, Value, Workflow,
+    Error, Map, Path, Result, Text, Value, Workflow,
     exec::Timestamp,
-    workflow::{ConnectionField, Edge, NodeDraft},
+    workflow::{ConnectionField, Edge},
 };
 use kailash_runtime::recording::{Header, RecordedLink, StreamKind, config_digest};
 
@@ -143,26 +143,83 @@ impl Versions {
         found
     }
 
-    /// Whether `node` is a `Program` whose program or script was written after the recording began.
-    fn has_newer_program(&self, node: &NodeDraft) -> bool {
-        let command =
-            node.config.get("command").and_then(Value::as_list).filter(|_| node.type_name == "Program");
+    /// Returns whether a file among the settings of `node` was written after the recording began.
+    fn has_newer_file(&self, node: usize) -> bool {
         let started = UNIX_EPOCH + self.header().started.saturating_since(Timestamp::from_unix_micros(0));
-        let files = command.into_iter().flat_map(|words| words.iter().take(2)).filter_map(Value::as_str);
-        files.filter_map(|file| fs::metadata(file).ok()?.modified().ok()).any(|written| written > started)
+        let type_name = self.workflow.nodes()[node].registered.spec().name;
+        let files = setting_files(type_name, self.workflow.config_of(node));
+
+        // Reading a SQLite database creates an empty log beside it.
+        let mut files = files.iter().filter_map(|file| fs::metadata(file).ok()).filter(|file| file.len() > 0);
+        files.any(|file| file.modified().is_ok_and(|written| written > started))
     }
 
     /// Returns a doubt for each node that is new or changed, and does not run.
     pub(super) fn untried_changes(&self) -> impl Iterator<Item = String> {
-        let drafts = self.workflow.document().nodes.iter().zip(&self.runs);
-        drafts.filter(|(_, runs)| !**runs).filter_map(|(draft, _)| {
+        let drafts = self.workflow.document().nodes.iter().enumerate();
+        drafts.filter(|(node, _)| !self.runs[*node]).filter_map(|(node, draft)| {
             let digest = config_digest(&draft.type_name, &draft.config, draft.into.as_ref());
             let change = match self.header().nodes.iter().find(|recorded| recorded.id == draft.id) {
-                Some(recorded) if recorded.digest == digest && !self.has_newer_program(draft) => return None,
+                Some(recorded) if recorded.digest == digest && !self.has_newer_file(node) => return None,
                 Some(_) => "has changed",
                 None => "is new",
             };
             Some(format!("`{}` {change}, but did not run", draft.id))
         })
+    }
+}
+
+/// Returns the local files that decide what a node does. The digest of its config covers only their names.
+fn setting_files(type_name: &str, config: &Map) -> Vec<String> {
+    let paths: &[&str] = match type_name {
+        // The program, and the script of an interpreter.
+        "Program" => &["command.0", "command.1"],
+        "Lookup" | "Rules" => &["table", "table.config.file_path", "table.config.connection_string"],
+        "Forecast" => &["holidays"],
+        "ModbusRead" | "ModbusWrite" => &["registers_file"],
+        "ONNXModel" | "FaceDetector" => &["model_path", "labels_path"],
+        "Python" => &["models"],
+        "WebAssembly" => &["module"],
+        _ => &["workflow_file"],
+    };
+
+    let config = Value::from(config.clone());
+    let mut files = Vec::new();
+    for setting in paths.iter().filter_map(|path| Path::parse(path).resolve(&config).ok()) {
+        let entries = setting.as_list().unwrap_or(std::slice::from_ref(&setting));
+        for text in entries.iter().filter_map(Value::as_str) {
+            match sqlite_file(text) {
+                Some(file) => files.extend([file.to_owned(), format!("{file}-wal")]),
+                None => files.push(text.to_owned()),
+            }
+        }
+    }
+    files
+}
+
+fn sqlite_file(connection_string: &str) -> Option<&str> {
+    let path = connection_string.strip_prefix("sqlite:")?;
+    Some(path.strip_prefix("///").or_else(|| path.strip_prefix("//")).unwrap_or(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::value;
+
+    use super::*;
+
+    #[test]
+    fn files_that_hold_settings_are_found_and_files_of_data_are_not() {
+        let database =
+            value!({"table": {"type": "SQLDatabase", "config": {"connection_string": "sqlite:///a.db"}}});
+        for (type_name, config, expected) in [
+            ("Rules", value!({"table": "rules.csv"}), &["rules.csv"][..]),
+            ("Lookup", database, &["a.db", "a.db-wal"]),
+            ("ModbusRead", value!({"registers_file": "meter.csv"}), &["meter.csv"]),
+            ("Program", value!({"command": ["sh", "node.sh", "out.txt"]}), &["sh", "node.sh"]),
+            ("CSVReader", value!({"file_path": "items.csv"}), &[]),
+        ] {
+            assert_eq!(setting_files(type_name, config.as_map().unwrap()), expected, "{type_name}");
+        }
     }
 }

@@ -88,6 +88,36 @@ fn replay_sees_an_inserted_node_and_doubts_a_change_that_did_not_run() {
 }
 
 #[test]
+fn rules_and_lookups_run_with_the_tables_of_the_new_version() {
+    let document = r#"
+format: "2.0"
+name: rooms
+nodes:
+  read: { type: JSONLinesReader, config: { file_path: rooms.jsonl } }
+  watch: { type: Rules, from: read, config: { table: rules.csv, settle: 0 } }
+  staff:
+    type: Lookup
+    from: watch.raised
+    config: { table: { type: CSVReader, config: { file_path: staff.csv } }, key: rule, settle: 0 }
+  log: { type: JSONLinesLog, from: staff.found, config: { folder: log } }
+"#;
+    let folder = Folder::with("flow.yaml", document);
+    folder.write("rooms.jsonl", "{\"celsius\": 85}\n");
+    folder.write("rules.csv", "rule,field,limit\nhot,celsius,80\n");
+    folder.write("staff.csv", "rule,call\nhot,Ada\n");
+    run(&folder, 0, "flow record --flow flow.yaml --to rec");
+    let logged = |code| counts(&replay(&folder, code, "flow.yaml --ignore since"), "staff -> log");
+
+    assert_eq!(logged(0), [1, 0, 0, 0]);
+
+    folder.write("staff.csv", "rule,call\nhot,Grace\n");
+    assert_eq!(logged(1), [0, 1, 0, 0]);
+
+    folder.write("rules.csv", "rule,field,limit\nhot,celsius,90\n");
+    assert_eq!(logged(1), [0, 0, 1, 0]);
+}
+
+#[test]
 fn changed_code_of_a_node_that_does_not_run_is_a_doubt() {
     let document = r#"
 format: "2.0"
