@@ -64,8 +64,9 @@ pub(super) struct StoredCensus<'s> {
 }
 
 impl<'s> StoredCensus<'s> {
+    /// Creates a census by which no partition rule changes. A drain thus leaves waiting items to the new rule.
     pub(super) fn new(store: &'s LedgerStore) -> Self {
-        Self { store, opened: RefCell::default(), keeps_partition_rules: false }
+        Self { store, opened: RefCell::default(), keeps_partition_rules: true }
     }
 
     /// Creates the census for a start by `runtime`. Another partition rule needs new links, but a drain must read the
