@@ -247,7 +247,7 @@ impl KeyPart {
     }
 
     fn read(&self, item: &Value) -> Result<Value> {
-        // Whoever has a column `item` means that column, because a whole row makes a key of its own for each row.
+        // The author means the column `item`, because the whole row would give each row a key of its own.
         if self.uses_bare_item
             && let Value::Map(fields) = item
             && fields.contains_key(ITEM)

@@ -2,6 +2,7 @@
 
 use kailash_core::{
     Error, ErrorKind, Kind, Path, Result, Retry, Text, Value,
+    comparison::matching_form,
     import::SdkNode,
     node::{Body, BuildContext, Context, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
     validate::Issue,
@@ -145,7 +146,6 @@ impl BatchProcessor {
 
     fn by_key(&self, items: Vec<Value>, cx: &Context) -> Result<Vec<Vec<Value>>> {
         let field = self.key_field.as_deref().unwrap_or_default();
-        // Keys are compared as JSON, in which 1 and "1" differ.
         let mut groups: std::collections::HashMap<Text, usize> = std::collections::HashMap::new();
         let mut grouped: Vec<Vec<Value>> = Vec::new();
         for (index, item) in items.into_iter().enumerate() {
@@ -159,6 +159,7 @@ impl BatchProcessor {
             let key = key.ok_or_else(|| {
                 Error::missing("batch.key", format!("an item has no `{field}`")).at(format!("items[{index}]"))
             })?;
+            let key = matching_form(&key).unwrap_or(key);
             let key = Text::from(key.to_json().map_err(|error| error.at(format!("items[{index}]")))?);
             let group = *groups.entry(key).or_insert_with(|| {
                 grouped.push(Vec::new());
@@ -206,7 +207,7 @@ mod tests {
         let a = |n| item(value!("a"), n);
         let b = |n| item(value!(1), n);
         let items = value!([(a(1)), (b(2)), (a(3)), (a(4)), (item(value!("1"), 5))]);
-        let expected = value!([[(a(1)), (a(3))], [(a(4))], [(b(2))], [(item(value!("1"), 5))]]);
+        let expected = value!([[(a(1)), (a(3))], [(a(4))], [(b(2)), (item(value!("1"), 5))]]);
         assert_eq!(batches(config.clone(), items).await, expected);
         let error = run(config, value!([(a(1)), {"at": 1}])).await.unwrap_err();
         assert_eq!((error.code(), error.place()), ("batch.key", Some("items[1]")));

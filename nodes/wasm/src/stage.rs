@@ -8,7 +8,10 @@ use kailash_core::{
     node::{Context, Emit, Item, Outputs, Stage, StageState},
 };
 use kailash_functions::sandbox::WasmFunction;
-use kailash_nodes_kit::field::{Field, UnseenFields, at_item};
+use kailash_nodes_kit::{
+    field::{Field, UnseenFields, at_item},
+    key::KeyEntries,
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -53,8 +56,8 @@ pub(super) struct KeyedStage {
     settings: KeyedStateSettings,
     key: Option<Field>,
     unseen: UnseenFields,
-    /// The bytes of each key, under the key's JSON.
-    states: StageState,
+    /// The bytes of each key.
+    states: KeyEntries,
     /// The sum of [`entry_bytes`] over `states`.
     bytes: u64,
 }
@@ -72,7 +75,7 @@ impl KeyedStage {
             settings: settings.clone(),
             unseen: UnseenFields::new(key.iter().cloned()),
             key,
-            states: StageState::default(),
+            states: KeyEntries::default(),
             bytes: 0,
         }
     }
@@ -101,9 +104,8 @@ impl KeyedStage {
     /// Calls the module with the state of the item's key. A failure leaves the state unchanged.
     async fn call(&mut self, function: &WasmFunction, item: &Value, cx: &Context) -> Result<Value> {
         let key = self.key.as_ref().and_then(|key| key.get(item)).unwrap_or_default();
-        // 1 and 1.0 are equal values.
-        let key = key.as_i64().map_or(key, Value::Int).to_json()?;
-        let before = self.states.get(&key);
+        let key = self.states.name_of(&key)?;
+        let before = self.states.state.get(&key);
         let mut after = before.cloned();
         let result = self.loader.call(function, item, Some(&mut after), cx).await?;
         if after.as_ref() == before {
@@ -111,7 +113,7 @@ impl KeyedStage {
         }
         let bytes = self.bytes - entry_bytes(&key, before) + entry_bytes(&key, after.as_ref());
         let KeyedStateSettings { max_keys, max_mb, .. } = self.settings;
-        if before.is_none() && self.states.len() >= max_keys {
+        if before.is_none() && self.states.state.len() >= max_keys {
             return Err(state_limit(format!("more than {max_keys} keys have a state"), "max_keys"));
         }
         if bytes > self.bytes && bytes > u64::from(max_mb) << 20 {
@@ -135,7 +137,8 @@ fn state_limit(message: String, setting: &str) -> Error {
 #[async_trait]
 impl Stage for KeyedStage {
     async fn resume(&mut self, cx: &Context) -> Result<()> {
-        self.bytes = self.states.iter().map(|(key, state)| entry_bytes(key, Some(state))).sum();
+        self.states.take_over_or_warn(cx);
+        self.bytes = self.states.state.iter().map(|(key, state)| entry_bytes(key, Some(state))).sum();
         // Without its module the flow must fail here, while its items are still in the durable link.
         self.function(cx).await.map(drop)
     }
@@ -156,7 +159,7 @@ impl Stage for KeyedStage {
     }
 
     fn state(&mut self) -> Option<&mut StageState> {
-        Some(&mut self.states)
+        Some(&mut self.states.state)
     }
 
     async fn finish(&mut self, cx: &Context, _: &mut dyn Emit) -> Result<Outputs> {

@@ -122,6 +122,6 @@ impl Source for ProcessSource {
     }
 
     fn state(&mut self) -> Option<&mut StageState> {
-        Some(&mut self.states.0)
+        Some(&mut self.states.0.state)
     }
 }

@@ -3,7 +3,7 @@
 //! A crash does not tell which item has caused it. The items of that request are therefore sent again one by one, and
 //! only an item that also fails alone is given up.
 
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{
@@ -39,8 +39,9 @@ impl ProcessStage {
     async fn with_keys(&mut self, items: Vec<Item>, out: &mut dyn Emit) -> Result<(Vec<Item>, Vec<Text>)> {
         let node = &self.keeper.node;
         let mut keyed = (Vec::with_capacity(items.len()), Vec::with_capacity(items.len()));
+        let mut in_batch = HashMap::new();
         for item in items {
-            match self.states.key_of(&item.value, &node.key, node.max_keys) {
+            match self.states.key_of(&item.value, &node.key, node.max_keys, &mut in_batch) {
                 Ok(key) => keyed.extend([(item, key)]),
                 Err(error) => out.leave_out(item, error).await?,
             }
@@ -141,15 +142,17 @@ impl Stage for ProcessStage {
     }
 
     fn keeps_state(&self) -> bool {
-        !self.states.0.is_empty()
+        !self.states.0.state.is_empty()
     }
 
     fn state(&mut self) -> Option<&mut StageState> {
-        Some(&mut self.states.0)
+        Some(&mut self.states.0.state)
     }
 
-    async fn resume(&mut self, _: &Context) -> Result<()> {
-        self.states.check_format()
+    async fn resume(&mut self, cx: &Context) -> Result<()> {
+        self.states.check_format()?;
+        self.states.0.take_over_or_warn(cx);
+        Ok(())
     }
 
     fn next_wake(&mut self, _: &Context) -> Option<Duration> {

@@ -1,9 +1,9 @@
 //! The states of a node's keys, as entries of the `StageState`.
 
-use kailash_core::{
-    Error, ErrorKind, FormatVersion, Result, Retry, Text, Value, from_value, node::StageState,
-};
-use kailash_nodes_kit::key::KeyReader;
+use std::collections::HashMap;
+
+use kailash_core::{Error, ErrorKind, FormatVersion, Result, Retry, Text, Value, from_value};
+use kailash_nodes_kit::key::{Key, KeyEntries, KeyReader};
 
 /// The format of the entries: one for each key, under its JSON. It also covers the pickles in `harness/state.py`.
 const FORMAT: FormatVersion = FormatVersion::new(1, 0);
@@ -12,29 +12,42 @@ const FORMAT_ENTRY: &str = "format";
 
 /// The state of each key.
 #[derive(Default)]
-pub(crate) struct KeyStates(pub(super) StageState);
+pub(crate) struct KeyStates(pub(super) KeyEntries);
 
 impl KeyStates {
     /// The key of all items of a node that has no `key`.
     pub(super) const ONLY_KEY: &str = "null";
 
     pub(crate) fn get(&self, key: &str) -> Option<&Value> {
-        self.0.get(key)
+        self.0.state.get(key)
     }
 
     /// Refuses states that a later release has stored.
     pub(super) fn check_format(&self) -> Result<()> {
-        self.0.get(FORMAT_ENTRY).map_or(Ok(()), |stored| FORMAT.check(from_value(stored)?))
+        self.get(FORMAT_ENTRY).map_or(Ok(()), |stored| FORMAT.check(from_value(stored)?))
     }
 
-    /// Returns the key of `item`, unless it would exceed `max_keys`.
-    pub(super) fn key_of(&self, item: &Value, reader: &KeyReader, max_keys: usize) -> Result<Text> {
+    /// Returns the key of `item`, unless it would exceed `max_keys`. `in_batch` collects the keys of a batch, so that the
+    /// spellings of a key that has no state yet get one name too.
+    pub(super) fn key_of(
+        &self,
+        item: &Value,
+        reader: &KeyReader,
+        max_keys: usize,
+        in_batch: &mut HashMap<Key, Text>,
+    ) -> Result<Text> {
         if reader.is_empty() {
             return Ok(Self::ONLY_KEY.into());
         }
-        let key = reader.read(item)?.to_value().to_json()?;
-        if self.0.len() <= max_keys || self.get(&key).is_some() {
-            return Ok(key.into());
+        let key = reader.read(item)?;
+        if let Some(name) = in_batch.get(&key) {
+            return Ok(name.clone());
+        }
+
+        let name = self.0.name_of(&key.to_value())?;
+        if self.0.state.len() <= max_keys || self.get(&name).is_some() {
+            in_batch.insert(key, name.clone());
+            return Ok(name);
         }
         Err(Error::new(ErrorKind::Limit, "state.keys", format!("the node has {max_keys} keys already"))
             .with_retry(Retry::Never)
@@ -47,11 +60,35 @@ impl KeyStates {
             if state.is_null() {
                 self.0.remove(&key);
             } else if self.get(&key) != Some(&state) {
-                if self.0.get(FORMAT_ENTRY).is_none() {
-                    self.0.set(FORMAT_ENTRY, FORMAT.to_string());
+                if self.get(FORMAT_ENTRY).is_none() {
+                    self.0.set(FORMAT_ENTRY.into(), FORMAT.to_string());
                 }
                 self.0.set(key, state);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::value;
+    use kailash_nodes_kit::key::KeyConfig;
+
+    use super::*;
+
+    fn names(states: &KeyStates, keys: &Value) -> Vec<Text> {
+        let reader = KeyReader::new(Some(&KeyConfig::One("item".to_owned()))).unwrap();
+        let mut in_batch = HashMap::new();
+        let keys = keys.as_list().unwrap().iter();
+        keys.map(|key| states.key_of(key, &reader, 10, &mut in_batch).unwrap()).collect()
+    }
+
+    #[test]
+    fn spellings_of_a_key_share_a_state_within_a_batch_and_after_it() {
+        let mut states = KeyStates::default();
+        assert_eq!(names(&states, &value!([1, "1", "2", 2.0, "01"])), ["1", "1", "\"2\"", "\"2\"", "\"01\""]);
+
+        states.update(vec![("1".into(), value!(5)), ("\"2\"".into(), value!(5))]);
+        assert_eq!(names(&states, &value!(["1", 2])), ["1", "\"2\""]);
     }
 }

@@ -68,7 +68,7 @@ async fn artifact_is_loaded_once_for_all_plans_and_concurrent_runs() {
 #[tokio::test]
 async fn state_is_separate_for_each_key_and_run_and_has_a_limit() {
     let node = node(value!({"wat": COUNT, "state": {"key": "k", "max_keys": 2}})).unwrap();
-    let items = value!([{"k": 1}, {"k": "1"}, {"k": 1.0}]);
+    let items = value!([{"k": 1.0}, {"k": "01"}, {"k": "1"}]);
     let counts = |results: &[Value]| -> Vec<_> {
         results.iter().map(|result| result.get("count").and_then(Value::as_u64).unwrap()).collect()
     };
