@@ -101,6 +101,7 @@ pub(super) enum CallFailure {
     Refused(ExceptionCode),
 }
 
+#[derive(Clone)]
 pub(super) struct ModbusLine {
     pub(super) settings: LineSettings,
     state: Arc<SharedLine>,

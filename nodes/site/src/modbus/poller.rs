@@ -190,7 +190,7 @@ impl Poller {
 }
 
 /// Returns a word for each address from the first of `registers` to the end of the last. A bit becomes 0 or 1.
-async fn read(line: &ModbusLine, registers: &[Register]) -> Result<Vec<u16>, CallFailure> {
+pub(super) async fn read(line: &ModbusLine, registers: &[Register]) -> Result<Vec<u16>, CallFailure> {
     let Register { unit_id, table, address, .. } = registers[0];
     let end = registers.iter().map(Register::end).max().unwrap_or_default();
     let count = (end - u32::from(address)) as u16;

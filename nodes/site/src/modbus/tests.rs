@@ -2,8 +2,11 @@
 
 use std::sync::{Arc, Mutex};
 
-use kailash_core::{Map, Result, Retry, Services, Value, locks::MutexExt, value};
-use kailash_nodes_kit::policy::{NodePolicy, PolicySettings};
+use kailash_core::{Map, Result, Retry, Services, Value, locks::MutexExt, testing::NodeTest, value};
+use kailash_nodes_kit::{
+    policy::{NodePolicy, PolicySettings},
+    testing::flow_context,
+};
 use kailash_test_support::free_address;
 use proptest::prelude::*;
 use tokio::{
@@ -174,6 +177,42 @@ async fn no_value_is_written_if_one_is_invalid() {
         assert_eq!(error.code(), "modbus.value");
     }
     assert!(machine.requests.locked().is_empty());
+}
+
+/// Checks the peer of `writer` as a flow does, and returns the code of the failure.
+async fn check_failure(writer: &NodeTest) -> Option<String> {
+    let check = writer.body().peer_check.as_ref().unwrap();
+    Some(check.run(flow_context()).await.err()?.code().to_owned())
+}
+
+#[tokio::test]
+async fn check_of_a_writer_only_reads_and_takes_any_answer_of_the_machine() {
+    let exception = |code| Reaction::Answer(vec![0x83, code]);
+    for (reaction, failure) in [
+        (Reaction::Answer(vec![3, 2, 0, 7]), None),
+        (exception(1), None),
+        (exception(2), None),
+        (exception(6), None),
+        (exception(11), Some("modbus.silent")),
+        (Reaction::Ignore, Some("modbus.silent")),
+    ] {
+        let machine = ScriptedMachine::start(vec![vec![reaction.clone()]]).await;
+        let writer = node("ModbusWrite", machine.config.clone());
+
+        assert_eq!(check_failure(&writer).await.as_deref(), failure, "{reaction:?}");
+        assert_eq!(*machine.requests.locked(), [[3, 0, 0, 0, 1]]);
+    }
+}
+
+#[tokio::test]
+async fn check_of_a_writer_can_do_without_a_request() {
+    for setting in [value!({"check_by_reading": false}), value!({"connect_pause": "5s"})] {
+        // This machine answers nothing, so a read would fail.
+        let machine = ScriptedMachine::start(Vec::new()).await;
+        let writer = node("ModbusWrite", merged(&machine.config, &setting));
+
+        assert_eq!(check_failure(&writer).await, None, "{setting:?}");
+    }
 }
 
 #[test]
@@ -349,6 +388,20 @@ mod needs_pymodbus {
         let cable = SerialCable::plug_in(folder.path());
         let _server = python_server("modbus", &["rtu", &cable.far]);
         exercise(value!({"address": (cable.near.as_str()), "serial": "19200 8N1"})).await;
+    }
+
+    #[tokio::test]
+    async fn check_of_a_writer_notices_a_frozen_unit_on_a_serial_line() {
+        let folder = tempfile::tempdir().unwrap();
+        let cable = SerialCable::plug_in(folder.path());
+        let server = python_server("modbus", &["rtu", &cable.far]);
+        let config = value!({"address": (cable.near.as_str()), "registers": [{"name": "a", "address": 0}]});
+        let writer = node("ModbusWrite", config);
+        assert_eq!(check_failure(&writer).await, None);
+
+        server.signal("-STOP");
+
+        assert_eq!(check_failure(&writer).await.as_deref(), Some("modbus.silent"));
     }
 
     #[tokio::test]

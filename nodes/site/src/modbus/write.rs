@@ -1,6 +1,6 @@
 //! `ModbusWrite`: writes values to the coils and holding registers of a machine.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use kailash_core::{
     Error, Kind, Map, Result, Value, nearest,
@@ -10,14 +10,21 @@ use kailash_nodes_kit::{
     policy::{FileAccess, MachineAddress},
     seconds::{SECOND, Seconds},
 };
+use tokio::time::sleep;
 use tokio_modbus::{ExceptionCode, Request, Response};
 
 use super::{
     config::{ModbusMachine, modbus_config},
-    line::{CallFailure, ModbusLines},
+    line::{CallFailure, ModbusLine, ModbusLines},
+    poller,
     register::{Register, RegisterTable},
 };
 use crate::machine_write::{WritePolicy, default_max_age, named_values};
+
+/// After a longer pause, a read might not end within the time that a flow gives a check.
+const MAX_CHECK_PAUSE: Duration = Duration::from_secs(2);
+/// How long a serial port stays open after a check: until the next one, but not for long after its flow has stopped.
+const PORT_HOLD_TIME: Duration = Duration::from_secs(6);
 
 modbus_config! {
     /// Writes values to a machine over Modbus TCP or RTU, one request for each, in their order.
@@ -31,6 +38,9 @@ modbus_config! {
         /// The age beyond which an item of a flow fails instead of being written [default: 60s].
         #[serde(default = "default_max_age")]
         max_age: Seconds,
+        /// Whether a flow reads the first register every few seconds, to notice a machine that has frozen. Otherwise it
+        /// only checks that it can connect [default: true, unless `pause` or `connect_pause` is over 2s].
+        check_by_reading: Option<bool>,
     }
 }
 
@@ -69,11 +79,13 @@ impl NodeType for ModbusWrite {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let machine = self.machine(&FileAccess::of(cx))?;
         machine.line.peer.policy.check_machine_write(&machine.line.peer.address)?;
+        let longest_pause = machine.line.pause.max(machine.line.connect_pause);
         let writer = Arc::new(MachineWriter {
             machine,
             lines: cx.services.require::<ModbusLines>("ModbusLines")?.clone(),
             is_always_multiple: self.always_multiple,
             policy: self.write_policy(),
+            checks_by_reading: self.check_by_reading.unwrap_or(longest_pause <= MAX_CHECK_PAUSE),
         });
         let checked = Arc::clone(&writer);
         let body = self.write_policy().body(move |mut inputs: Inputs, cx: Context| {
@@ -92,6 +104,7 @@ struct MachineWriter {
     lines: ModbusLines,
     is_always_multiple: bool,
     policy: WritePolicy,
+    checks_by_reading: bool,
 }
 
 /// A request, and the response that confirms it.
@@ -102,13 +115,33 @@ struct RegisterWrite<'r> {
 }
 
 impl MachineWriter {
-    /// Checks that the machine accepts a connection, or that its serial port exists.
+    /// Checks that the machine answers a read of the first register, or only that the line can be opened.
     ///
-    /// It sends no request, because reading a register may have an effect. The connection is closed again, because a
-    /// machine may accept only one.
+    /// A connection over TCP is closed again, because a machine may accept only one.
     async fn check(&self, cx: &Context) -> Result<()> {
-        let (line, _) = self.machine.open(&self.lines, cx).await?;
-        line.check().await
+        use ExceptionCode::{GatewayPathUnavailable, GatewayTargetDevice};
+
+        let (line, registers) = self.machine.open(&self.lines, cx).await?;
+        if !self.checks_by_reading {
+            return line.check().await;
+        }
+
+        let first = &registers[0];
+        let answer = poller::read(&line, std::slice::from_ref(first)).await;
+        if matches!(line.settings.peer.address, MachineAddress::Device(_)) {
+            hold_open(line.clone());
+        }
+
+        match answer {
+            Ok(_) => Ok(()),
+            // A machine that refuses the read has answered too, unless its gateway has answered for it.
+            Err(CallFailure::Refused(code))
+                if !matches!(code, GatewayPathUnavailable | GatewayTargetDevice) =>
+            {
+                Ok(())
+            }
+            Err(failure) => Err(line.describe(first.unit_id, first, failure)),
+        }
     }
 
     async fn write(&self, values: Map, cx: &Context) -> Result<usize> {
@@ -179,6 +212,14 @@ impl MachineWriter {
         };
         Ok(RegisterWrite { register, request, confirmation })
     }
+}
+
+/// Keeps a serial port open for the next check, because opening it restarts some devices.
+fn hold_open(port: ModbusLine) {
+    tokio::spawn(async move {
+        sleep(PORT_HOLD_TIME).await;
+        drop(port);
+    });
 }
 
 fn may_have_arrived(failure: &CallFailure) -> bool {

@@ -10,6 +10,9 @@ use serde_json::json;
 
 use super::{Folder, append, start, wait_for};
 
+/// The function code of Modbus.
+const WRITE_REGISTER: u8 = 6;
+
 /// Returns a folder with a flow that writes each line of `in.jsonl` to the machine at `address`.
 fn writing_flow(address: &str, options: &str) -> Folder {
     let document = format!(
@@ -30,13 +33,12 @@ nodes:
 }
 
 /// Returns the next request to write one register, which is also its confirmation and ends with the value. It skips the
-/// connections with which the node only checks the machine.
+/// reads with which the node checks the machine.
 fn next_request(machine: &TcpListener) -> (TcpStream, [u8; 12]) {
     loop {
         let mut connection = machine.accept().unwrap().0;
         let mut request = [0; 12];
-        if connection.read(&mut request[..1]).unwrap_or(0) == 1 {
-            connection.read_exact(&mut request[1..]).unwrap();
+        if connection.read_exact(&mut request).is_ok() && request[7] == WRITE_REGISTER {
             return (connection, request);
         }
     }
