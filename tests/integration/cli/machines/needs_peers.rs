@@ -1,4 +1,4 @@
-//! Every node type that has a peer shows the loss of that peer and its return, although no item passes.
+//! Every node type that has a peer shows that the peer has frozen, is gone and is back, although no item passes.
 
 use std::{
     any::Any,
@@ -7,6 +7,7 @@ use std::{
     os::unix::process::CommandExt,
     process::Command,
     sync::Mutex,
+    time::Duration,
 };
 
 use kailash_test_support::{
@@ -23,22 +24,35 @@ use serde_json::{Value, json};
 
 use crate::cli::support::Folder;
 
+/// The time within which a node must notice a frozen peer, where it has a setting for that.
+const KEEP_ALIVE_S: u64 = 4;
+
+/// The types whose protocol has no question that a peer must answer. To them, a frozen peer is only a quiet one.
+const WITHOUT_PINGS: [&str; 4] = ["SerialReader", "SerialWriter", "SocketReader", "SocketWriter"];
+
 /// A relay to a server. Dropping it ends its connections, and its address then refuses new ones.
 struct NetworkCable(KillOnDrop);
 
 impl NetworkCable {
     fn plug_in(near: &str, server: &str) -> Self {
         let (host, port) = near.split_once(':').unwrap();
-        let ends = [format!("TCP-LISTEN:{port},bind={host},fork,reuseaddr"), format!("TCP:{server}")];
+        // A frozen relay with a full backlog would stop accepting connections, which is easier to notice.
+        let ends =
+            [format!("TCP-LISTEN:{port},bind={host},fork,reuseaddr,backlog=1024"), format!("TCP:{server}")];
         let socat = KillOnDrop(Command::new("socat").args(ends).process_group(0).spawn().unwrap());
         block_until("socat listens", || TcpStream::connect(near).is_ok());
         Self(socat)
+    }
+
+    /// Sends `signal` to the relay. After `STOP`, its connections stay open and new ones succeed, but nothing passes.
+    fn signal(&self, signal: Signal) {
+        kill_process_group(Pid::from_child(&self.0.0), signal).unwrap();
     }
 }
 
 impl Drop for NetworkCable {
     fn drop(&mut self) {
-        kill_process_group(Pid::from_child(&self.0.0), Signal::KILL).unwrap();
+        self.signal(Signal::KILL);
     }
 }
 
@@ -98,8 +112,15 @@ impl Site {
     fn add_brokers(&mut self) {
         let (broker, address) = mosquitto();
         let broker = format!("mqtt://{}", self.serve(broker, &address));
-        self.source("MQTTSubscribe", json!({"broker": broker, "topics": ["doors"]}));
-        self.sink("MQTTPublish", "payload", json!({"broker": broker, "topic": "doors"}));
+        self.source(
+            "MQTTSubscribe",
+            json!({"broker": broker, "topics": ["doors"], "keep_alive_s": KEEP_ALIVE_S}),
+        );
+        self.sink(
+            "MQTTPublish",
+            "payload",
+            json!({"broker": broker, "topic": "doors", "keep_alive_s": KEEP_ALIVE_S}),
+        );
 
         let redis = RedisServer::on_tcp("");
         let address = redis.url().replace("redis://", "");
@@ -167,7 +188,7 @@ impl Site {
         runtime.spawn(async move { axum::serve(listener, service).await });
 
         let url = format!("ws://{}/feed", self.serve(runtime, &address));
-        self.source("WebSocket", json!({"url": url, "listen_only": true}));
+        self.source("WebSocket", json!({"url": url, "listen_only": true, "heartbeat_s": KEEP_ALIVE_S}));
     }
 
     #[cfg(feature = "opcua")]
@@ -175,7 +196,7 @@ impl Site {
         let address = free_address();
         let address = format!("opc.tcp://{}", self.serve(python_server("opcua", &[&address]), &address));
         let mut config = json!({"address": address, "security": "none", "namespace": "urn:example:oven",
-            "variables": {"setpoint": "s=Setpoint"}});
+            "variables": {"setpoint": "s=Setpoint"}, "timeout": KEEP_ALIVE_S});
         self.sink("OPCUAWrite", "values", config.clone());
         config["every"] = json!(1);
         self.source("OPCUARead", config);
@@ -193,7 +214,7 @@ impl Site {
         self.folder.write("camera.json", json!({"format": "2.0", "nodes": nodes}).to_string());
         let camera = ChildProcess::start(&mut self.folder.command(&["flow", "run", "camera.json"]));
         let url = format!("http://{}/streams/door/video", self.serve(camera, &address));
-        self.source("MJPEGCamera", json!({"url": url}));
+        self.source("MJPEGCamera", json!({"url": url, "timeout_s": KEEP_ALIVE_S}));
 
         let address = free_address();
         let publish = "-nostdin -loglevel error -re -f lavfi -i testsrc=size=64x48:rate=5 -g 1 -f rtsp -rtsp_transport tcp";
@@ -209,7 +230,7 @@ impl Site {
         let mut publisher = Command::new("ffmpeg");
         publisher.args(publish.split(' ')).arg(format!("rtsp://{address}/door"));
         self.servers.push(Box::new(ChildProcess::start(&mut publisher)));
-        self.source("VideoReader", json!({"url": url}));
+        self.source("VideoReader", json!({"url": url, "timeout_s": KEEP_ALIVE_S}));
     }
 
     /// Returns the cluster, because clients learn the address of a broker from it and would bypass a relay.
@@ -229,9 +250,21 @@ impl Site {
     }
 }
 
-/// Waits until every node of `site` reports that it is `connected`, or is not and is failing for a reason.
-fn wait_for_all(host: &HostProcess, site: &Site, connected: bool) {
+#[derive(Clone, Copy, Debug)]
+enum PeerState {
+    Answering,
+    Frozen,
+    Gone,
+}
+
+/// Waits until every node of `site` reports that it is connected, or is not and is failing for a reason, as fits `peers`.
+fn wait_for_all(host: &HostProcess, site: &Site, peers: PeerState) {
     let agrees = |node: &Value| {
+        let connected = match peers {
+            PeerState::Answering => true,
+            PeerState::Frozen => WITHOUT_PINGS.contains(&node["node"].as_str().unwrap()),
+            PeerState::Gone => false,
+        };
         let is_explained = node["health"] == "failing" && node["connection"]["reason"].is_string();
         node["connection"]["connected"] == connected && is_explained != connected
     };
@@ -244,7 +277,10 @@ fn wait_for_all(host: &HostProcess, site: &Site, connected: bool) {
         nodes.into_iter().filter(|node| has_peer(node) && !agrees(node)).collect::<Vec<_>>()
     };
 
-    Wait::new(if connected { "all are connected" } else { "all have lost their peer" })
+    // A loss shows within ten seconds, and the rest is for a busy machine. A return also waits for a backoff.
+    let seconds = if matches!(peers, PeerState::Answering) { 60 } else { 25 };
+    Wait::new(&format!("all nodes show that their peer is {peers:?}"))
+        .within(Duration::from_secs(seconds))
         .every_ms(500)
         .logs(|| format!("{}\n{}", host.log(), last_seen.lock().unwrap()))
         .blocking(|| {
@@ -255,7 +291,7 @@ fn wait_for_all(host: &HostProcess, site: &Site, connected: bool) {
 }
 
 #[test]
-fn every_type_with_a_peer_reports_its_loss_and_its_return() {
+fn every_type_with_a_peer_reports_its_freeze_its_loss_and_its_return() {
     let folder = Folder::with("empty.jsonl", "");
     let mut site = Site { folder, nodes: BTreeMap::new(), routes: BTreeMap::new(), servers: Vec::new() };
     site.add_brokers();
@@ -283,15 +319,34 @@ fn every_type_with_a_peer_reports_its_loss_and_its_return() {
     site.folder.write("site.json", site.document());
     let host = HostProcess::serve(&site.folder, &site.folder.command(&SERVE));
     host.ok("flow deploy site.json");
-    wait_for_all(&host, &site, true);
+    wait_for_all(&host, &site, PeerState::Answering);
+
+    for cable in &cables.0 {
+        cable.signal(Signal::STOP);
+    }
+    #[cfg(feature = "kafka")]
+    kafka.broker_round_trip_time(1, Duration::from_secs(600)).unwrap();
+    wait_for_all(&host, &site, PeerState::Frozen);
+
+    for cable in &cables.0 {
+        cable.signal(Signal::CONT);
+    }
+    #[cfg(feature = "kafka")]
+    {
+        // The mock keeps the delay of the answers that it owes, until their connections end.
+        kafka.broker_round_trip_time(1, Duration::ZERO).unwrap();
+        kafka.broker_down(1).unwrap();
+        kafka.broker_up(1).unwrap();
+    }
+    wait_for_all(&host, &site, PeerState::Answering);
 
     drop(cables);
     #[cfg(feature = "kafka")]
     kafka.broker_down(1).unwrap();
-    wait_for_all(&host, &site, false);
+    wait_for_all(&host, &site, PeerState::Gone);
 
     let _cables = site.plug_in();
     #[cfg(feature = "kafka")]
     kafka.broker_up(1).unwrap();
-    wait_for_all(&host, &site, true);
+    wait_for_all(&host, &site, PeerState::Answering);
 }
