@@ -219,6 +219,7 @@ guides! {
         index_works_as_written: "README.md";
         inputs_works_as_written: "inputs.md";
         installing_works_as_written: "installing.md";
+        item_keys_works_as_written: "item-keys.md";
         keys_works_as_written: "keys.md";
         kubernetes_works_as_written: "kubernetes.md";
         language_models_works_as_written: "language-models.md";
