@@ -4,6 +4,7 @@ mod environment;
 mod execute;
 mod inputs;
 mod listener;
+mod merged_sources;
 mod options;
 mod progress;
 #[cfg(feature = "redis")]
