@@ -88,7 +88,7 @@ fn in_zone(time: DateTime, zone: &TimeZone) -> Option<StatedTime> {
 /// it would be in the year 2612.
 fn from_digits(number: i64) -> Option<DateTime> {
     let digits = number.checked_ilog10()? + 1;
-    if !matches!(digits, 8 | 10 | 12 | 14 | 17) || !DIGIT_YEARS.contains(&(number / 10_i64.pow(digits - 4))) {
+    if !matches!(digits, 8 | 12 | 14 | 17) || !DIGIT_YEARS.contains(&(number / 10_i64.pow(digits - 4))) {
         return None;
     }
 
@@ -97,7 +97,7 @@ fn from_digits(number: i64) -> Option<DateTime> {
         return None;
     };
     // A count of seconds can have as few digits, such as the time since the start of a device.
-    if digits < 12 {
+    if digits == 8 {
         data_warnings::record("state.ambiguous", || {
             let message =
                 format!("the time {number} counts as seconds since 1970, but may be the date {time}");
