@@ -4,11 +4,14 @@ import builtins
 import csv
 import io
 import json
+import re
 
 import sagas
 from expressions import Fail, Unsure, evaluate, fill, number, truth
 from node_types import TYPES, outputs_of
 from values import ABSENT, ANY, as_number, field, json_text, matches, of_item, require_field
+
+PLAIN_NUMBER = re.compile(r"-?(0|[1-9][0-9]{0,8})(\.[0-9]{1,6})?")
 
 
 def filter_items(config, given):
@@ -94,8 +97,9 @@ def aggregate(config, given):
         require_field(given["data"], name, config.get("streamed"))
     for item in given["data"]:
         keys = [field(item, name) for name in names]
-        # 1 and 1.0 are one group.
-        whole = [int(k) if isinstance(k, float) and k == int(k) else k for k in keys]
+        # 1, 1.0 and "1" are one group.
+        numbers = [float(k) if isinstance(k, str) and PLAIN_NUMBER.fullmatch(k) else k for k in keys]
+        whole = [int(k) if isinstance(k, float) and k == int(k) else k for k in numbers]
         groups.setdefault(json.dumps(whole), (keys, []))[1].append(item)
     if not names and not groups:
         groups[""] = ([], [])
