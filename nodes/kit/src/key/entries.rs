@@ -38,9 +38,16 @@ impl KeyEntries {
         surplus
     }
 
-    /// Like [`KeyEntries::take_over`], for values that only the user's code could unite. It warns of those that it drops.
+    /// Like [`KeyEntries::take_over`], for values that only the user's code could unite. It warns of those that do not
+    /// continue, and keeps them under names that are no key.
     pub fn take_over_or_warn(&mut self, cx: &Context) {
-        for (kept, _) in self.take_over() {
+        for (kept, value) in self.take_over() {
+            let mut name = format!("replaced/{kept}");
+            while self.state.get(&name).is_some() {
+                name.push(' ');
+            }
+            self.state.set(name, value);
+
             cx.warn("state.spellings", 1, || {
                 let message = format!(
                     "several spellings of the key {kept} had a state each, and only that of {kept} continues"
@@ -127,6 +134,15 @@ mod tests {
 
         entries.remove(r#""1""#);
         assert_eq!(entries.name_of(&value!(1.0)).unwrap(), "1");
+    }
+
+    #[test]
+    fn state_that_cannot_be_united_stays_stored() {
+        let mut entries = restored(&[("1", 10), (r#""1""#, 20)]);
+        entries.take_over_or_warn(&crate::testing::context(1));
+
+        assert_eq!(entries.state.get("1"), Some(&value!(10)));
+        assert_eq!(entries.state.get("replaced/1"), Some(&value!(20)));
     }
 
     #[test]
