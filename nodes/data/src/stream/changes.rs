@@ -245,8 +245,9 @@ impl ChangeLogic {
         out: &mut Emitted,
     ) {
         let mut movement = meter.movement(&last.value, reading.value);
-        if let Some(held) = last.held.take() {
+        if let Some(held) = last.held.take_if(|_| movement != Movement::Negative) {
             if movement == Movement::Fall {
+                warn_of_restart(key, &held.value, &last.value);
                 self.release(last, *held, out);
                 movement = meter.movement(&last.value, reading.value);
             } else {
@@ -263,6 +264,7 @@ impl ChangeLogic {
                 last.held =
                     Some(Box::new(HeldReading { item, value: reading.value.clone(), at: reading.at }));
             }
+            Movement::Negative => warn_of_wrong_reading(key, reading.value, &last.value),
             Movement::Dip | Movement::Zero => {
                 let is_zero = movement == Movement::Zero;
                 let is_change = is_zero && !last.has_read_zero && self.config.deadband.is_none();
@@ -282,11 +284,20 @@ impl ChangeLogic {
     }
 }
 
+/// One wrong reading that is too high looks like a restart at the next one, so the user must hear of each.
+fn warn_of_restart(key: &Key, low: &Value, last: &Value) {
+    data_warnings::record("state.restart", || {
+        let values = format!("{} after {}", display_value(low), display_value(last));
+        let message = format!("{} has read {values}, which counts as a restart or a wrap", an_item_of(key));
+        Error::invalid("state.restart", message)
+            .with_hint("if the higher reading was wrong, correct the sums, and filter such readings out")
+    });
+}
+
 fn warn_of_wrong_reading(key: &Key, wrong: &Value, last: &Value) {
     data_warnings::record("state.reading", || {
         let values = format!("{} after {}", display_value(wrong), display_value(last));
-        let message =
-            format!("{} has read {values}, and is dropped: the next one shows no restart", an_item_of(key));
+        let message = format!("{} has read {values}, and is dropped: it is no restart", an_item_of(key));
         Error::invalid("state.reading", message)
             .with_hint("if the counter restarts that quickly, set `confirm_restart: false`")
     });

@@ -34,6 +34,8 @@ pub(super) enum Movement {
     Zero,
     /// It is a restart or a wrong reading.
     Fall,
+    /// It has fallen below 0, as the -1 by which many devices report a failure.
+    Negative,
 }
 
 impl Meter {
@@ -51,6 +53,8 @@ impl Meter {
         let plausible = if new == 0.0 { PLAUSIBLE_WRAP_TO_ZERO } else { PLAUSIBLE_WRAP };
         if self.wraps_at.is_some_and(|range| change + range <= range * plausible) {
             Movement::Forward
+        } else if new < 0.0 && old >= 0.0 && self.wraps_at.is_none() {
+            Movement::Negative
         } else if new == 0.0 {
             Movement::Zero
         } else {

@@ -104,6 +104,22 @@ async fn a_dip_or_a_wrong_reading_does_not_book_the_total() {
 }
 
 #[tokio::test]
+async fn a_negative_reading_of_a_counter_is_dropped() {
+    for (readings, expected) in
+        [(value!([100, 101, (-1), (-1), 102]), value!([1, 1])), (value!([100, 2, (-1), 5]), value!([2, 3]))]
+    {
+        assert_eq!(counted(value!({"counter": true}), &readings).await, expected, "{readings}");
+    }
+}
+
+#[tokio::test]
+async fn a_restart_of_a_counter_is_reported() {
+    let mut driven = DrivenStage::start("Changes", &value!({"value": "kwh", "counter": true})).await;
+    driven.process(0, &[1001, 65_535, 1002, 1003].map(|kwh| value!({"kwh": kwh}))).await;
+    assert!(driven.warnings("state.restart")[0].contains("has read 1002 after 65535"));
+}
+
+#[tokio::test]
 async fn settings_make_every_decrease_a_restart() {
     let config = value!({"counter": true, "tolerance": 0, "confirm_restart": false});
     assert_eq!(counted(config, &value!([100, 99, 0, 120])).await, value!([99, 0, 120]));
@@ -196,7 +212,7 @@ async fn a_lookup_follows_its_file_and_keeps_its_rows_while_that_is_broken() {
     let path = folder.path().join("names.json");
     let mut driven = DrivenStage::start(
         "Lookup",
-        &value!({"table": (path.to_str().unwrap()), "key": "id", "match": "key"}),
+        &value!({"table": (path.to_str().unwrap()), "key": "id", "match": "key", "settle": 0}),
     )
     .await;
     for (second, content) in
