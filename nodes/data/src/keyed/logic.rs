@@ -101,6 +101,9 @@ pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
         Ok(())
     }
 
+    /// Called when no further item follows, before the last timers fire.
+    fn on_input_end(&self, _cx: &Context) {}
+
     /// Takes an item. After an error, the state must be unchanged and nothing may have been emitted.
     fn on_item(&self, slot: &mut Option<Self::State>, event: Event<'_>, out: &mut Emitted) -> Result<()>;
 

@@ -4,15 +4,17 @@ use std::collections::HashSet;
 
 use kailash_core::{Error, Result, Value, data_warnings::reporting, node::Context};
 
-use super::{Key, KeyedLogic, Micros, stage::KeyedStage, table::KeyTable, timeline::Timeline};
+use super::{
+    Key, KeyedLogic,
+    stage::{KeyedStage, RESTART_GRACE},
+    table::KeyTable,
+    timeline::Timeline,
+};
 
 /// The state keys beside those of the table and the timeline.
 const SETTINGS_KEY: &str = "settings";
 /// The keys that existed before their first item, according to the settings of the last start.
 const INITIAL_KEY: &str = "initial";
-
-/// How long timers wait after a restart, so that items which have waited in links and brokers can still cancel them.
-const RESTART_GRACE: Micros = 2_000_000;
 
 impl<L: KeyedLogic> KeyedStage<L> {
     /// Returns what must be the same for the saved keys to mean the same.

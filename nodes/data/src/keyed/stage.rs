@@ -22,6 +22,13 @@ use super::{
 const MIN_POLL: Micros = 2000;
 const MAX_POLL: Micros = SECOND;
 
+/// How long timers wait after a restart or a pause, so that items which have waited in links and brokers can still
+/// cancel them.
+pub(super) const RESTART_GRACE: Micros = 2 * SECOND;
+
+/// A stage that wakes this much too late takes it that the whole process was paused, as in a suspended virtual machine.
+const MAX_OVERSLEEP: Micros = SECOND;
+
 /// Warns of `count` items that a node could not use and emits by `output`, unless a link of a flow takes them.
 pub(crate) fn report_leftovers(output: &str, count: usize, cx: &Context) {
     report_leftovers_with_cause(output, count, None, cx);
@@ -71,6 +78,8 @@ pub(super) struct KeyedStage<L: KeyedLogic> {
     pub(super) quiet_until: Micros,
     /// The steady time since which a timer has waited for items upstream, while none came.
     waiting_since: Option<Micros>,
+    /// The steady time at which a stage with event time has asked to be woken.
+    wakes_at: Option<Micros>,
 }
 
 impl<L: KeyedLogic> KeyedStage<L> {
@@ -87,6 +96,7 @@ impl<L: KeyedLogic> KeyedStage<L> {
             is_started: false,
             quiet_until: Micros::MIN,
             waiting_since: None,
+            wakes_at: None,
         }
     }
 
@@ -95,6 +105,11 @@ impl<L: KeyedLogic> KeyedStage<L> {
         let now = Moment::new(reading, cx);
         if self.timeline.is_steady() {
             self.emitted.skew = now.steady - reading.to_wall(reading.steady).unix_micros();
+        }
+
+        // The sources were paused too, so they cannot know yet what has waited for them.
+        if self.wakes_at.take().is_some_and(|wakes_at| now.steady - wakes_at >= MAX_OVERSLEEP) {
+            self.quiet_until = now.steady + RESTART_GRACE;
         }
 
         if !std::mem::replace(&mut self.is_started, true) {
@@ -266,15 +281,24 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
         self.table.timers.next_due()?;
 
         let waiting_since = self.waiting_since.take().unwrap_or(now.steady);
-        match self.advance(&now, cx) {
-            TimerWait::Due => Some(Duration::ZERO),
-            TimerWait::Until(time) => Some(to_duration(time - now.steady)),
+        let mut wait = match self.advance(&now, cx) {
+            TimerWait::Due => return Some(Duration::ZERO),
+            TimerWait::Until(time) => time - now.steady,
             TimerWait::ForUpstream => {
                 self.waiting_since = Some(waiting_since);
-                Some(to_duration(((now.steady - waiting_since) / 4).clamp(MIN_POLL, MAX_POLL)))
+                ((now.steady - waiting_since) / 4).clamp(MIN_POLL, MAX_POLL)
             }
-            TimerWait::ForItems => None,
+            TimerWait::ForItems => return None,
+        };
+
+        if self.timeline.has_event_time() {
+            // Without a wake ahead of the timer, a pause that ends just after the timer would not be noticed.
+            if wait > RESTART_GRACE {
+                wait -= MAX_OVERSLEEP;
+            }
+            self.wakes_at = Some(now.steady + wait);
         }
+        Some(to_duration(wait))
     }
 
     async fn wake(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
@@ -302,6 +326,7 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
 
     async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {
         self.unseen.report(cx);
+        self.table.logic.on_input_end(cx);
         if self.timeline.has_event_time() && self.table.timers.next_due().is_some() {
             self.table.logic.prepare(cx).await?;
             let now = self.read_clock(cx);

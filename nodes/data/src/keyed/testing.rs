@@ -279,6 +279,13 @@ impl DrivenStage {
         }
     }
 
+    /// Lets `seconds` pass in which the process does not run, and then wakes the stage before it gets any item.
+    pub(crate) async fn pause(&mut self, seconds: u64) {
+        self.stage.next_wake(&self.cx);
+        self.flow.clock.advance(Duration::from_secs(seconds));
+        self.stage.wake(&self.cx, &mut self.recording).await.unwrap();
+    }
+
     pub(crate) async fn finish(mut self) -> Recording {
         self.stage.finish(&self.cx, &mut self.recording).await.unwrap();
         self.recording

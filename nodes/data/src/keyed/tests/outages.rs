@@ -198,3 +198,19 @@ async fn keys_of_a_slower_source_are_not_silent() {
     }
     assert_eq!(driven.finish().await.items, []);
 }
+
+#[tokio::test]
+async fn a_pause_of_the_process_is_no_silence() {
+    let readings: Vec<Value> =
+        (0..).zip([90, 20, 20, 20, 20, 20]).map(|(step, v)| item("a", NOW + 20 * step, v)).collect();
+    for (type_name, config) in types_with_event_time() {
+        let mut driven = DrivenStage::start(type_name, &config).await;
+        driven.process(0, &readings[..1]).await;
+        driven.wait_until(5).await;
+        driven.pause(95).await;
+        driven.process(0, &readings[1..]).await;
+
+        let expected = from_file(type_name, &config, &readings).await;
+        assert_eq!(driven.finish().await, expected, "{type_name} {config}");
+    }
+}

@@ -137,7 +137,9 @@ impl Watermark {
             Some(settled) if !own_lanes.is_empty() => settled - self.lateness,
             _ => Micros::MIN,
         };
-        (self.time.max(own_watermark), judged != Some(time) && !self.guard.is_machine_behind)
+        let is_ahead_of_others =
+            judged != Some(time) && self.front.is_some() && !self.guard.is_machine_behind;
+        (self.time.max(own_watermark), is_ahead_of_others)
     }
 
     fn raise_to(&mut self, present: Option<Micros>) {

@@ -145,6 +145,12 @@ impl KeyedLogic for RuleLogic {
         Ok(())
     }
 
+    fn on_input_end(&self, cx: &Context) {
+        if let Some(index) = &self.table.index {
+            index.usage.report(index, cx);
+        }
+    }
+
     fn on_item(&self, slot: &mut Option<Breaches>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         let Some(index) = &self.table.index else { return Ok(()) };
         let groups = index.groups_of(event.key);

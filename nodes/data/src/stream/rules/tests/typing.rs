@@ -92,6 +92,7 @@ async fn column_or_rule_without_effect_is_reported() {
         ("furnace,field,limit\nnorth,celsius,80\n", &few, "no column `oven`, so all rules apply"),
         ("field,limit\ncelsius,80\ntemperature,80\n", &many, "the field `temperature`, so the rule in row 2"),
         ("oven,field,limit\nfirst,celsius,80\n", &many, "the key `first`"),
+        ("oven,field,limit\nfirst,celsius,80\n", &few, "the key `first`"),
     ] {
         let (_, warnings) = check(table, value!({"key": "oven"}), items.clone()).await.unwrap();
 
