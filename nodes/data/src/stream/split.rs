@@ -15,7 +15,7 @@ use kailash_nodes_kit::{
     key::distinct_names,
 };
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::keyed::with_fields;
 
@@ -30,15 +30,21 @@ pub(super) struct Split {
     /// The fields or dot paths of the item that each element gets too, under their last name. An element that has such
     /// a field keeps its own, with a warning. A map such as `{order: id}` names them, and replaces fields of those names.
     #[serde(default)]
-    keep: Option<KeptFields>,
+    keep: KeptFields,
 }
 
 /// Several fields, or several by name.
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected a list of fields, or a map of them by name")]
 enum KeptFields {
     Listed(Vec<String>),
     Named(#[schemars(with = "std::collections::BTreeMap<String, String>")] Map),
+}
+
+impl Default for KeptFields {
+    fn default() -> Self {
+        Self::Listed(Vec::new())
+    }
 }
 
 /// A field of the item that each element gets.
@@ -53,13 +59,12 @@ impl Split {
     fn kept_fields(&self) -> Result<Vec<KeptField>> {
         let mut kept = Vec::new();
         match &self.keep {
-            None => {}
-            Some(KeptFields::Listed(paths)) => {
+            KeptFields::Listed(paths) => {
                 for (name, path) in distinct_names(paths, |path| path.rsplit('.').next())? {
                     kept.push(KeptField { name, field: Field::new(path), replaces: false });
                 }
             }
-            Some(KeptFields::Named(paths)) => {
+            KeptFields::Named(paths) => {
                 for (name, path) in paths {
                     let no_path = || {
                         Error::invalid("config.invalid", format!("`{name}` must be a field or a dot path"))
