@@ -218,11 +218,14 @@ async fn sources_keep_their_lanes_through_a_node_that_merges_them() {
     let folder = tempfile::tempdir().expect("a folder");
     let _running = start(&flow, &folder);
 
-    lookout.wait_for("the end of one lane", |seen| seen.items.len() == 5 && seen.lags[1].has_ended).await;
-    let mut seen = lookout.seen();
-    seen.items.sort();
+    let is_complete = |seen: &Sightings| seen.items.len() == 5 && seen.lags.iter().any(|lane| lane.has_ended);
+    lookout.wait_for("the end of one lane", is_complete).await;
+    let seen = lookout.seen();
 
-    assert_eq!(seen.lanes, [("endless".to_owned(), true), ("finite".to_owned(), true)]);
-    assert_eq!(seen.items, [[0], [0], [1], [1], [1]]);
-    assert!(!seen.lags[0].has_ended);
+    for (source, items, has_ended) in [("endless", 2, false), ("finite", 3, true)] {
+        let lane = seen.lanes.iter().position(|(name, _)| name == source).expect("it has a lane");
+        assert!(seen.lanes[lane].1, "{source} keeps its order");
+        assert_eq!(seen.items.iter().filter(|lanes| **lanes == [lane]).count(), items, "{source}");
+        assert_eq!(seen.lags[lane].has_ended, has_ended, "{source}");
+    }
 }
