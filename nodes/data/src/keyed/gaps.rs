@@ -1,6 +1,11 @@
 //! Gaps: what a sensor or its connector sends in place of a value that it does not have.
 
-use kailash_core::{Error, Result, Text, Value, data_warnings, expr::PartialExpr};
+use kailash_core::{
+    Error, Result, Text, Value,
+    comparison::is_missing_marker,
+    data_warnings::{self, DataWarnings},
+    expr::PartialExpr,
+};
 use kailash_nodes_kit::field::ITEM;
 
 use super::{Key, logic::an_item_of};
@@ -33,6 +38,15 @@ pub(crate) fn is_spoiled(item: &Value, name: &str) -> bool {
 /// Returns whether the `lookup` of an expression ends in a gap of `item`, or passes through one. A field that the item
 /// lacks is no gap, because it may be a mistake in the expression.
 pub(crate) fn finds_gap(item: &Value, lookup: &[Text]) -> bool {
+    finds(item, lookup, is_gap)
+}
+
+/// Returns whether `value` is a gap, or a word such as `unavailable` that may stand for one.
+fn is_gap_or_marker(value: &Value) -> bool {
+    is_gap(value) || value.as_str().is_some_and(is_missing_marker)
+}
+
+fn finds(item: &Value, lookup: &[Text], is_missing: fn(&Value) -> bool) -> bool {
     let steps = match lookup {
         [first, rest @ ..] if first == ITEM => rest,
         all => all,
@@ -46,17 +60,34 @@ pub(crate) fn finds_gap(item: &Value, lookup: &[Text]) -> bool {
         let next = match &value {
             Value::Map(fields) => fields.get_cloned(step),
             Value::List(values) => step.parse().ok().and_then(|index: usize| values.get(index).cloned()),
-            other => return is_gap(other),
+            other => return is_missing(other),
         };
         let Some(next) = next else { return false };
         value = next;
     }
-    is_gap(&value)
+    is_missing(&value)
 }
 
 /// Evaluates `expression` for `item`. Returns `None` if a gap would decide the result.
 pub(crate) fn eval_unless_gap(expression: &PartialExpr, item: &Value) -> Result<Option<Value>> {
-    expression.eval_item(ITEM, item, &|lookup| finds_gap(item, lookup))
+    let is_missing = |lookup: &[Text]| finds_gap(item, lookup);
+    let may_be_missing = |lookup: &[Text]| finds(item, lookup, is_gap_or_marker);
+    if !expression.needs().any(may_be_missing) {
+        return expression.expression().eval_item(ITEM, item).map(Some);
+    }
+
+    let mut warnings = DataWarnings::default();
+    let mut result = warnings.collect(|| expression.eval_item(ITEM, item, &is_missing));
+
+    // `unavailable` is a value in `state != 'ok'`. It is a gap only where it has made a comparison of sizes false.
+    if matches!(result, Ok(Some(Value::Bool(false)))) && warnings.find("compare.value").is_some() {
+        result = expression.eval_item(ITEM, item, &may_be_missing);
+    }
+
+    for example in warnings.examples() {
+        data_warnings::record(example.code(), || example.clone());
+    }
+    result
 }
 
 /// Counts an item that leaves the state of its `key` as it is, because it has no value for the setting `name`.

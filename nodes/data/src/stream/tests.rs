@@ -116,7 +116,7 @@ async fn a_negative_reading_of_a_counter_is_dropped() {
 async fn a_restart_of_a_counter_is_reported() {
     let mut driven = DrivenStage::start("Changes", &value!({"value": "kwh", "counter": true})).await;
     driven.process(0, &[1001, 65_535, 1002, 1003].map(|kwh| value!({"kwh": kwh}))).await;
-    assert!(driven.warnings("state.restart")[0].contains("has read 1002 after 65535"));
+    assert!(driven.warnings("state.restart")[0].contains("has read `1002` after `65535`"));
 }
 
 #[tokio::test]

@@ -39,10 +39,18 @@ async fn an_alarm_checks_the_other_fields_and_sees_a_gap_that_it_asks_for() {
     for (when, item) in [
         ("bar > 9 or v > 80", value!({"v": 95, "bar": null})),
         ("v is none", value!({"v": null})),
+        ("v > 80 or state != 'ok'", value!({"v": "unavailable", "state": "offline"})),
         ("quality == 'bad'", value!({"value": 3, "quality": "bad"})),
     ] {
         assert_eq!(from_file("Alarm", &value!({"when": when}), &[item]).await.items.len(), 1, "{when}");
     }
+}
+
+#[tokio::test]
+async fn a_word_in_place_of_a_number_does_not_end_an_alarm() {
+    let items = [item("a", NOW, 90), item("a", NOW + 1, "unavailable"), item("a", NOW + 2, 91)];
+    let recording = from_file("Alarm", &keyed(value!({"when": "v > 80"})), &items).await;
+    assert_eq!(recording.items.len(), 1);
 }
 
 #[tokio::test]
