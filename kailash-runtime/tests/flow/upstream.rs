@@ -126,7 +126,8 @@ fn quiet(end: i64, has_backlog: &Arc<AtomicBool>) -> TestNode {
 fn gate(is_open: watch::Receiver<bool>, is_holding: &Arc<AtomicBool>) -> TestNode {
     let is_holding = Arc::clone(is_holding);
     let pass = move |inputs: Inputs, _: Context| {
-        let (mut is_open, is_holding) = (is_open.clone(), Arc::clone(&is_holding));
+        let mut is_open = is_open.clone();
+        let is_holding = Arc::clone(&is_holding);
         async move {
             let number = inputs.int(0)?;
             if number == Some(0) {
@@ -148,7 +149,8 @@ fn start(flow: &TestWorkflow, folder: &tempfile::TempDir) -> Flow {
 async fn an_item_in_the_hands_of_any_replica_holds_its_lane_up() {
     for qos in [Qos::Reliable, Qos::Durable] {
         for (replicas, partition_by) in [(1, None), (3, None), (3, Some(String::new()))] {
-            let (lookout, is_holding) = (Lookout::default(), Arc::default());
+            let lookout = Lookout::default();
+            let is_holding = Arc::default();
             let (opener, is_open) = watch::channel(false);
             let options = FlowOptions { replicas: Some(replicas), partition_by, ..FlowOptions::default() };
             let mut flow = TestWorkflow::new();
@@ -175,7 +177,8 @@ async fn an_item_in_the_hands_of_any_replica_holds_its_lane_up() {
 
 #[tokio::test]
 async fn the_backlog_of_a_source_holds_its_lane_up() {
-    let (lookout, has_backlog) = (Lookout::default(), Arc::new(AtomicBool::new(true)));
+    let lookout = Lookout::default();
+    let has_backlog = Arc::new(AtomicBool::new(true));
     let mut flow = TestWorkflow::new();
     flow.node("source", quiet(0, &has_backlog))
         .node("lookout", lookout.node())

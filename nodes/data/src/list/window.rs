@@ -74,7 +74,7 @@ keyed_config! {
         /// With `time`, whose items close the windows of a key. By default, those of all keys do. Set `key` for devices
         /// whose clocks differ.
         #[serde(default)]
-        close_by: Option<CloseBy>,
+        close_by: CloseBy,
         /// The metrics of a window, as for `Aggregate`. Windows by time default to `count`, and those of `size` to their
         /// items.
         #[serde(default)]
@@ -83,9 +83,12 @@ keyed_config! {
 }
 
 /// Whose items close the windows of a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 enum CloseBy {
+    #[default]
     All,
     Key,
 }
@@ -171,7 +174,7 @@ impl NodeType for WindowNode {
             (TimeBase::Event(event), _) => {
                 event.lateness = Some(self.lateness.unwrap_or_default().0);
                 event.idle = self.idle.map(|idle| idle.positive("idle")).transpose()?;
-                event.is_by_key = self.close_by == Some(CloseBy::Key);
+                event.is_by_key = self.close_by == CloseBy::Key;
             }
             (base, WindowShape::Spans(_)) => *base = TimeBase::ForwardWall,
             (_, WindowShape::Session(_)) => {}
@@ -203,7 +206,7 @@ impl WindowNode {
             ("expire", self.expire.is_some(), has_size, "`size`; other keys end with their windows"),
             ("lateness", self.lateness.is_some(), self.time.is_some(), "`time`"),
             ("idle", self.idle.is_some(), self.time.is_some(), "`time`"),
-            ("close_by", self.close_by.is_some(), self.time.is_some(), "`time`"),
+            ("close_by", self.close_by == CloseBy::Key, self.time.is_some(), "`time`"),
         ];
         match dependent.into_iter().find(|(_, is_set, is_allowed, _)| *is_set && !is_allowed) {
             Some((name, .., needs)) => {

@@ -87,7 +87,8 @@ pub(super) fn difference(old: &Value, new: &Value, carry: f64) -> Option<Value> 
         }
     }
 
-    let (old, new) = (old.as_f64()?, new.as_f64()?);
+    let old = old.as_f64()?;
+    let new = new.as_f64()?;
     Some(rounded(new - old + carry, new.abs().max(old.abs())).into())
 }
 
