@@ -40,8 +40,9 @@ pub(crate) enum TimeBase {
     /// The steady time at its arrival, for durations.
     Steady,
     /// The wall-clock time at its arrival, for daily patterns.
+    #[cfg(feature = "series")]
     Wall,
-    /// The same, except that it does not go back, for windows that start on the minute.
+    /// The wall-clock time at its arrival, which does not go back, for windows that start on the minute.
     ForwardWall,
     Event(EventTime),
 }
@@ -104,6 +105,7 @@ impl Timeline {
         let mut expressions = Vec::new();
         let time = match &settings.time {
             TimeBase::Steady => StageTime::Arrival(ArrivalTime::new()),
+            #[cfg(feature = "series")]
             TimeBase::Wall => StageTime::Wall(WallTime::new(false)),
             TimeBase::ForwardWall => StageTime::Wall(WallTime::new(true)),
             TimeBase::Event(event) => {
