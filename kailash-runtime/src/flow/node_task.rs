@@ -20,7 +20,7 @@ use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result,
     locks::MutexExt,
-    node::{Context, Emit, Item, Outputs, Streaming, UnitKey, is_runtime_entry},
+    node::{Context, Emit, Outputs, Streaming},
 };
 use tokio::task::coop::consume_budget;
 
@@ -28,21 +28,16 @@ use super::{
     adapted_body::AdaptedBody,
     batch_sizer::MAX_BATCH_ITEMS,
     change::{ParkedBody, ParkedNode},
-    dead_letters::DeadLetterWriter,
     dedup::Deduplicator,
     durable::CheckpointWriter,
-    error_handling::{ErrorHandler, reopen_delay},
+    error_handling::ErrorHandler,
     health::FirstPull,
-    inbox::{DurableOrigin, Inbox},
+    inbox::Inbox,
     outbox::Outbox,
     scope::{FlowPhase, FlowScope},
     thread_placement::CallCost,
 };
-use crate::{
-    plan::{FlowMember, StreamForm},
-    run::jitter,
-    task::next_tick,
-};
+use crate::plan::{FlowMember, StreamForm};
 
 /// How a node exited, with its final outputs.
 pub(super) enum NodeExit {
@@ -268,216 +263,6 @@ impl NodeTask {
     /// Whether the flow is running and no reload is pending.
     pub(super) fn should_continue(&self) -> bool {
         *self.flow.phase.borrow() == FlowPhase::Running && !self.inbox.reload.is_pending()
-    }
-
-    /// Limits the batch size `max` to the free capacity of the node's outgoing durable links.
-    pub(super) fn limit_to_capacity(&self, max: usize) -> usize {
-        // While the flow stops, those links are not read, and the items in memory must still be written to them.
-        self.checkpoints
-            .as_ref()
-            .filter(|_| self.should_continue())
-            .map_or(max, |checkpoints| max.min(checkpoints.free_capacity()))
-    }
-
-    /// Waits for the next batch of up to `max` items. Returns it with its input, or `None` at the end.
-    pub(super) async fn recv(&mut self, max: usize) -> Result<Option<(usize, Vec<Item>)>> {
-        loop {
-            consume_budget().await;
-            let limit = self.limit_to_capacity(max);
-            self.inbox.progress.set_inlet(None);
-            if let Some(batch) = self.next_resent().await? {
-                return Ok(Some(batch));
-            }
-            let batch = if self.inbox.drains_on_stop() {
-                self.inbox.recv(limit).await?
-            } else {
-                let flow = Arc::clone(&self.flow);
-                let interval = self.outbox.dead_letters.as_ref().map(DeadLetterWriter::poll_interval);
-                tokio::select! {
-                    biased;
-                    () = flow.wait_for_phase(FlowPhase::Stopping) => {
-                        self.inbox.pause();
-                        continue;
-                    }
-                    batch = self.inbox.recv(limit) => batch?,
-                    () = next_tick(interval.unwrap_or_default()), if interval.is_some() => continue,
-                }
-            };
-            let Some(mut batch) = batch else { return Ok(None) };
-            if let Some(letters) = &mut self.outbox.dead_letters {
-                letters.input = (batch.origin.is_some() || batch.is_injected).then_some(batch.input);
-            }
-            let now = self.flow.clock.now();
-            self.errors.counters.input_taps.offer(batch.input, &batch.items, || self.flow.clock.now());
-            self.errors.counters.record_received(
-                &batch.items,
-                batch.dropped,
-                now,
-                self.flow.ageless_until.load(Relaxed),
-            );
-            if let Some(dedup) = &self.dedup {
-                let admit =
-                    |item| self.checkpoints.iter_mut().for_each(|checkpoints| checkpoints.admit(item));
-                self.errors.counters.record_dropped(dedup.retain_new(batch.input, &mut batch.items, admit));
-            }
-            if batch.items.is_empty() {
-                self.commit(None)?;
-                continue;
-            }
-            if self.plan.flow.trace {
-                let marked = batch.items.into_iter().map(|item| item.marked(&self.plan.id, now));
-                batch.items = marked.collect();
-            }
-            // A redelivered batch may contain other items, so only a single item gets a stable idempotency key.
-            self.next_call(batch.origin.filter(|_| max == 1));
-            return Ok(Some((batch.input, batch.items)));
-        }
-    }
-
-    /// Commits a checkpoint if the node has durable links, then waits while they apply backpressure.
-    pub(super) async fn checkpoint(&mut self) -> Result<()> {
-        self.commit(None)?;
-        let Some(checkpoints) = &self.checkpoints else { return Ok(()) };
-        match checkpoints.wait_for_capacity().now_or_never() {
-            Some(result) => result,
-            None => {
-                let lacks_room = &self.errors.counters.activity.lacks_room;
-                lacks_room.store(checkpoints.ledger().index().has_full_link(), Relaxed);
-                let result = tokio::select! {
-                    result = checkpoints.wait_for_capacity() => result,
-                    // Consumers free no more capacity, and few items are still to come.
-                    () = self.flow.wait_for_phase(FlowPhase::Stopping) => checkpoints.flush().await,
-                };
-                lacks_room.store(false, Relaxed);
-                result
-            }
-        }
-    }
-
-    /// Waits until all checkpoints are on disk, so that a crash repeats only the next batch.
-    pub(super) async fn flush(&self) -> Result<()> {
-        match &self.checkpoints {
-            Some(checkpoints) => checkpoints.flush().await,
-            None => Ok(()),
-        }
-    }
-
-    /// Commits a checkpoint without waiting for the disk. Does nothing for a node without durable links.
-    pub(super) fn commit(&mut self, final_outputs: Option<&Outputs>) -> Result<()> {
-        if self.may_change_held_state() {
-            self.report_held_state();
-        }
-
-        let Some(checkpoints) = &mut self.checkpoints else { return Ok(()) };
-        if let Some(letters) = &mut self.outbox.dead_letters {
-            checkpoints.record_changes(Some(&mut letters.state));
-        }
-        let errors = &self.errors;
-        checkpoints.commit(
-            self.inbox.durable_links(),
-            self.outbox.take_uncommitted(),
-            final_outputs,
-            |error| errors.record_failure(1, error),
-        )
-    }
-
-    /// The search for a state takes long among many entries that are none, such as the clocks of keys.
-    fn may_change_held_state(&self) -> bool {
-        match (&self.plan.state, &self.checkpoints) {
-            (Some(state), Some(checkpoints)) => checkpoints.changed_keys().any(|key| state.has_entry(key)),
-            _ => true,
-        }
-    }
-
-    /// Unless its type declares more, the state of a source, or of a sink with one input, is only a position.
-    fn report_held_state(&self) {
-        let Some(checkpoints) = &self.checkpoints else { return };
-        let inputs = self.plan.ports.len();
-        let passes_items_on = || (0..self.plan.outputs.len()).any(|port| self.outbox.is_linked(port));
-        let holds_state = match &self.plan.state {
-            Some(state) => checkpoints.keys().any(|key| state.has_entry(key)),
-            None if inputs > 1 || inputs == 1 && passes_items_on() => {
-                checkpoints.keys().any(|key| !is_runtime_entry(key))
-            }
-            None => false,
-        };
-        // One replica cannot speak for the others.
-        if holds_state || self.plan.replicas == 1 {
-            self.errors.counters.holds_state.store(holds_state, Relaxed);
-        }
-    }
-
-    /// Opens a source or a stage, and retries as long as that may help.
-    pub(super) async fn open_with_retry<T>(&mut self, open: impl Fn(&Context) -> Result<T>) -> Result<T> {
-        let mut attempt = 0;
-        loop {
-            match crate::run::catch_panic(|| open(&self.cx)) {
-                Ok(opened) => return Ok(opened),
-                Err(error) => {
-                    attempt += 1;
-                    self.wait_to_reopen(error, attempt).await?;
-                }
-            }
-        }
-    }
-
-    /// Reports `error` and waits until the failed node may be reopened.
-    ///
-    /// # Errors
-    /// `error`, if reopening would not help or the first failure must fail the flow.
-    pub(super) async fn wait_to_reopen(&mut self, error: Error, attempt: u32) -> Result<()> {
-        self.errors.record_failure(0, &error)?;
-        let delay = reopen_delay(&error, attempt, self.jitter(attempt));
-        if delay.is_some() {
-            self.mark_started();
-        }
-
-        self.outbox.send_error(Item::default(), &error).await?;
-        if self.plan.ports.is_empty() {
-            self.inbox.progress.record_source_failure();
-            // Commit the error item now, not after the recovery. A source has no half-processed input.
-            self.commit(None)?;
-        }
-        self.wait_to_retry(delay.ok_or(error)?).await
-    }
-
-    /// Waits for `delay` before a retry.
-    ///
-    /// # Errors
-    /// Code `flow.left` if the flow stops meanwhile and all inputs are durable: the next start delivers the items
-    /// again.
-    pub(super) async fn wait_to_retry(&self, delay: Duration) -> Result<()> {
-        let stopping = async {
-            self.flow.wait_for_phase(FlowPhase::Stopping).await;
-            if !self.inbox.has_only_durable_links() {
-                std::future::pending::<()>().await;
-            }
-        };
-        tokio::select! {
-            () = tokio::time::sleep(delay) => Ok(()),
-            () = stopping => Err(deferred()),
-        }
-    }
-
-    pub(super) fn jitter(&self, attempt: u32) -> f64 {
-        jitter(self.flow.id, self.cx.key(), attempt)
-    }
-
-    /// Gives the next call its own idempotency key. With an `origin`, the key derives from the offset of the first
-    /// item.
-    pub(super) fn next_call(&mut self, origin: Option<DurableOrigin>) {
-        self.calls = self.calls.wrapping_add(1);
-        let (link, frame) = match &origin {
-            // Offsets repeat after 2^32 items.
-            #[expect(clippy::cast_possible_truncation, reason = "the low 32 bits of the offset")]
-            Some(DurableOrigin { link, offset, .. }) => (*link, *offset as u32),
-            None => (0, self.calls),
-        };
-        let unit = UnitKey { frame, node: self.flow.node_key(self.slot, link) };
-        if let Some(origin) = origin {
-            self.flow.record_origin(unit.node, origin);
-        }
-        self.cx.set_unit(unit, 1, None);
     }
 }
 
