@@ -31,7 +31,7 @@ use super::{
     remote::{LinkClient, LinkDestination, LinkServer, RemoteLinkBuffer},
     replica_order::OrderTicket,
     scope::FlowScope,
-    upstream::{FlowProbes, Inlet, LinkContact, ReplicaProbe, ReplicaProgress, UpstreamView},
+    upstream::{FlowProbes, Inlet, LinkContact, ReplicaProbe, ReplicaProgress, SenderLag, UpstreamView},
 };
 use crate::plan::{FlowLink, FlowPlan};
 
@@ -154,6 +154,9 @@ impl FlowWiring {
             |node: &mut NodeEndpoints| node.replicas.iter_mut().map(ReplicaEndpoints::take_probe).collect();
         let nodes = endpoints.iter_mut().map(probes_of).collect();
         let probes = Arc::new(FlowProbes { flow: Arc::clone(flow), nodes });
+        for (number, server) in &mut wiring.servers {
+            server.lag = SenderLag::new(&probes, &plan.links[(number >> REPLICA_PAIR_BITS) as usize]);
+        }
 
         let mut slots = 0..;
         for (index, endpoints) in endpoints.into_iter().enumerate() {
@@ -456,9 +459,12 @@ fn level_of(source: &LedgerSource) -> LinkLevel {
     }
 }
 
-/// Returns the number by which processes identify a link between two replicas. A node has at most 64 replicas.
+/// The bits of a link's number that hold its two replicas. A node has at most 64.
+const REPLICA_PAIR_BITS: u32 = 12;
+
+/// Returns the number by which processes identify a link between two replicas.
 fn link_number(link: u32, upstream: usize, downstream: usize) -> u32 {
-    link << 12 | to_u32(upstream) << 6 | to_u32(downstream)
+    link << REPLICA_PAIR_BITS | to_u32(upstream) << 6 | to_u32(downstream)
 }
 
 fn to_u32(index: usize) -> u32 {

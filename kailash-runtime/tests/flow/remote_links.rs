@@ -91,7 +91,7 @@ fn start(flow: &TestWorkflow, node: &str, folder: &Path, peers: Arc<dyn PeerConn
 }
 
 /// Starts one node of `flow` as a standalone host would.
-fn start_standalone(flow: &TestWorkflow, node: &str, folder: &Path) -> RunningFlow {
+pub(super) fn start_standalone(flow: &TestWorkflow, node: &str, folder: &Path) -> RunningFlow {
     let runtime = FlowRuntime::new(flow.services()).in_folder(folder.join(format!("links of {node}")));
     start_and_serve(
         flow,

@@ -5,7 +5,7 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use async_trait::async_trait;
@@ -22,7 +22,7 @@ use kailash_runtime::{
 use kailash_test_support::wait::wait_until;
 use tokio::{sync::watch, time::sleep};
 
-use super::bodies::count;
+use super::{bodies::count, remote_links::start_standalone};
 
 const TICK: Duration = Duration::from_millis(5);
 
@@ -33,8 +33,9 @@ struct Sightings {
     lanes: Vec<(String, bool)>,
     /// The lanes of each item.
     items: Vec<Vec<usize>>,
-    /// The lag of each lane at the last look, and the number of looks.
+    /// The lag of each lane at the last look, its time, and the number of looks.
     lags: Vec<LaneLag>,
+    looked_at: Option<Instant>,
     looks: usize,
 }
 
@@ -58,6 +59,7 @@ impl Stage for Lookout {
         let upstream = cx.upstream().expect("it is in a flow");
         let mut seen = self.0.lock().expect("no panic");
         seen.lanes = upstream.lanes().iter().map(|lane| (lane.source.to_string(), lane.is_ordered)).collect();
+        seen.looked_at = Some(Instant::now());
         seen.lags = (0..seen.lanes.len()).map(|lane| upstream.lag(lane, Reach::Peers)).collect();
         seen.looks += 1;
         Some(TICK)
@@ -173,6 +175,44 @@ async fn an_item_in_the_hands_of_any_replica_holds_its_lane_up() {
             running.wait().await.expect("it stops");
         }
     }
+}
+
+#[tokio::test]
+async fn an_item_in_another_process_holds_its_lane_up() {
+    let runs = [Qos::Reliable, Qos::Durable].map(hold_an_item_two_processes_away);
+    futures_util::future::join_all(runs).await;
+}
+
+async fn hold_an_item_two_processes_away(qos: Qos) {
+    let lookout = Lookout::default();
+    let is_holding = Arc::default();
+    let (opener, is_open) = watch::channel(false);
+    let mut flow = TestWorkflow::new();
+    flow.node("source", quiet(9, &Arc::default())).node("gate", gate(is_open, &is_holding));
+    flow.node("relay", TestNode::inline(|inputs, _| one(inputs.int(0)?)).required(&["x"]));
+    flow.node("lookout", lookout.node());
+    for (from, to) in [("source.out", "gate.x"), ("gate.out", "relay.x"), ("relay.out", "lookout.items")] {
+        flow.builder.connect(from, to).link(Link { qos, capacity: None });
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    let _parts =
+        ["source", "gate", "relay", "lookout"].map(|node| start_standalone(&flow, node, folder.path()));
+
+    lookout.wait_for("the item at the gate", |_| is_holding.load(Relaxed)).await;
+    let held_at = Instant::now();
+    let has_caught_up = |seen: &Sightings| {
+        let lag = seen.lags.first().and_then(|lane| lane.lag);
+        // A heartbeat counts from its arrival, so the lag may be too short by its way.
+        lag.zip(seen.looked_at).is_some_and(|(lag, looked_at)| looked_at > held_at + lag + 200 * TICK)
+    };
+    // Each look takes a tick, so the links have had several heartbeats by then.
+    let looks = lookout.seen().looks;
+    lookout.wait_for("further looks", |seen| seen.looks > looks + 500).await;
+    assert!(!has_caught_up(&lookout.seen()), "{qos:?}");
+
+    opener.send_replace(true);
+    lookout.wait_for("the items of the other processes", has_caught_up).await;
+    assert_eq!(lookout.seen().items.len(), 9, "{qos:?}");
 }
 
 #[tokio::test]

@@ -41,6 +41,8 @@ struct IndexState {
     cached_bytes: usize,
     /// The index after the last record on disk.
     next_record: u64,
+    /// The number of records that are being written.
+    unflushed_records: u64,
     /// The number of items that each output has emitted, including those not yet on disk.
     emitted: Vec<u64>,
     unflushed_bytes: usize,
@@ -99,6 +101,12 @@ impl LedgerIndex {
         self.state.locked().next_record
     }
 
+    /// Returns the index after the last record that is on disk, or on its way there.
+    pub(in crate::flow) fn end_of_appends(&self) -> u64 {
+        let state = self.state.locked();
+        state.next_record + state.unflushed_records
+    }
+
     /// Returns the number of items that `output` has emitted.
     pub(super) fn emitted(&self, output: usize) -> u64 {
         self.state.locked().emitted[output]
@@ -132,6 +140,7 @@ impl LedgerIndex {
         if let Some(error) = &state.error {
             return Err(error.clone());
         }
+        state.unflushed_records += records.len() as u64;
         state.unflushed_bytes += records.iter().map(|record| record.bytes.len()).sum::<usize>();
         for (output, _) in records.iter().flat_map(|record| &record.items) {
             state.emitted[*output] += 1;
@@ -169,6 +178,7 @@ impl LedgerIndex {
         ended: bool,
     ) {
         let mut state = self.state.locked();
+        state.unflushed_records -= records.len() as u64;
         state.unflushed_bytes -= records.iter().map(|record| record.bytes.len()).sum::<usize>();
         match first {
             Err(error) => drop(state.error.get_or_insert(error)),

@@ -14,7 +14,10 @@ use super::{
     link_writer::LinkWriter,
     protocol::{LinkMessage, ResumePosition},
 };
-use crate::flow::durable::{Ledger, LedgerOffset, RecordId};
+use crate::flow::{
+    durable::{Ledger, LedgerOffset, RecordId},
+    upstream::SendPosition,
+};
 
 /// Sends the records of a ledger to a remote node.
 pub(super) struct DurableLinkSender {
@@ -72,6 +75,8 @@ impl DurableLinkSender {
             // Register before checking, so that no notification is lost.
             let notified = wakeup.notified();
             self.ledger.commit_reader(self.reader, *committed.borrow_and_update());
+            writer.beat(|| SendPosition { sent: next, end: self.ledger.index().end_of_appends() }).await?;
+
             if next < self.ledger.next_record() {
                 self.close().await;
                 let ledger = Arc::clone(&self.ledger);
@@ -88,7 +93,7 @@ impl DurableLinkSender {
                 has_ended = true;
                 writer.send(&LinkMessage::End, &[]).await?;
             }
-            writer.wait(notified).await?;
+            writer.wait(notified).await;
         }
     }
 }

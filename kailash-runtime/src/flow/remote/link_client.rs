@@ -185,6 +185,8 @@ impl LinkClient {
             (LinkMessage::Refused { code, message }, _) => return Err(refused(&code, &message)),
             _ => return Err(Error::internal("the first message on a link is not a welcome")),
         }
+        self.contact.record_connection();
+
         let receiving = self.receive(&mut reader, attempt);
         let acknowledging = async {
             match &self.destination {
@@ -230,6 +232,9 @@ impl LinkClient {
                     replica.wait_for_capacity().await;
                 }
                 (LinkMessage::Heartbeat, _) => {}
+                (LinkMessage::Lag { millis }, _) => {
+                    self.contact.record_lag(self.scope.clock.monotonic(), millis.map(Duration::from_millis));
+                }
                 (LinkMessage::End, LinkDestination::Memory(_)) => {
                     self.destination.end();
                     self.contact.record_end();

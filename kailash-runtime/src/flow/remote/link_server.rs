@@ -19,7 +19,7 @@ use super::{
     transport::LinkTransport,
     when_woken,
 };
-use crate::flow::{durable::Ledger, memory_link::LinkConsumer, scope::FlowScope};
+use crate::flow::{durable::Ledger, memory_link::LinkConsumer, scope::FlowScope, upstream::SenderLag};
 
 /// How long the server waits for data of the first message.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,6 +34,8 @@ pub(in crate::flow) struct LinkServer {
     wakeup: Arc<Notify>,
     /// The number of the newest connection. Older connections may not have noticed yet that they are broken.
     generation: watch::Sender<u64>,
+    /// What each session starts with, if the heartbeats say how far the nodes before the link are behind.
+    pub(in crate::flow) lag: Option<SenderLag>,
 }
 
 enum LinkSender {
@@ -45,7 +47,7 @@ enum LinkSender {
 
 impl LinkServer {
     fn new(sender: LinkSender, is_blocking: bool, wakeup: Arc<Notify>) -> Self {
-        Self { sender: Mutex::new(sender), is_blocking, wakeup, generation: watch::Sender::new(0) }
+        Self { sender: Mutex::new(sender), is_blocking, wakeup, generation: watch::Sender::new(0), lag: None }
     }
 
     /// Creates a server for an in-memory link that notifies `wakeup`.
@@ -127,7 +129,7 @@ impl LinkServer {
         hello: &ClientHello,
     ) -> Result<()> {
         let (reader, writer) = split(transport);
-        let mut writer = LinkWriter::new(writer);
+        let mut writer = LinkWriter::new(writer, self.lag.clone().filter(|_| hello.knows_lag()));
         match &mut *self.sender.lock().await {
             LinkSender::Memory(link) => {
                 let next = link.resume(flow.id, hello.from);
@@ -197,7 +199,7 @@ pub(in crate::flow) async fn serve(
     });
     match link {
         Ok(link) => link.serve(flow, transport, &hello).await,
-        Err(error) => reject(&mut LinkWriter::new(transport), error).await,
+        Err(error) => reject(&mut LinkWriter::new(transport, None), error).await,
     }
 }
 

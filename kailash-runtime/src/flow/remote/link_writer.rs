@@ -1,4 +1,4 @@
-//! Writes the server's messages on a remote link, with heartbeats while the link is idle.
+//! Writes the server's messages on a remote link, with a heartbeat between them.
 
 use std::{pin::Pin, time::Duration};
 
@@ -11,22 +11,24 @@ use tokio::{
 };
 
 use super::{frame::write, protocol::LinkMessage};
+use crate::flow::upstream::{SendPosition, SenderLag};
 
-/// The idle time after which the server sends a heartbeat.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+/// The pause between two heartbeats. Each process before a node delays its timers by up to this.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The write half of a connection to a downstream node.
 pub(super) struct LinkWriter<W> {
     transport: W,
-    /// When the last message was sent.
-    last_sent: Instant,
-    /// Fires at the earliest time that a heartbeat can be due. It is reset then, not for each item.
+    /// Set if the heartbeats say how far the nodes before the link are behind.
+    lag: Option<SenderLag>,
+    /// Fires when the next heartbeat is due.
     timer: Pin<Box<Sleep>>,
 }
 
 impl<W: AsyncWrite + Unpin> LinkWriter<W> {
-    pub(super) fn new(transport: W) -> Self {
-        Self { transport, last_sent: Instant::now(), timer: Box::pin(sleep(HEARTBEAT_INTERVAL)) }
+    /// The first heartbeat is due at once, so that the client learns of the `lag` before it gets an item.
+    pub(super) fn new(transport: W, lag: Option<SenderLag>) -> Self {
+        Self { transport, lag, timer: Box::pin(sleep(Duration::ZERO)) }
     }
 
     /// Sends a message with its body.
@@ -34,25 +36,36 @@ impl<W: AsyncWrite + Unpin> LinkWriter<W> {
     /// # Errors
     /// The connection broke.
     pub(super) async fn send(&mut self, message: &LinkMessage, body: &[Bytes]) -> Result<()> {
-        write(&mut self.transport, message, body).await?;
-        self.last_sent = Instant::now();
-        Ok(())
+        write(&mut self.transport, message, body).await
     }
 
-    /// Waits for `wakeup`, which signals that there may be something to send, or for the timer. Sends a heartbeat if one is due.
+    /// Sends a heartbeat if one is due. `position` returns how far the link has been sent.
     ///
     /// # Errors
     /// The connection broke.
-    pub(super) async fn wait(&mut self, wakeup: Notified<'_>) -> Result<()> {
+    pub(super) async fn beat(&mut self, position: impl Fn() -> SendPosition) -> Result<()> {
+        let now = Instant::now();
+        if now < self.timer.deadline() {
+            return Ok(());
+        }
+        self.timer.as_mut().reset(now + HEARTBEAT_INTERVAL);
+
+        let message = match &mut self.lag {
+            Some(lag) => {
+                let millis = |lag: Duration| u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
+                LinkMessage::Lag { millis: lag.measure(position).map(millis) }
+            }
+            None => LinkMessage::Heartbeat,
+        };
+        self.send(&message, &[]).await
+    }
+
+    /// Waits for `wakeup`, which signals that there may be something to send, or until a heartbeat is due.
+    pub(super) async fn wait(&mut self, wakeup: Notified<'_>) {
         tokio::select! {
             biased;
-            () = wakeup => return Ok(()),
+            () = wakeup => {}
             () = &mut self.timer => {}
         }
-        if self.last_sent.elapsed() >= HEARTBEAT_INTERVAL {
-            self.send(&LinkMessage::Heartbeat, &[]).await?;
-        }
-        self.timer.as_mut().reset(self.last_sent + HEARTBEAT_INTERVAL);
-        Ok(())
     }
 }

@@ -22,6 +22,7 @@ use crate::flow::{
     batch_sizer::MAX_BATCH_ITEMS,
     memory_link::LinkConsumer,
     scope::{FlowPhase, FlowScope},
+    upstream::SendPosition,
 };
 
 /// Consumes an in-memory link on behalf of a remote node.
@@ -45,6 +46,12 @@ impl MemoryLinkSender {
     /// Returns the sequence number after the last unacknowledged item.
     fn end_sequence(&self) -> u64 {
         self.first + self.unacked.len() as u64
+    }
+
+    /// Returns how far the link has been sent, if `next` is the sequence number of the next item to send.
+    fn position(&self, next: u64) -> SendPosition {
+        let queued = self.link.capacity().saturating_sub(self.link.free_capacity());
+        SendPosition { sent: next, end: self.end_sequence() + queued as u64 }
     }
 
     /// Whether the client has not acknowledged all items.
@@ -101,6 +108,8 @@ impl MemoryLinkSender {
             let credit = *credits.borrow_and_update();
             // Ignore an acknowledgement of items that were never sent.
             self.acknowledge(credit.received.min(next));
+            writer.beat(|| self.position(next)).await?;
+
             if let Some((message, body)) = self.next_frame(&mut next, credit) {
                 writer.send(&message, &body).await?;
                 continue;
@@ -115,7 +124,7 @@ impl MemoryLinkSender {
                     FlowPhase::Cancelled => {}
                 }
             }
-            writer.wait(notified).await?;
+            writer.wait(notified).await;
         }
     }
 

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::flow::durable::{LedgerOffset, RecordId};
 
-/// The version of the protocol. 1.1 adds the last record of the consumer to its hello.
-pub(super) const FORMAT: FormatVersion = FormatVersion::new(1, 1);
+/// The version of the protocol. 1.1 adds the last record of the consumer to its hello, and 1.2 [`LinkMessage::Lag`].
+pub(super) const FORMAT: FormatVersion = FormatVersion::new(1, 2);
 
 /// How long the client waits without any data before it reconnects.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -73,9 +73,12 @@ pub(super) enum LinkMessage {
     End,
     /// The flow is stopping. More items follow after its next start.
     Stopped,
-    /// The server is alive and has nothing to send.
+    /// The server is alive.
     #[serde(rename = "Beat")]
     Heartbeat,
+    /// A heartbeat which also says that every item that was on its way this long ago has been sent, if that is known of
+    /// any moment.
+    Lag { millis: Option<u64> },
     /// The server rejects the connection.
     Refused { code: Text, message: Text },
 }
@@ -87,6 +90,11 @@ impl ClientHello {
     /// Code `format.newer` or `format.too_old`.
     pub(super) fn check_version(&self) -> Result<()> {
         FORMAT.check_message(FormatVersion::new(self.major, self.minor))
+    }
+
+    /// Returns whether the client can read [`LinkMessage::Lag`].
+    pub(super) fn knows_lag(&self) -> bool {
+        (self.major, self.minor) >= (1, 2)
     }
 }
 

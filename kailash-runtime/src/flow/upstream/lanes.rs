@@ -33,12 +33,7 @@ struct Ancestry<'p> {
 
 impl LaneMap {
     pub(super) fn new(probes: &FlowProbes, stage: usize, replica: usize) -> Self {
-        let plan = &probes.flow.plan;
-        let mut links_to = vec![Vec::new(); plan.members.len()];
-        for link in plan.links.iter().filter(|link| link.from != stage) {
-            links_to[link.to].push(link);
-        }
-        let ancestry = Ancestry { probes, stage, links_to };
+        let ancestry = Ancestry::new(probes, stage);
 
         let mut map = Self::default();
         let inputs: BTreeSet<usize> =
@@ -121,7 +116,27 @@ impl LaneMap {
     }
 }
 
-impl Ancestry<'_> {
+/// Returns the places in this process that items pass on their way to `link`.
+pub(super) fn route_to_link(probes: &FlowProbes, link: &FlowLink) -> Vec<Waypoint> {
+    let ancestry = Ancestry::new(probes, link.to);
+
+    let mut route = Vec::new();
+    for node in ancestry.walk(&[link.from], |_| true) {
+        ancestry.add_node(&mut route, node, |_| true);
+    }
+    route
+}
+
+impl<'p> Ancestry<'p> {
+    fn new(probes: &'p FlowProbes, stage: usize) -> Self {
+        let plan = &probes.flow.plan;
+        let mut links_to = vec![Vec::new(); plan.members.len()];
+        for link in plan.links.iter().filter(|link| link.from != stage) {
+            links_to[link.to].push(link);
+        }
+        Self { probes, stage, links_to }
+    }
+
     /// Returns whether a lane starts at `node`: it is a source, or it joins several inputs into items of its own.
     fn is_head(&self, node: usize) -> bool {
         let inputs: BTreeSet<usize> = self.links_to[node].iter().map(|link| link.input).collect();

@@ -31,17 +31,19 @@ pub(super) enum WaypointKind {
 }
 
 /// The progress of the items that were on their way when the marker started.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Marker {
     /// `None` between two rounds.
     round: Option<Round>,
-    /// The start of the last round that has reached the stage.
-    cleared_at: Option<Monotonic>,
+    /// The last moment whose items have all reached the stage.
+    pub(super) cleared_at: Option<Monotonic>,
     has_ended: bool,
 }
 
+#[derive(Clone)]
 struct Round {
-    started_at: Monotonic,
+    /// The moment whose items it follows: its start, unless a process on the way is further behind, or does not know.
+    follows: Option<Monotonic>,
     /// The position in the route, and the count at which the items have left that place, once it is known.
     position: usize,
     goal: Option<u64>,
@@ -58,7 +60,7 @@ impl Marker {
         loop {
             let is_new = self.round.is_none();
             let round = self.round.get_or_insert(Round {
-                started_at: now,
+                follows: Some(now),
                 position: 0,
                 goal: None,
                 has_open_source: false,
@@ -69,7 +71,7 @@ impl Marker {
 
             // The nodes of a flow that stops end too, but their items continue at the next start.
             self.has_ended = !round.has_open_source && *probes.flow.phase.borrow() == FlowPhase::Running;
-            self.cleared_at = Some(round.started_at);
+            self.cleared_at = self.cleared_at.max(round.follows);
             self.round = None;
             if is_new {
                 break;
@@ -139,9 +141,16 @@ impl Round {
             return true;
         };
         self.has_open_source = true;
+        if reach < Reach::Peers {
+            return true;
+        }
 
         let messages = contact.messages();
-        reach < Reach::Peers || messages > *self.goal.get_or_insert(messages)
+        if let Some(report) = contact.report() {
+            self.follows = self.follows.min(report.cleared_at());
+            return true;
+        }
+        messages > *self.goal.get_or_insert(messages)
     }
 
     fn has_source_caught_up(

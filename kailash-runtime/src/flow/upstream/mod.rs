@@ -9,6 +9,7 @@
 mod lanes;
 mod marker;
 mod progress;
+mod remote;
 
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
@@ -17,8 +18,11 @@ use kailash_core::{
     node::{Item, Lane, LaneLag, Reach, Upstream},
 };
 
-pub(super) use self::progress::{LinkContact, ReplicaProgress};
 use self::{lanes::LaneMap, marker::Marker};
+pub(super) use self::{
+    progress::ReplicaProgress,
+    remote::{LinkContact, SendPosition, SenderLag},
+};
 use super::{link_gauge::LinkLevel, partitioning::Partitioner, scope::FlowScope};
 
 /// The end of a link at one replica of its consumer. A replica has one for each link of its inbox, in the same order.

@@ -1,4 +1,4 @@
-//! The counters by which a marker sees that a replica or a remote link has moved on.
+//! The counters by which a marker sees that a replica has moved on.
 
 use std::{
     sync::{
@@ -119,30 +119,5 @@ impl ReplicaProgress {
 
     pub(super) fn source(&self) -> SourceStatus {
         *self.source.locked()
-    }
-}
-
-/// Counts the messages of a link from another process. Heartbeats are among them, so a link that works always has more.
-#[derive(Default)]
-pub(in crate::flow) struct LinkContact {
-    messages: AtomicU64,
-    has_ended: AtomicBool,
-}
-
-impl LinkContact {
-    pub(in crate::flow) fn record_message(&self) {
-        self.messages.fetch_add(1, Release);
-    }
-
-    pub(in crate::flow) fn record_end(&self) {
-        self.has_ended.store(true, Release);
-    }
-
-    pub(super) fn messages(&self) -> u64 {
-        self.messages.load(Acquire)
-    }
-
-    pub(super) fn has_ended(&self) -> bool {
-        self.has_ended.load(Acquire)
     }
 }
