@@ -48,8 +48,8 @@ keyed_config! {
         /// again. Defaults to a tenth of that value.
         #[serde(default)]
         tolerance: Option<f64>,
-        /// Whether a restart of a counter counts only once the next reading is low too. If that one is back at the former
-        /// value, the low one was wrong.
+        /// Whether a restart of a counter, or a leap of a hundred times its last step, counts only once the next reading
+        /// bears it out. If that one is back at the former value, the odd one was wrong.
         #[serde(default = "confirms_restart")]
         confirm_restart: bool,
         /// Whether null, an empty text and a reading with the quality `bad` count as values. By default, an item with such
@@ -146,7 +146,10 @@ struct LastValue {
     /// Whether the counter has since read 0.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_read_zero: bool,
-    /// A low reading of a counter that waits for the next one.
+    /// The last amount other than 0 that the counter has counted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    step: Option<f64>,
+    /// A low or very high reading of a counter that waits for the next one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     held: Option<Box<HeldReading>>,
 }
@@ -168,7 +171,7 @@ struct Reading<'r> {
 
 impl LastValue {
     fn new(value: Value, at: Micros) -> Self {
-        Self { value, at, passed_at: None, has_read_zero: false, held: None }
+        Self { value, at, passed_at: None, has_read_zero: false, step: None, held: None }
     }
 }
 
@@ -232,7 +235,8 @@ impl ChangeLogic {
         last.has_read_zero = false;
         if is_change || self.passes_unchanged(last, reading.at) {
             reading.emit(Some(last), difference, out);
-            *last = LastValue::new(reading.value.clone(), reading.at);
+            let step = size.filter(|size| self.meter.is_some() && *size > 0.0).or(last.step);
+            *last = LastValue { step, ..LastValue::new(reading.value.clone(), reading.at) };
         }
     }
 
@@ -244,12 +248,14 @@ impl ChangeLogic {
         (key, reading): (&Key, Reading<'_>),
         out: &mut Emitted,
     ) {
-        let mut movement = meter.movement(&last.value, reading.value);
-        if let Some(held) = last.held.take_if(|_| movement != Movement::Negative) {
-            if movement == Movement::Fall {
-                warn_of_restart(key, &held.value, &last.value);
+        let mut movement = meter.movement(&last.value, reading.value, last.step);
+        if let Some(held) = last.held.take_if(|_| movement != Movement::Failure) {
+            if meter.bears_out(&last.value, &held.value, (reading.value, movement)) {
+                if movement == Movement::Fall {
+                    warn_of_restart(key, &held.value, &last.value);
+                }
                 self.release(last, *held, out);
-                movement = meter.movement(&last.value, reading.value);
+                movement = meter.movement(&last.value, reading.value, last.step);
             } else {
                 warn_of_wrong_reading(key, &held.value, &last.value);
             }
@@ -258,13 +264,15 @@ impl ChangeLogic {
         let is_confirmed = !self.config.confirm_restart || last.has_read_zero && movement == Movement::Fall;
         match movement {
             Movement::Forward => self.compare(last, reading, out),
-            Movement::Fall | Movement::Zero if is_confirmed => self.compare(last, reading, out),
-            Movement::Fall => {
+            Movement::Fall | Movement::Leap | Movement::Zero if is_confirmed => {
+                self.compare(last, reading, out);
+            }
+            Movement::Fall | Movement::Leap => {
                 let item = reading.item.value.clone();
                 last.held =
                     Some(Box::new(HeldReading { item, value: reading.value.clone(), at: reading.at }));
             }
-            Movement::Negative => warn_of_wrong_reading(key, reading.value, &last.value),
+            Movement::Failure => warn_of_wrong_reading(key, reading.value, &last.value),
             Movement::Dip | Movement::Zero => {
                 let is_zero = movement == Movement::Zero;
                 let is_change = is_zero && !last.has_read_zero && self.config.deadband.is_none();
@@ -277,14 +285,14 @@ impl ChangeLogic {
         }
     }
 
-    /// Counts a `held` reading as a restart.
+    /// Counts a `held` reading.
     fn release(&self, last: &mut LastValue, held: HeldReading, out: &mut Emitted) {
         let item = Item::from(held.item);
         self.compare(last, Reading { item: &item, value: &held.value, at: held.at }, out);
     }
 }
 
-/// One wrong reading that is too high looks like a restart at the next one, so the user must hear of each.
+/// A wrong reading that was too high, and has been counted, looks like a restart at the next one, so the user must hear of each.
 fn warn_of_restart(key: &Key, low: &Value, last: &Value) {
     data_warnings::record("state.restart", || {
         let values = format!("{} after {}", display_value(low), display_value(last));
@@ -297,9 +305,9 @@ fn warn_of_restart(key: &Key, low: &Value, last: &Value) {
 fn warn_of_wrong_reading(key: &Key, wrong: &Value, last: &Value) {
     data_warnings::record("state.reading", || {
         let values = format!("{} after {}", display_value(wrong), display_value(last));
-        let message = format!("{} has read {values}, and is dropped: it is no restart", an_item_of(key));
+        let message = format!("{} has read {values}, which is dropped as a wrong reading", an_item_of(key));
         Error::invalid("state.reading", message)
-            .with_hint("if the counter restarts that quickly, set `confirm_restart: false`")
+            .with_hint("if the counter really restarts or leaps that quickly, set `confirm_restart: false`")
     });
 }
 

@@ -4,6 +4,7 @@
 //! 100  103  102.9  104        a dip: nothing is counted until the value has passed 103
 //! 100  103  0      104        a wrong reading: the next one is back, so 1 is counted
 //! 100  103  2      5          a restart: the next one is low too, so 2 and 3 are counted
+//! 100  103  9000   104        a wrong reading as well: the leap waits for the next one, which is back
 //! ```
 
 use kailash_core::{Value, comparison::as_number};
@@ -15,6 +16,12 @@ const DEFAULT_TOLERANCE: f64 = 0.1;
 /// usual wrong one, so it gets less.
 const PLAUSIBLE_WRAP: f64 = 0.1;
 const PLAUSIBLE_WRAP_TO_ZERO: f64 = 0.01;
+
+/// How many times its last step a counter may count at once, for that to be believed without the next reading.
+const PLAUSIBLE_STEPS: f64 = 100.0;
+
+/// The highest values of 16 and 32 bits, by which many devices report a failure.
+const FAILURE_CODES: [f64; 4] = [32_767.0, 65_535.0, 2_147_483_647.0, 4_294_967_295.0];
 
 /// The settings of a value that only counts up.
 #[derive(Clone, Copy)]
@@ -34,19 +41,21 @@ pub(super) enum Movement {
     Zero,
     /// It is a restart or a wrong reading.
     Fall,
-    /// It has fallen below 0, as the -1 by which many devices report a failure.
-    Negative,
+    /// It is far higher than its earlier steps suggest, and may be a wrong reading.
+    Leap,
+    /// It has fallen below 0 or leapt to the highest value of a register. Many devices report a failure so.
+    Failure,
 }
 
 impl Meter {
-    pub(super) fn movement(self, old: &Value, new: &Value) -> Movement {
+    /// Judges a `new` reading. `last_step` is the last amount that was counted, if there is one.
+    pub(super) fn movement(self, old: &Value, new: &Value, last_step: Option<f64>) -> Movement {
         let change = difference(old, new, 0.0).and_then(|change| change.as_f64()).unwrap_or(0.0);
-        if change >= 0.0 {
-            return Movement::Forward;
-        }
-
         let [old, new] = [old, new].map(|value| as_number(value).and_then(|n| n.as_f64()).unwrap_or(0.0));
-        if -change <= self.tolerance.unwrap_or(old.abs() * DEFAULT_TOLERANCE) {
+        if change >= 0.0 {
+            return self.rise(change, new, last_step);
+        }
+        if -change <= self.tolerance_at(old) {
             return Movement::Dip;
         }
 
@@ -54,12 +63,48 @@ impl Meter {
         if self.wraps_at.is_some_and(|range| change + range <= range * plausible) {
             Movement::Forward
         } else if new < 0.0 && old >= 0.0 && self.wraps_at.is_none() {
-            Movement::Negative
+            Movement::Failure
         } else if new == 0.0 {
             Movement::Zero
         } else {
             Movement::Fall
         }
+    }
+
+    /// Returns whether the `next` reading, with its `movement` from the `trusted` one, shows that a `held` one was right.
+    pub(super) fn bears_out(
+        self,
+        trusted: &Value,
+        held: &Value,
+        (next, movement): (&Value, Movement),
+    ) -> bool {
+        let has_risen = difference(trusted, held, 0.0).and_then(|change| change.as_f64()) > Some(0.0);
+        if !has_risen {
+            return movement == Movement::Fall;
+        }
+        movement == Movement::Leap
+            && matches!(self.movement(held, next, None), Movement::Forward | Movement::Dip)
+    }
+
+    /// Judges a reading that has risen by `change` to `new`.
+    fn rise(self, change: f64, new: f64, last_step: Option<f64>) -> Movement {
+        // If such a reading is wrong, the next ones only dip, and the sum comes out right.
+        if change <= self.tolerance_at(new) {
+            return Movement::Forward;
+        }
+
+        let is_leap = last_step.map(|step| change > PLAUSIBLE_STEPS * step);
+        if FAILURE_CODES.contains(&new) && is_leap != Some(false) {
+            Movement::Failure
+        } else if is_leap == Some(true) {
+            Movement::Leap
+        } else {
+            Movement::Forward
+        }
+    }
+
+    fn tolerance_at(self, value: f64) -> f64 {
+        self.tolerance.unwrap_or(value.abs() * DEFAULT_TOLERANCE)
     }
 
     /// Returns what was counted from `old` to `new`, if a smaller `new` is a restart or a wrap.

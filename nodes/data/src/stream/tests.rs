@@ -113,10 +113,25 @@ async fn a_negative_reading_of_a_counter_is_dropped() {
 }
 
 #[tokio::test]
+async fn a_leap_of_a_counter_counts_only_if_the_next_reading_bears_it_out() {
+    for config in [value!({"counter": true}), value!({"wraps_at": 65_536})] {
+        for (readings, expected) in [
+            (value!([1000, 1001, 64_000, 1002, 1003]), value!([1, 1, 1])),
+            (value!([1000, 1001, 9000, 5000, 1003]), value!([1, 2])),
+            (value!([1001, 65_535, 65_535, 1002]), value!([1])),
+            (value!([1000, 1001, 9000, 9000, 9001]), value!([1, 7999, 0, 1])),
+            (value!([1000, 1001, 9000]), value!([1, 7999])),
+        ] {
+            assert_eq!(counted(config.clone(), &readings).await, expected, "{config} {readings}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_restart_of_a_counter_is_reported() {
     let mut driven = DrivenStage::start("Changes", &value!({"value": "kwh", "counter": true})).await;
-    driven.process(0, &[1001, 65_535, 1002, 1003].map(|kwh| value!({"kwh": kwh}))).await;
-    assert!(driven.warnings("state.restart")[0].contains("has read `1002` after `65535`"));
+    driven.process(0, &[1001, 60_000, 1002, 1003].map(|kwh| value!({"kwh": kwh}))).await;
+    assert!(driven.warnings("state.restart")[0].contains("has read `1002` after `60000`"));
 }
 
 #[tokio::test]
