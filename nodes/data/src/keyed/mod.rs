@@ -19,6 +19,7 @@ pub(crate) mod testing;
 mod tests;
 mod time;
 mod timeline;
+mod wakes;
 mod whole_list;
 
 use kailash_core::node::{StateSetting, StateSpec};

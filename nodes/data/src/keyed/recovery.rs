@@ -4,12 +4,7 @@ use std::collections::HashSet;
 
 use kailash_core::{Error, Result, Value, data_warnings::reporting, node::Context};
 
-use super::{
-    Key, KeyedLogic,
-    stage::{KeyedStage, RESTART_GRACE},
-    table::KeyTable,
-    timeline::Timeline,
-};
+use super::{Key, KeyedLogic, stage::KeyedStage, table::KeyTable, timeline::Timeline, wakes::RESTART_GRACE};
 
 /// The state keys beside those of the table and the timeline.
 const SETTINGS_KEY: &str = "settings";

@@ -50,6 +50,16 @@ impl KeyedSettings {
         Ok(Self { keys: vec![KeyReader::new(key)?], time, zone: time_zone(zone)?, expire, max_keys })
     }
 
+    /// Lets only its own items fire the timers of a key, until it has sent none for `idle`.
+    pub(crate) fn with_idle(mut self, idle: Option<Seconds>) -> Result<Self> {
+        let Some(idle) = idle else { return Ok(self) };
+        let TimeBase::Event(event) = &mut self.time else {
+            return Err(Error::invalid("config.invalid", "`idle` needs `time`").at("idle"));
+        };
+        event.idle = Some(idle.positive("idle")?);
+        Ok(self)
+    }
+
     /// Reports the unknown names in the expressions of `key` and `time`.
     pub(crate) fn warn(&self, setup: &mut Setup<'_>) {
         let keys = self.keys.iter().flat_map(KeyReader::expressions).flat_map(|key| key.warnings("key"));

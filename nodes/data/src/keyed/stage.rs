@@ -14,20 +14,9 @@ use kailash_nodes_kit::field::UnseenFields;
 use super::{
     Emitted, Event, Key, KeyReader, KeyedLogic, KeyedSettings, Micros, an_item_of,
     table::KeyTable,
-    time::{SECOND, to_duration},
     timeline::{Moment, Placement, Timeline, TimerWait},
+    wakes::{RESTART_GRACE, Wakes},
 };
-
-/// The shortest and the longest pause between two looks upstream. In between, it is a quarter of the wait so far.
-const MIN_POLL: Micros = 2000;
-const MAX_POLL: Micros = SECOND;
-
-/// How long timers wait after a restart or a pause, so that items which have waited in links and brokers can still
-/// cancel them.
-pub(super) const RESTART_GRACE: Micros = 2 * SECOND;
-
-/// A stage that wakes this much too late takes it that the whole process was paused, as in a suspended virtual machine.
-const MAX_OVERSLEEP: Micros = SECOND;
 
 /// Warns of `count` items that a node could not use and emits by `output`, unless a link of a flow takes them.
 pub(crate) fn report_leftovers(output: &str, count: usize, cx: &Context) {
@@ -76,10 +65,7 @@ pub(super) struct KeyedStage<L: KeyedLogic> {
     is_started: bool,
     /// The steady time before which the clock fires no timer.
     pub(super) quiet_until: Micros,
-    /// The steady time since which a timer has waited for items upstream, while none came.
-    waiting_since: Option<Micros>,
-    /// The steady time at which a stage with event time has asked to be woken.
-    wakes_at: Option<Micros>,
+    wakes: Wakes,
 }
 
 impl<L: KeyedLogic> KeyedStage<L> {
@@ -95,8 +81,7 @@ impl<L: KeyedLogic> KeyedStage<L> {
             is_saved: false,
             is_started: false,
             quiet_until: Micros::MIN,
-            waiting_since: None,
-            wakes_at: None,
+            wakes: Wakes::default(),
         }
     }
 
@@ -108,7 +93,7 @@ impl<L: KeyedLogic> KeyedStage<L> {
         }
 
         // The sources were paused too, so they cannot know yet what has waited for them.
-        if self.wakes_at.take().is_some_and(|wakes_at| now.steady - wakes_at >= MAX_OVERSLEEP) {
+        if self.wakes.has_overslept(&now) {
             self.quiet_until = now.steady + RESTART_GRACE;
         }
 
@@ -255,7 +240,7 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
     ) -> Result<()> {
         self.table.logic.prepare(cx).await?;
         self.unseen.observe(&items, cx);
-        self.waiting_since = None;
+        self.wakes.record_batch();
         let now = self.read_clock(cx);
         reporting(cx, || self.timeline.start_batch(&now));
 
@@ -280,25 +265,11 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
         let now = self.read_clock(cx);
         self.table.timers.next_due()?;
 
-        let waiting_since = self.waiting_since.take().unwrap_or(now.steady);
-        let mut wait = match self.advance(&now, cx) {
-            TimerWait::Due => return Some(Duration::ZERO),
-            TimerWait::Until(time) => time - now.steady,
-            TimerWait::ForUpstream => {
-                self.waiting_since = Some(waiting_since);
-                ((now.steady - waiting_since) / 4).clamp(MIN_POLL, MAX_POLL)
-            }
-            TimerWait::ForItems => return None,
-        };
-
+        let wait = self.advance(&now, cx);
         if self.timeline.has_event_time() {
-            // Without a wake ahead of the timer, a pause that ends just after the timer would not be noticed.
-            if wait > RESTART_GRACE {
-                wait -= MAX_OVERSLEEP;
-            }
-            self.wakes_at = Some(now.steady + wait);
+            self.wakes.watch(wait, &now, cx);
         }
-        Some(to_duration(wait))
+        self.wakes.plan(wait, self.timeline.has_event_time(), &now)
     }
 
     async fn wake(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {

@@ -35,8 +35,8 @@ struct ManualFlow {
     /// The number of each lane, and that of the lane on which the current batch has come.
     lane_numbers: Vec<usize>,
     current_lane: AtomicUsize,
-    /// For each lane on which items wait, since when.
-    held_up: Mutex<HashMap<usize, Monotonic>>,
+    /// For each lane on which items wait, since when, and how far a stage must look to see them.
+    held_up: Mutex<HashMap<usize, (Monotonic, Reach)>>,
     warnings: Mutex<Vec<Error>>,
 }
 
@@ -59,8 +59,11 @@ impl Upstream for ManualFlow {
         std::slice::from_ref(&self.lane_numbers[self.current_lane.load(Relaxed)])
     }
 
-    fn lag(&self, lane: usize, _: Reach) -> LaneLag {
-        let since = self.held_up.locked().get(&lane).copied().unwrap_or(self.monotonic());
+    fn lag(&self, lane: usize, reach: Reach) -> LaneLag {
+        let since = match self.held_up.locked().get(&lane) {
+            Some((since, seen_from)) if reach >= *seen_from => *since,
+            _ => self.monotonic(),
+        };
         LaneLag { lag: Some(self.monotonic().saturating_since(since)), has_ended: false }
     }
 }
@@ -239,7 +242,12 @@ impl DrivenStage {
 
     /// Lets items wait on `lane` from now on.
     pub(crate) fn hold_up(&self, lane: usize) {
-        self.flow.held_up.locked().insert(lane, self.flow.monotonic());
+        self.flow.held_up.locked().insert(lane, (self.flow.monotonic(), Reach::Links));
+    }
+
+    /// Makes the broker of `lane` unreachable from now on.
+    pub(crate) fn cut_off(&self, lane: usize) {
+        self.flow.held_up.locked().insert(lane, (self.flow.monotonic(), Reach::Peers));
     }
 
     pub(crate) fn release(&self, lane: usize) {

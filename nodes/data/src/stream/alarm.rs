@@ -52,6 +52,10 @@ keyed_config! {
         /// The interval at which an alarm that lasts is raised again. By default it is raised once.
         #[serde(default)]
         repeat: Option<Seconds>,
+        /// With `time`, how long a sensor may hold its items back, as while it is offline. Until a key has sent nothing for
+        /// this long, only its own items raise and clear its alarms.
+        #[serde(default)]
+        idle: Option<Seconds>,
     }
 }
 
@@ -85,7 +89,7 @@ impl NodeType for Alarm {
         for (name, source) in [("when", &self.when), ("until", &self.until)] {
             source.as_deref().map(|source| setup.expression(name, source)).transpose()?;
         }
-        self.keyed_settings()?.warn(setup);
+        self.keyed_settings()?.with_idle(self.idle)?.warn(setup);
         self.logic().map(drop)
     }
 
@@ -94,7 +98,7 @@ impl NodeType for Alarm {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        Ok(self.keyed_settings()?.body(self.logic()?, 2))
+        Ok(self.keyed_settings()?.with_idle(self.idle)?.body(self.logic()?, 2))
     }
 }
 

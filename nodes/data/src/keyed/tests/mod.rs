@@ -3,6 +3,7 @@
 mod clocks;
 mod gaps;
 mod keys;
+mod live_clocks;
 mod outages;
 
 use kailash_core::{Value, value};

@@ -17,6 +17,15 @@ const MAX_SPARE_CLOCKS: usize = 100_000;
 /// How far ahead of the machine's clock a key must leap to be doubted. A wrong time zone is off by at least this.
 const LEAP: Micros = 1800 * SECOND;
 
+/// A step between two items that only a clock takes which was never set, and showed 1970 or 2000.
+const UNSET: Micros = 10 * 365 * 86_400 * SECOND;
+
+/// The least correction of a clock that can be told from a change in the delay of its items.
+const MIN_CORRECTION: Micros = 30 * SECOND;
+
+/// How far a right clock may be ahead of the machine's.
+const JITTER: Micros = 2 * SECOND;
+
 /// What a stage knows of the time of one key.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct KeyClock {
@@ -28,10 +37,14 @@ pub(super) struct KeyClock {
     pub(super) floor: Micros,
     /// The time up to which its timers have fired.
     pub(super) fired: Micros,
-    /// The sum of the steps by which its clock was set back. With it, the time of its state continues.
+    /// The sum of the steps by which its clock was set back, less those forward. With it, the time of its state continues.
     pub(super) shift: Micros,
     /// The time between its last two items.
     pub(super) step: Micros,
+    /// How long after its stated time the newest item has entered the flow.
+    delay: Micros,
+    /// Whether the item before had about the same delay, unlike the items of a backlog.
+    is_steady: bool,
     /// The newest time that was not ahead of the machine's clock.
     pub(super) trusted: Option<Micros>,
     /// The time of an item that was refused for its leap. A second one after it confirms that the clock was set.
@@ -48,6 +61,8 @@ impl KeyClock {
             fired: Micros::MIN,
             shift: 0,
             step: 0,
+            delay: 0,
+            is_steady: false,
             trusted: None,
             refused: None,
             floor: position,
@@ -60,8 +75,52 @@ impl KeyClock {
         self.time - self.shift
     }
 
+    /// Moves the clock to an item that states `time`, and has entered the flow at `entered_at`.
+    pub(super) fn record_item(&mut self, time: Micros, entered_at: Micros) {
+        let step = time - self.stated();
+        self.time += step;
+        self.refused = None;
+        if !is_ahead(time, entered_at) {
+            self.trusted = Some(time);
+        }
+
+        let delay = entered_at - time;
+        if step > 0 {
+            self.step = step;
+            self.is_steady = (delay - self.delay).abs() < step / 2;
+        }
+        self.delay = delay;
+    }
+
+    /// Returns whether an item at `time` is the first since a clock that had no date was set.
+    pub(super) fn was_unset(&self, time: Micros, entered_at: Micros) -> bool {
+        let step = time - self.stated();
+        step > UNSET && self.is_leap(step) && !is_ahead(time, entered_at)
+    }
+
+    /// If a clock that was steadily behind is right for an item at `time`, returns the time between the two items.
+    pub(super) fn time_across_correction(&self, time: Micros, entered_at: Micros) -> Option<Micros> {
+        let delay = entered_at - time;
+        let correction = self.delay - delay;
+        if !self.is_steady || delay.abs() > MIN_CORRECTION || correction < MIN_CORRECTION {
+            return None;
+        }
+
+        // If it is the machine's clock that was set back, the key takes its usual step.
+        let step = time - self.stated();
+        if step - self.step < correction / 2 {
+            return None;
+        }
+        Some((step - correction).max(0))
+    }
+
     /// Returns whether an item at `time` shows that the newest one came from a clock that was ahead, and is right again.
     pub(super) fn is_corrected_by(&self, time: Micros, entered_at: Micros) -> bool {
+        let follows_last_but_one = self.stated() - self.step < time && time < self.stated();
+        if follows_last_but_one && self.stated() - entered_at > JITTER && time - entered_at <= JITTER {
+            return true;
+        }
+
         let was_ahead = is_ahead(self.stated(), entered_at) && is_ahead(self.stated(), time);
         let continues_trusted = match self.trusted {
             Some(trusted) => time >= trusted,
@@ -94,6 +153,7 @@ impl KeyClock {
             Some(self.shift).filter(|shift| *shift != 0),
             self.refused,
             self.is_unproven.then_some(1),
+            Some(self.delay).filter(|delay| self.is_steady && *delay >= MIN_CORRECTION),
         ];
         while numbers.pop_if(|number| number.is_none()).is_some() {}
         numbers.into_iter().map(Value::from).collect()
@@ -113,6 +173,8 @@ impl KeyClock {
             shift: number(6).unwrap_or(0),
             refused: number(7),
             is_unproven: number(8).is_some(),
+            delay: number(9).unwrap_or(0),
+            is_steady: number(9).is_some(),
         })
     }
 }

@@ -12,6 +12,7 @@ mod arrival;
 mod by_key;
 mod guard;
 mod key_clock;
+mod lead_limit;
 mod moment;
 mod placement;
 mod saved;
@@ -25,6 +26,7 @@ use kailash_core::expr::Expr;
 use self::{
     arrival::{ArrivalTime, WallTime},
     by_key::{ClockRules, KeyClocks},
+    lead_limit::LeadLimit,
     moment::MIN_SILENCE,
     watermark::Watermark,
 };
@@ -98,6 +100,7 @@ pub(super) struct Timeline {
     zone: TimeZone,
     /// Whether the restored state has come with the clocks of its keys.
     has_saved_clocks: bool,
+    lead_limit: LeadLimit,
 }
 
 impl Timeline {
@@ -117,7 +120,7 @@ impl Timeline {
                         old_items: L::OLD_ITEMS,
                         waits_for_own_key: logic.waits_for_own_key(),
                         lateness: event.lateness,
-                        idle,
+                        idle: if event.lateness.is_some() { Some(idle) } else { event.idle },
                         expire: settings.expire,
                     })))
                 } else {
@@ -125,7 +128,13 @@ impl Timeline {
                 }
             }
         };
-        Self { time, expressions, zone: settings.zone.clone(), has_saved_clocks: false }
+        Self {
+            time,
+            expressions,
+            zone: settings.zone.clone(),
+            has_saved_clocks: false,
+            lead_limit: LeadLimit::default(),
+        }
     }
 
     pub(super) fn has_event_time(&self) -> bool {
@@ -138,6 +147,10 @@ impl Timeline {
 
     /// Starts, or continues after a pause in which no item could come.
     pub(super) fn start(&mut self, now: &Moment<'_>) {
+        if self.reached().is_some() {
+            self.lead_limit.restart(now.wall);
+        }
+
         match &mut self.time {
             StageTime::Arrival(_) | StageTime::Wall(_) => {}
             StageTime::Shared(watermark) => watermark.start(now),
@@ -204,8 +217,7 @@ impl Timeline {
     /// Advances the limit to where the items have taken the time, because none follows.
     pub(super) fn finish(&mut self, now: &Moment<'_>) {
         if let StageTime::ByKey(clocks) = &mut self.time {
-            clocks.prove_new_keys(now);
-            clocks.limit = clocks.present();
+            clocks.finish(now);
         }
     }
 

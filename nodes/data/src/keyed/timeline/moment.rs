@@ -69,6 +69,19 @@ impl<'c> Moment<'c> {
         (0..lanes).map(|lane| self.drained(lane, reach).at).min().unwrap_or(Micros::MIN)
     }
 
+    /// Returns the sources whose items have been out of reach since the steady time `since`: they are with a broker or
+    /// another process, and none waits in this one.
+    pub(in crate::keyed) fn sources_out_of_reach(&self, since: Micros) -> Vec<&'c str> {
+        let mut sources = Vec::new();
+        for (index, lane) in self.upstream.map(Upstream::lanes).unwrap_or_default().iter().enumerate() {
+            if self.drained(index, Reach::Peers).at < since && self.drained(index, Reach::Sources).at >= since
+            {
+                sources.push(lane.source.as_str());
+            }
+        }
+        sources
+    }
+
     /// Returns the wait for a silence that is long enough at the steady time `end`.
     pub(super) fn wait_for_silence(&self, end: Micros) -> TimerWait {
         if !self.is_in_flow() {

@@ -14,9 +14,6 @@ use crate::keyed::{
     time::{SECOND, time_text},
 };
 
-/// How far an item of a flow may be ahead of both the clock and the other items. Its state would stay for too long.
-const MAX_AHEAD: Micros = 86_400 * SECOND;
-
 /// How far a local time must go back to be the second pass through a repeated hour, and not just out of order.
 const MAX_DISORDER: Micros = 900 * SECOND;
 
@@ -66,7 +63,7 @@ impl Timeline {
     }
 
     fn read_time(
-        &self,
+        &mut self,
         (port, item, key): (usize, &Item, &Key),
         entered_at: Micros,
         now: &Moment<'_>,
@@ -75,13 +72,14 @@ impl Timeline {
         let stated = read_stated_time(&value, &self.zone)?;
         let time = self.choose_occurrence(stated, &value, key, entered_at);
 
-        let is_far_ahead = |reference: Micros| time - MAX_AHEAD > reference;
+        let Some((max_lead, lead_name)) = self.lead_limit.observe(time, entered_at) else { return Ok(time) };
+        let is_far_ahead = |reference: Micros| time - max_lead > reference;
         if now.is_in_flow()
             && is_far_ahead(now.wall.max(entered_at))
             && self.newest(key).is_none_or(is_far_ahead)
         {
-            let message =
-                format!("the time {} is more than a day ahead of the clock", time_text(time, &self.zone));
+            let time = time_text(time, &self.zone);
+            let message = format!("the time {time} is more than {lead_name} ahead of the clock");
             return Err(Error::invalid("state.time", message)
                 .with_hint("set the clock of the sender, or that of this machine"));
         }
@@ -146,6 +144,13 @@ impl Timeline {
                 let message = format!("{} follows one at {}, whose clock was ahead", subject(), text(ahead));
                 Error::invalid("state.clock", message)
                     .with_hint("check the durations that end at these two items")
+            }),
+            Verdict::SetForward(behind) => data_warnings::record("state.clock", || {
+                let message =
+                    format!("{} follows one at {}, whose clock was behind", subject(), text(behind));
+                Error::invalid("state.clock", message).with_hint(
+                    "the step does not count as time that has passed; check the earlier times of this key",
+                )
             }),
             Verdict::First | Verdict::Known | Verdict::Old(_) => {}
         }

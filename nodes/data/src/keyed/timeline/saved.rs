@@ -3,7 +3,13 @@
 use kailash_core::{FormatVersion, Result, Value, node::StageState};
 use serde::{Deserialize, Serialize};
 
-use super::{StageTime, Timeline, by_key::StreamTime, key_clock::ClockTable, watermark::SavedWatermark};
+use super::{
+    StageTime, Timeline,
+    by_key::StreamTime,
+    guard::{ClockGuard, SavedGuard},
+    key_clock::ClockTable,
+    watermark::SavedWatermark,
+};
 use crate::keyed::{Key, Micros, decode, encode};
 
 /// The format of the entries [`TIMELINE_KEY`] and [`MEANING_KEY`], and of the clocks of keys.
@@ -15,7 +21,7 @@ const TIMELINE_KEY: &str = "timeline";
 /// The format, and the expressions that the saved times have come from.
 const MEANING_KEY: &str = "timeline-meaning";
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct SavedTimeline {
     /// A copy of the entry [`PROGRESS_KEY`]. It differs if a release that knows only that entry has run since.
     progress: Value,
@@ -23,6 +29,8 @@ struct SavedTimeline {
     shared: Option<SavedWatermark>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     by_key: Option<StreamTime>,
+    #[serde(default)]
+    guard: SavedGuard,
 }
 
 impl Timeline {
@@ -60,17 +68,19 @@ impl Timeline {
 
     pub(in crate::keyed) fn save(&mut self, state: &mut StageState) -> Result<()> {
         let inputs = self.expressions.len();
-        let mut saved = SavedTimeline { progress: Value::Null, shared: None, by_key: None };
+        let mut saved = SavedTimeline::default();
         let times: Vec<Option<Micros>> = match &mut self.time {
             StageTime::Arrival(arrival) => vec![Some(arrival.limit)],
             StageTime::Wall(wall) => vec![Some(wall.present)],
             StageTime::Shared(watermark) => {
                 saved.shared = Some(watermark.save());
+                saved.guard = watermark.guard.save();
                 [Some(watermark.time)].into_iter().chain(watermark.newest_by_input(inputs)).collect()
             }
             StageTime::ByKey(clocks) => {
                 clocks.clocks.save(state)?;
                 saved.by_key = clocks.stream;
+                saved.guard = clocks.guard.save();
                 let lateness = clocks.rules.lateness.unwrap_or(0);
                 vec![Some(clocks.front().map_or(Micros::MIN, |front| front - lateness)), clocks.front()]
             }
@@ -89,15 +99,14 @@ impl Timeline {
         let has_same_meaning = self.settle_meaning(state, keys)?;
         let progress = state.get(PROGRESS_KEY).cloned().unwrap_or_default();
         let saved = state.get(TIMELINE_KEY).and_then(decode::<SavedTimeline>);
-        let saved = saved.filter(|saved| has_same_meaning && saved.progress == progress);
+        let saved = saved.filter(|saved| has_same_meaning && saved.progress == progress).unwrap_or_default();
 
         let times: Vec<Option<Micros>> =
             progress.as_list().unwrap_or_default().iter().map(Value::as_i64).collect();
         let (watermark, newest) = times.split_first().unwrap_or((&None, &[]));
         let watermark = watermark.filter(|watermark| *watermark != Micros::MIN);
 
-        let stream = saved.as_ref().and_then(|saved| saved.by_key);
-        self.has_saved_clocks = stream.is_some() && matches!(self.time, StageTime::ByKey(_));
+        self.has_saved_clocks = saved.by_key.is_some() && matches!(self.time, StageTime::ByKey(_));
         if !self.has_saved_clocks {
             ClockTable::erase(state);
         }
@@ -107,10 +116,12 @@ impl Timeline {
             StageTime::Wall(wall) => wall.present = watermark.unwrap_or(Micros::MIN),
             StageTime::Shared(shared) => {
                 shared.time = watermark.unwrap_or(Micros::MIN);
-                shared.restore(newest, saved.and_then(|saved| saved.shared));
+                shared.restore(newest, saved.shared);
+                shared.guard = ClockGuard::restore(saved.guard);
             }
             StageTime::ByKey(clocks) => {
-                clocks.stream = stream.or(watermark.map(StreamTime::starting_at));
+                clocks.stream = saved.by_key.or(watermark.map(StreamTime::starting_at));
+                clocks.guard = ClockGuard::restore(saved.guard);
                 clocks.clocks.restore(state)?;
             }
         }

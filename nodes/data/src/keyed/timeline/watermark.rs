@@ -44,7 +44,6 @@ struct Snapshot {
 pub(super) struct SavedWatermark {
     lanes: Vec<LaneTime>,
     front: Option<(Micros, Value)>,
-    is_machine_behind: bool,
 }
 
 pub(super) struct Watermark {
@@ -56,7 +55,7 @@ pub(super) struct Watermark {
     /// The newest time of any lane, and the key of its item.
     pub(super) front: Option<Micros>,
     pub(super) front_key: Key,
-    guard: ClockGuard,
+    pub(super) guard: ClockGuard,
     snapshot: Option<Snapshot>,
 }
 
@@ -137,8 +136,7 @@ impl Watermark {
             Some(settled) if !own_lanes.is_empty() => settled - self.lateness,
             _ => Micros::MIN,
         };
-        let is_ahead_of_others =
-            judged != Some(time) && self.front.is_some() && !self.guard.is_machine_behind;
+        let is_ahead_of_others = self.guard.has_suspect() && self.front.is_some();
         (self.time.max(own_watermark), is_ahead_of_others)
     }
 
@@ -221,7 +219,6 @@ impl Watermark {
         SavedWatermark {
             lanes: self.lanes.clone(),
             front: self.front.map(|front| (front, self.front_key.to_value())),
-            is_machine_behind: self.guard.is_machine_behind,
         }
     }
 
@@ -237,7 +234,6 @@ impl Watermark {
         };
 
         self.lanes = saved.lanes;
-        self.guard.is_machine_behind = saved.is_machine_behind;
         if let Some((front, key)) = saved.front {
             self.front = Some(front);
             self.front_key = Key::new(key).unwrap_or(Key::Null);

@@ -53,6 +53,10 @@ keyed_config! {
         /// it is read at once, even if it is empty.
         #[serde(default = "default_settle")]
         settle: Seconds,
+        /// With `time`, how long a sensor may hold its items back, as while it is offline. Until a key has sent nothing for
+        /// this long, only its own items raise and clear its alarms.
+        #[serde(default)]
+        idle: Option<Seconds>,
         #[serde(skip)]
         source: Option<TableSource>,
     }
@@ -84,7 +88,7 @@ impl NodeType for Rules {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         self.value.as_deref().map(|value| setup.expression("value", value)).transpose()?;
-        let settings = self.keyed_settings()?;
+        let settings = self.keyed_settings()?.with_idle(self.idle)?;
         settings.warn(setup);
         KeyColumns::resolve(self.key_columns.as_ref(), &settings.keys[0])?;
         self.source = self.table.configure(setup)?;
@@ -96,7 +100,7 @@ impl NodeType for Rules {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let mut settings = self.keyed_settings()?;
+        let mut settings = self.keyed_settings()?.with_idle(self.idle)?;
         settings.keys[0].is_matched = true;
         let layout = RuleLayout {
             columns: self.columns.clone(),

@@ -9,15 +9,17 @@
 //! neither the difference between two clocks nor a clock that catches up counts as time that has passed. The first item
 //! of a key has no step of its own, and moves nothing until other items bear it out.
 
+mod catch_up;
 mod new_keys;
 mod silence;
 
 use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
 
+use self::catch_up::CatchUp;
 use super::{
     KeyOffset,
-    guard::is_ahead,
+    guard::ClockGuard,
     key_clock::{ClockTable, KeyClock},
     moment::{MIN_SILENCE, Moment},
 };
@@ -32,9 +34,10 @@ pub(super) struct ClockRules {
     pub(super) old_items: OldItems,
     /// Whether only its own items fire the timers of a key while items wait.
     pub(super) waits_for_own_key: bool,
-    /// For windows: how long they wait for items that are out of order, and for a key that is silent.
+    /// For windows: how long they wait for items that are out of order.
     pub(super) lateness: Option<Micros>,
-    pub(super) idle: Micros,
+    /// How long only its own items fire the timers of a key after its last one.
+    pub(super) idle: Option<Micros>,
     pub(super) expire: Option<Micros>,
 }
 
@@ -46,13 +49,11 @@ pub(super) struct StreamTime {
     pub(super) lead: Micros,
     /// The position of the latest item that was borne out. Between two items of the leading clock, it is ahead of `present`.
     pub(super) latest: Micros,
-    /// Whether all items so far were ahead of the machine's clock, so that it says nothing about them.
-    pub(super) is_machine_behind: bool,
 }
 
 impl StreamTime {
     pub(super) fn starting_at(present: Micros) -> Self {
-        Self { present, lead: 0, latest: present, is_machine_behind: false }
+        Self { present, lead: 0, latest: present }
     }
 }
 
@@ -63,6 +64,8 @@ pub(super) enum Verdict {
     Known,
     /// It corrects a clock that was ahead, and stated this time.
     Corrects(Micros),
+    /// It comes from a clock that has been set forward since it stated this time.
+    SetForward(Micros),
     /// It is older than the newest item of its key, at this time.
     Old(Micros),
     /// It leaps far ahead.
@@ -74,10 +77,12 @@ pub(super) struct KeyClocks {
     pub(super) clocks: ClockTable,
     /// `None` before the first item.
     pub(super) stream: Option<StreamTime>,
+    pub(super) guard: ClockGuard,
     /// The stream's time up to which timers may fire.
     pub(super) limit: Micros,
     /// Whether the limit follows the stream's time only as far as no item waits.
     is_cautious: bool,
+    catch_up: CatchUp,
     /// A stream's time that becomes the limit once the items that were on their way at the steady time are here.
     candidate: Option<(Micros, Micros)>,
     /// The stream's time when an item last moved it, and the steady time of that.
@@ -100,8 +105,10 @@ impl KeyClocks {
             rules,
             clocks: ClockTable::default(),
             stream: None,
+            guard: ClockGuard::default(),
             limit: Micros::MIN,
             is_cautious: rules.waits_for_own_key,
+            catch_up: CatchUp::default(),
             candidate: None,
             moved_to: Micros::MIN,
             moved_at: 0,
@@ -147,9 +154,9 @@ impl KeyClocks {
 
         let mut offset =
             KeyOffset { lag: clock.position - clock.time, shift: clock.shift, ..KeyOffset::NONE };
-        if let Some(lateness) = self.rules.lateness {
-            offset.lag += lateness;
-            offset.earliest = clock.position + self.rules.idle;
+        offset.lag += self.rules.lateness.unwrap_or(0);
+        if let Some(idle) = self.rules.idle {
+            offset.earliest = clock.position + idle;
         }
         offset
     }
@@ -182,8 +189,28 @@ impl KeyClocks {
             clock.refused = Some(stated);
             self.clocks.set(key, clock);
             return (Verdict::Doubtful, clock);
+        } else if let Some(passed) = self.time_across_setting(&clock, (stated, entered_at), now) {
+            verdict = Verdict::SetForward(clock.stated());
+            clock.shift = clock.time + passed - stated;
         }
         (verdict, self.move_key(key, clock, (stated, entered_at), now))
+    }
+
+    /// If an item shows that `clock` was set forward, returns the time that has really passed since the item before.
+    fn time_across_setting(
+        &self,
+        clock: &KeyClock,
+        (stated, entered_at): (Micros, Micros),
+        now: &Moment<'_>,
+    ) -> Option<Micros> {
+        // Windows, daily patterns and holidays need the date that an item states.
+        if self.rules.old_items == OldItems::Taken {
+            return None;
+        }
+        if clock.was_unset(stated, entered_at) {
+            return Some(clock.step.max(self.running_present(now) - clock.position));
+        }
+        clock.time_across_correction(stated, entered_at)
     }
 
     /// Returns whether the present of a key is the time of its latest item, even if that is an old one.
@@ -198,7 +225,6 @@ impl KeyClocks {
         (stated, entered_at): (Micros, Micros),
         now: &Moment<'_>,
     ) -> KeyClock {
-        let is_ahead = is_ahead(stated, entered_at);
         let step = stated - clock.stated();
         if std::mem::take(&mut clock.is_unproven) {
             self.unproven.retain(|unproven| unproven != key);
@@ -206,11 +232,11 @@ impl KeyClocks {
         }
         let by_own_clock = clock.position + step;
 
-        if let Some(by_leading_clock) = self.by_leading_clock(stated, is_ahead) {
-            if self.move_stream(by_leading_clock.min(clock.floor + step), now) {
+        if let Some(believed) = self.judge(key, (stated, entered_at)) {
+            if self.move_stream(self.by_leading_clock(believed).min(clock.floor + step), now) {
                 self.refute_new_keys(by_own_clock);
             }
-            self.follow_leader(stated);
+            self.follow_leader(believed);
         }
 
         let elapsed = self.running_present(now);
@@ -218,14 +244,7 @@ impl KeyClocks {
         let was_set = clock.is_leap(step) && clock.is_leap(by_own_clock - elapsed);
         clock.position = if was_set { elapsed } else { by_own_clock.max(elapsed) };
         clock.floor = (clock.floor + step).clamp(elapsed, clock.position);
-        clock.time += step;
-        clock.refused = None;
-        if step > 0 {
-            clock.step = step;
-        }
-        if !is_ahead {
-            clock.trusted = Some(stated);
-        }
+        clock.record_item(stated, entered_at);
         if clock.position > elapsed + MIN_SILENCE {
             self.note_leading(key, now);
         }
@@ -237,15 +256,24 @@ impl KeyClocks {
         clock
     }
 
-    /// Returns the stream's time for an item at `stated` if its key follows the leading clock. An item that is ahead of
-    /// the machine's clock, while others are not, says nothing about the stream.
-    fn by_leading_clock(&mut self, stated: Micros, is_ahead: bool) -> Option<Micros> {
-        let stream = self.stream.as_mut()?;
-        if stream.is_machine_behind && !is_ahead {
-            stream.is_machine_behind = false;
-            stream.lead = stated - stream.present;
+    /// Returns the part of the `stated` time of an item that says something about the stream.
+    fn judge(&mut self, key: &Key, (stated, entered_at): (Micros, Micros)) -> Option<Micros> {
+        let was_machine_behind = self.guard.is_machine_behind;
+        let believed = self.guard.judge(key, (stated, entered_at), self.front())?;
+
+        // The clocks that have led so far were ahead.
+        if let Some(stream) = &mut self.stream
+            && was_machine_behind
+            && !self.guard.is_machine_behind
+        {
+            stream.lead = believed - stream.present;
         }
-        (!is_ahead || stream.is_machine_behind).then_some(stated - stream.lead)
+        Some(believed)
+    }
+
+    /// Returns the stream's time at which the leading clock shows `time`.
+    fn by_leading_clock(&self, time: Micros) -> Micros {
+        time - self.stream.map_or(0, |stream| stream.lead)
     }
 
     /// Makes the clock that shows `stated` now the leading one, if it is ahead of that.
@@ -266,8 +294,13 @@ impl KeyClocks {
 
     /// Returns whether the stream's time was before `time`.
     fn move_stream(&mut self, time: Micros, now: &Moment<'_>) -> bool {
+        let before = self.running_present(now);
         let Some(stream) = self.stream.as_mut().filter(|stream| time > stream.present) else { return false };
         stream.present = time;
+
+        if self.guard.is_live && now.is_in_flow() {
+            self.catch_up.record_move(before, time, now.steady);
+        }
         self.restart_silence(now);
         self.follow_stream();
         true
@@ -280,7 +313,7 @@ impl KeyClocks {
     }
 
     fn follow_stream(&mut self) {
-        if !self.is_cautious {
+        if !self.is_cautious && self.catch_up.settles_at.is_none() {
             self.limit = self.present();
         }
     }
@@ -292,10 +325,21 @@ impl KeyClocks {
         self.leading.insert(key.clone());
     }
 
+    /// Lets all timers fire that the items have made due, because no item follows that could cancel one.
+    pub(super) fn finish(&mut self, now: &Moment<'_>) {
+        self.prove_new_keys(now);
+
+        // Windows close at the end anyway.
+        if self.rules.lateness.is_none() && self.rules.idle.take().is_some() {
+            self.retimed = self.keys_where(|_| true);
+        }
+    }
+
     /// Records that the timers of `key` have fired up to its own time `due`.
     pub(super) fn record_fired(&mut self, key: &Key, due: Micros) {
-        if let Some(clock) = self.clocks.get(key).filter(|clock| due > clock.fired) {
-            self.clocks.set(key, KeyClock { fired: due, ..clock });
+        if let Some(mut clock) = self.clocks.get(key).filter(|clock| due > clock.fired) {
+            clock.fired = due;
+            self.clocks.set(key, clock);
         }
     }
 

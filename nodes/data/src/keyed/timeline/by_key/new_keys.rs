@@ -3,7 +3,7 @@
 use super::{KeyClocks, StreamTime};
 use crate::keyed::{
     Key, Micros,
-    timeline::{guard::is_ahead, key_clock::KeyClock, moment::Moment},
+    timeline::{key_clock::KeyClock, moment::Moment},
 };
 
 /// The number of new keys in a row whose times count without a known key. In some streams, every key is new.
@@ -16,17 +16,24 @@ impl KeyClocks {
         (stated, entered_at): (Micros, Micros),
         now: &Moment<'_>,
     ) -> KeyClock {
-        let is_ahead = is_ahead(stated, entered_at);
-        if self.stream.is_none() {
-            self.stream = Some(StreamTime { is_machine_behind: is_ahead, ..StreamTime::starting_at(stated) });
+        let is_first = self.stream.is_none();
+        if is_first {
+            self.stream = Some(StreamTime::starting_at(stated));
             self.restart_silence(now);
         }
 
-        let claimed = self.by_leading_clock(stated, is_ahead).unwrap_or(Micros::MIN);
+        let mut claimed = Micros::MIN;
+        if let Some(believed) = self.judge(key, (stated, entered_at)) {
+            if let Some(stream) = self.stream.as_mut().filter(|_| is_first) {
+                stream.lead = believed - stated;
+            }
+            claimed = self.by_leading_clock(believed);
+        }
+
         let elapsed = self.running_present(now);
         let borne_out = self.stream.map_or(elapsed, |stream| stream.latest.max(elapsed));
         let mut clock = KeyClock::new(stated, claimed.max(borne_out));
-        clock.trusted = Some(stated).filter(|_| !is_ahead);
+        clock.record_item(stated, entered_at);
 
         clock.floor = elapsed;
         if claimed > borne_out {
@@ -53,10 +60,12 @@ impl KeyClocks {
         self.unproven.iter().filter_map(|key| self.clocks.get(key)).map(|clock| clock.position)
     }
 
-    /// Believes the times of all new keys, because no item will bear them out, or their states need the room.
+    /// Believes the times of all new keys and lets timers follow them, because no item will bear them out, or their states
+    /// need the room.
     pub(in crate::keyed::timeline) fn prove_new_keys(&mut self, now: &Moment<'_>) {
         let latest = self.unproven_positions().max();
         self.prove_until(latest, now);
+        self.limit = self.present();
     }
 
     fn prove_until(&mut self, time: Option<Micros>, now: &Moment<'_>) {

@@ -11,12 +11,18 @@ use crate::keyed::{
 impl KeyClocks {
     /// Advances the limit as far as the input has been taken, and the stream's time by its silence.
     pub(in crate::keyed::timeline) fn advance(&mut self, now: &Moment<'_>) {
-        let (candidate, since) = *self.candidate.get_or_insert((self.present(), now.steady));
+        let earliest = self.catch_up.settles_at.unwrap_or(now.steady).max(now.steady);
+        let (candidate, since) = *self.candidate.get_or_insert((self.present(), earliest));
         let drained_at = now.all_drained(Reach::Peers);
         if drained_at >= since {
             self.limit = self.limit.max(candidate);
             self.candidate = None;
         }
+        if self.catch_up.settles_at.is_some_and(|settles_at| drained_at < settles_at) {
+            return;
+        }
+        self.catch_up.settles_at = None;
+        self.follow_stream();
 
         let silence = drained_at.saturating_sub(self.moved_at);
         if let Some(stream) = self.stream.as_mut().filter(|_| silence >= MIN_SILENCE) {
@@ -40,7 +46,7 @@ impl KeyClocks {
 
             // An item that takes the same leap later must not count it as time that has passed for this key.
             if let (Some(stream), Some(clock)) = (&mut self.stream, self.clocks.get(&key))
-                && (stream.is_machine_behind || clock.trusted == Some(clock.stated()))
+                && (self.guard.is_machine_behind || clock.stated() <= now.wall)
             {
                 stream.lead = stream.lead.max(clock.stated() - clock.position);
             }
@@ -59,7 +65,7 @@ impl KeyClocks {
             return TimerWait::ForItems;
         }
         if due <= self.present() {
-            return now.wait_for_silence(now.steady);
+            return now.wait_for_silence(self.candidate.map_or(now.steady, |(_, since)| since));
         }
 
         let mut end = self.moved_at + if self.is_silent { due - self.moved_to } else { MIN_SILENCE };
