@@ -8,7 +8,7 @@ use super::{
     budget, guard,
     misses::{self, FailedLookup},
 };
-use crate::{Array, List, Map, Text, Value};
+use crate::{Array, List, Map, Text, Value, columns::Cell};
 
 /// Converts a value for minijinja. Lists and maps are wrapped in views, not copied.
 #[must_use]
@@ -215,6 +215,15 @@ impl<'b> Bindings<'b> {
             Self::Variables(variables) => variables.get_cloned(name),
             Self::Item(item_name, item) if name == item_name => Some(item.clone()),
             Self::Item(_, item) => item.as_map()?.get_cloned(name),
+        }
+    }
+
+    /// Returns the variable `name` without a copy.
+    pub(super) fn cell(self, name: &str) -> Option<Cell<'b>> {
+        match self {
+            Self::Variables(variables) => variables.cell(name),
+            Self::Item(item_name, item) if name == item_name => Some(item.into()),
+            Self::Item(_, item) => item.as_map()?.cell(name),
         }
     }
 

@@ -3,6 +3,7 @@
 //! The language is that of Jinja2 expressions: `error < 0.01 and iteration > 2`. minijinja evaluates it, after
 //! `rewrite` has replaced its operators with ones that follow the [comparison rule](crate::comparison) for text and
 //! numbers. An undefined name is an error, except with `is defined` and `default(..)`.
+//! The most common forms are also translated for `direct`, which gives the same results several times as fast.
 
 mod absent;
 mod budget;
@@ -10,8 +11,8 @@ mod budget;
 mod budget_tests;
 mod catalog;
 mod clock;
-mod columnar;
 mod convert;
+mod direct;
 #[cfg(test)]
 mod fuzz_tests;
 mod guard;
@@ -54,8 +55,8 @@ pub use self::{
     budget::MemoryCeiling,
     catalog::UNKNOWN_NAME,
     clock::EvaluationTime,
-    columnar::ColumnExpr,
     convert::{from_jinja, to_jinja},
+    direct::ColumnExpr,
     limits::confine,
     partial::PartialExpr,
     rewrite::template as rewrite_template,
@@ -64,6 +65,7 @@ pub use self::{
 };
 use self::{
     convert::Bindings,
+    direct::DirectExpr,
     program::LazyProgram,
     undefined::{FailedEvaluation, Symptom},
 };
@@ -131,6 +133,8 @@ pub struct Expr {
     source: Text,
     /// The path segments if the expression is a plain lookup, such as `item.price`.
     path: Option<Box<[Text]>>,
+    /// Set if the expression is in the subset that needs no engine.
+    direct: Option<Arc<DirectExpr>>,
     program: LazyProgram<Expression<'static, 'static>>,
     names: variables::NameUsage,
 }
@@ -159,7 +163,8 @@ impl Expr {
         let compile = |source| ENVIRONMENT.compile_expression_owned(source);
         let program = LazyProgram::new(rewrite::expression(tree), compile)
             .map_err(|error| syntax_error(source, &error))?;
-        Ok(Self { source: source.into(), path, program, names: variables::of_expression(tree) })
+        let direct = DirectExpr::new(tree).map(Arc::new);
+        Ok(Self { source: source.into(), path, direct, program, names: variables::of_expression(tree) })
     }
 
     /// The source text.
@@ -211,6 +216,10 @@ impl Expr {
         if let Some(value) = self.path.as_ref().and_then(|path| path::find(|name| bindings.get(name), path)) {
             return self.check_depth(value);
         }
+        if let Some(value) = self.direct.as_ref().and_then(|direct| direct.eval(bindings)) {
+            return Ok(value);
+        }
+
         let mut symptom = None;
         let result = self.run_engine(bindings, &mut symptom);
         result.map_err(|error| match symptom {

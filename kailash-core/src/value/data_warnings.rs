@@ -3,7 +3,10 @@
 //! A node wraps its work in [`reporting`], and the comparisons on that thread [`record`] what they cannot decide.
 //! Ordinary values never get here, so they pay nothing.
 
-use std::{cell::RefCell, mem};
+use std::{
+    cell::{Cell, RefCell},
+    mem,
+};
 
 use crate::{Error, Text, node::Context};
 
@@ -12,6 +15,8 @@ pub const SEPARATORS: &str = "compare.separators";
 
 thread_local! {
     static CURRENT: RefCell<Option<DataWarnings>> = const { RefCell::new(None) };
+    /// Within [`unless_warned`]: whether the work has tried to record anything.
+    static HAS_WARNED: Cell<Option<bool>> = const { Cell::new(None) };
 }
 
 /// The warnings of some work.
@@ -76,6 +81,13 @@ pub fn reporting<T>(cx: &Context, work: impl FnOnce() -> T) -> T {
     result
 }
 
+/// Runs `work` without recording anything. Returns `None` if it has tried to. `work` must not unwind.
+pub(crate) fn unless_warned<T>(work: impl FnOnce() -> T) -> Option<T> {
+    HAS_WARNED.set(Some(false));
+    let result = work();
+    if HAS_WARNED.take() == Some(true) { None } else { Some(result) }
+}
+
 /// Counts one case of `code`, which must be the code of `example`. Has no effect unless the thread collects warnings.
 #[cold]
 pub fn record(code: &str, example: impl FnOnce() -> Error) {
@@ -98,6 +110,11 @@ pub(super) fn note_ambiguous_point(text: &str) {
 }
 
 fn with_current(change: impl FnOnce(&mut DataWarnings)) {
+    if HAS_WARNED.get().is_some() {
+        HAS_WARNED.set(Some(true));
+        return;
+    }
+
     CURRENT.with(|current| {
         // The cell is in use if an example compares values itself.
         if let Ok(mut current) = current.try_borrow_mut()

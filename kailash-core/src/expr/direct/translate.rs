@@ -4,50 +4,81 @@
 use std::cmp::Ordering;
 
 use minijinja::{
-    machinery::{
-        ast::{BinOpKind, CallArg, CompareOpKind, Expr, UnaryOpKind},
-        parse_expr,
-    },
+    machinery::ast::{BinOpKind, CallArg, CompareOpKind, Expr, Filter, UnaryOpKind},
     value::ValueKind,
 };
 
 use super::{
-    ColumnExpr, ExprRoot,
+    DirectExpr, Lookup, Shape, Step,
     eval::{ArithmeticOperator, BinaryOperator, ExprNode, UnaryOperator},
 };
-use crate::{Text, Value, expr::budget::LARGE_TEXT_BYTES};
+use crate::{
+    Text, Value,
+    expr::{budget::LARGE_TEXT_BYTES, library::time, variables::GLOBALS},
+};
 
 /// Bounds the recursion of an evaluation.
 const MAX_DEPTH: usize = 64;
 /// The operands of a chain are translated twice, so nested chains could grow the node count exponentially.
 const MAX_NODES: usize = 4096;
+/// With the depth of the values that it takes from its input, a result stays within the limit of all values.
+const MAX_SHAPE_DEPTH: usize = 8;
+/// The engine charges more decimal places to its budget.
+const MAX_PLACES: usize = 20;
 
-pub(super) fn expression(source: &str, item: &str) -> Option<ColumnExpr> {
-    let mut translator = ColumnTranslator { item, fields: Vec::new(), depth: 0, nodes: 0 };
-    let root = match &parse_expr(source).ok()? {
-        Expr::Map(map) => {
-            let mut entries: Vec<(Text, ExprNode)> = Vec::new();
-            for (key, value) in map.keys.iter().zip(&map.values) {
-                let key =
-                    string_literal(key).filter(|key| entries.iter().all(|(existing, _)| existing != key))?;
-                entries.push((key.into(), translator.node(value)?));
-            }
-            ExprRoot::Record(entries)
-        }
-        other => ExprRoot::Scalar(translator.node(other)?),
-    };
-    Some(ColumnExpr { fields: translator.fields, root })
+impl DirectExpr {
+    pub(in crate::expr) fn new(tree: &Expr<'_>) -> Option<Self> {
+        let mut translator = Translator::default();
+        let result = translator.shape(tree, MAX_SHAPE_DEPTH)?;
+        Some(Self { fields: translator.fields, result })
+    }
 }
 
-struct ColumnTranslator<'a> {
-    /// The name of the row as a whole.
-    item: &'a str,
-    fields: Vec<Text>,
+#[derive(Default)]
+struct Translator {
+    fields: Vec<Lookup>,
     depth: usize,
     nodes: usize,
 }
 
-impl ColumnTranslator<'_> {
+impl Translator {
+    /// Translates a result that may have these `levels` of lists and maps.
+    fn shape(&mut self, expr: &Expr<'_>, levels: usize) -> Option<Shape> {
+        Some(match expr {
+            Expr::Map(map) => {
+                let levels = levels.checked_sub(1)?;
+                let mut entries: Vec<(Text, Shape)> = Vec::new();
+                for (key, value) in map.keys.iter().zip(&map.values) {
+                    let key =
+                        string_literal(key).filter(|key| entries.iter().all(|(other, _)| other != key))?;
+                    entries.push((key.into(), self.shape(value, levels)?));
+                }
+                Shape::Record(entries)
+            }
+            Expr::List(list) => {
+                let levels = levels.checked_sub(1)?;
+                Shape::List(list.items.iter().map(|item| self.shape(item, levels)).collect::<Option<_>>()?)
+            }
+            Expr::BinOp(op) if matches!(op.op, BinOpKind::Concat) => Shape::Joined(self.joined_parts(expr)?),
+            other => Shape::Scalar(self.node(other)?),
+        })
+    }
+
+    fn joined_parts(&mut self, chain: &Expr<'_>) -> Option<Vec<ExprNode>> {
+        let mut first = chain;
+        let mut parts = Vec::new();
+        while let Expr::BinOp(op) = first
+            && matches!(op.op, BinOpKind::Concat)
+        {
+            parts.push(self.node(&op.right)?);
+            first = &op.left;
+        }
+
+        parts.push(self.node(first)?);
+        parts.reverse();
+        Some(parts)
+    }
+
     fn node(&mut self, expr: &Expr<'_>) -> Option<ExprNode> {
         if self.depth == MAX_DEPTH || self.nodes == MAX_NODES {
             return None;
@@ -62,9 +93,9 @@ impl ColumnTranslator<'_> {
     fn translate(&mut self, expr: &Expr<'_>) -> Option<ExprNode> {
         Some(match expr {
             Expr::Const(constant) => ExprNode::Constant(scalar(&constant.value)?),
-            Expr::Var(var) if var.id != self.item => self.field(var.id),
-            Expr::GetAttr(get) if self.is_item(&get.expr) => self.field(get.name),
-            Expr::GetItem(get) if self.is_item(&get.expr) => self.field(string_literal(&get.subscript_expr)?),
+            Expr::Var(_) | Expr::GetAttr(_) | Expr::GetItem(_) => {
+                ExprNode::Field(self.field(lookup_of(expr)?))
+            }
             Expr::UnaryOp(op) => match op.op {
                 UnaryOpKind::Not => unary(UnaryOperator::Not, self.node(&op.expr)?),
                 UnaryOpKind::Neg => unary(UnaryOperator::Negate, self.operand(&op.expr)?),
@@ -87,18 +118,11 @@ impl ColumnTranslator<'_> {
                     otherwise,
                 ]))
             }
-            Expr::Filter(filter) if filter.args.is_empty() => {
-                let op = match filter.name {
-                    "float" => UnaryOperator::Float,
-                    "int" => UnaryOperator::Int,
-                    "length" => UnaryOperator::Length,
-                    _ => return None,
-                };
-                unary(op, self.node(filter.expr.as_ref()?)?)
-            }
+            Expr::Filter(filter) => self.filter(filter)?,
             Expr::Test(test) => match (test.name, &test.args[..]) {
                 ("none", []) => unary(UnaryOperator::IsNone, self.node(&test.expr)?),
-                ("defined", []) => unary(UnaryOperator::IsDefined, self.node(&test.expr)?),
+                ("defined", []) => self.is_defined(&test.expr)?,
+                ("undefined", []) => unary(UnaryOperator::Not, self.is_defined(&test.expr)?),
                 ("startingwith", [CallArg::Pos(part)]) => {
                     self.binary_node(BinaryOperator::StartsWith, &test.expr, part)?
                 }
@@ -108,6 +132,33 @@ impl ColumnTranslator<'_> {
                 _ => return None,
             },
             _ => return None,
+        })
+    }
+
+    fn filter(&mut self, filter: &Filter<'_>) -> Option<ExprNode> {
+        let operand = filter.expr.as_ref()?;
+        let op = match (filter.name, &filter.args[..]) {
+            ("float", []) => UnaryOperator::Float,
+            ("int", []) => UnaryOperator::Int,
+            ("length", []) => UnaryOperator::Length,
+            ("abs", []) => UnaryOperator::Abs,
+            ("round", []) => UnaryOperator::Round(0),
+            ("round", [CallArg::Pos(places)]) => {
+                UnaryOperator::Round(index_literal(places).filter(|places| *places <= MAX_PLACES)?)
+            }
+            ("default" | "d", [CallArg::Pos(default)]) => {
+                let field = self.field(optional_lookup_of(operand)?);
+                return Some(ExprNode::OrDefault(field, Box::new(self.node(default)?)));
+            }
+            _ => return None,
+        };
+        Some(unary(op, self.node(operand)?))
+    }
+
+    fn is_defined(&mut self, operand: &Expr<'_>) -> Option<ExprNode> {
+        Some(match optional_lookup_of(operand) {
+            Some(lookup) => ExprNode::IsPresent(self.field(lookup)),
+            None => unary(UnaryOperator::IsDefined, self.node(operand)?),
         })
     }
 
@@ -176,15 +227,54 @@ impl ColumnTranslator<'_> {
         self.node(expr).filter(|node| !may_be_literal(node))
     }
 
-    fn is_item(&self, expr: &Expr<'_>) -> bool {
-        matches!(expr, Expr::Var(var) if var.id == self.item)
+    /// Returns the position of `lookup` among the fields.
+    fn field(&mut self, lookup: Lookup) -> usize {
+        if let Some(position) = self.fields.iter().position(|field| *field == lookup) {
+            return position;
+        }
+        self.fields.push(lookup);
+        self.fields.len() - 1
     }
+}
 
-    fn field(&mut self, name: &str) -> ExprNode {
-        ExprNode::Field(self.fields.iter().position(|field| field == name).unwrap_or_else(|| {
-            self.fields.push(name.into());
-            self.fields.len() - 1
-        }))
+/// Translates `a.b['c'][0]`.
+fn lookup_of(expr: &Expr<'_>) -> Option<Lookup> {
+    let mut steps = Vec::new();
+    let mut rest = expr;
+    let mut has_time_field = false;
+    loop {
+        match rest {
+            Expr::Var(variable) => {
+                steps.reverse();
+                return Some(Lookup { variable: variable.id.into(), steps });
+            }
+            Expr::GetAttr(get) => {
+                has_time_field |= time::FIELDS.contains(&get.name);
+                steps.push(Step::Key(get.name.into()));
+                rest = &get.expr;
+            }
+            // Behind a subscript, a name such as `hour` is a part of a time.
+            Expr::GetItem(get) if !has_time_field => {
+                steps.push(match string_literal(&get.subscript_expr) {
+                    Some(key) => Step::Key(key.into()),
+                    None => Step::Index(index_literal(&get.subscript_expr)?),
+                });
+                rest = &get.expr;
+            }
+            _ => return None,
+        }
+    }
+}
+
+/// Translates a lookup that may find nothing. The name of a global function would then find that function.
+fn optional_lookup_of(expr: &Expr<'_>) -> Option<Lookup> {
+    lookup_of(expr).filter(|lookup| !GLOBALS.contains(&lookup.variable.as_str()))
+}
+
+fn index_literal(expr: &Expr<'_>) -> Option<usize> {
+    match expr {
+        Expr::Const(constant) if constant.value.is_integer() => constant.value.as_usize(),
+        _ => None,
     }
 }
 

@@ -1,10 +1,10 @@
-//! Evaluates a translated expression for one row. `None` always means that the row falls back to the engine.
+//! Evaluates a translated expression for one item or row. `None` always means that it falls back to the engine.
 
 use std::cmp::Ordering;
 
 use crate::{
     Value,
-    columns::{Cell, Column, Decimal},
+    columns::{Cell, Decimal},
     expr::budget::LARGE_TEXT_BYTES,
     value::{
         comparison::text_order,
@@ -17,11 +17,27 @@ use crate::{
 /// Integers up to this value are exact as doubles. The engine's operators differ in how they treat larger ones.
 const MAX_EXACT_INT: u64 = 1 << 53;
 
+/// The values that an expression reads, by their position among its fields.
+pub(super) trait Fields<'a>: Copy {
+    fn find(self, field: usize) -> Found<'a>;
+}
+
+pub(super) enum Found<'a> {
+    Value(Cell<'a>),
+    /// The last step of the lookup finds nothing.
+    Absent,
+    /// An earlier step finds nothing, or no map or list.
+    Unknown,
+}
+
 #[derive(Debug)]
 pub(super) enum ExprNode {
     Constant(Value),
-    /// A column, by its position among the fields of the expression.
     Field(usize),
+    /// `field is defined`.
+    IsPresent(usize),
+    /// `field|default(other)`.
+    OrDefault(usize, Box<ExprNode>),
     Unary(UnaryOperator, Box<ExprNode>),
     Binary(BinaryOperator, Box<[ExprNode; 2]>),
     And(Box<[ExprNode; 2]>),
@@ -41,6 +57,9 @@ pub(super) enum UnaryOperator {
     Float,
     Int,
     Length,
+    Abs,
+    /// To this many decimal places.
+    Round(usize),
     IsNone,
     IsDefined,
 }
@@ -66,25 +85,45 @@ pub(super) enum ArithmeticOperator {
     Remainder,
 }
 
+impl<'a> Found<'a> {
+    #[inline]
+    fn operand(self) -> Option<Cell<'a>> {
+        match self {
+            // These count against the budget of an evaluation.
+            Self::Value(Cell::Text(text)) if text.len() >= LARGE_TEXT_BYTES => None,
+            Self::Value(Cell::Other(_)) | Self::Absent | Self::Unknown => None,
+            Self::Value(cell) => Some(cell),
+        }
+    }
+}
+
 impl ExprNode {
     #[inline]
-    pub(super) fn eval<'a>(&'a self, fields: &[&'a Column], row: u32) -> Option<Cell<'a>> {
+    pub(super) fn eval<'a>(&'a self, fields: impl Fields<'a>) -> Option<Cell<'a>> {
         match self {
             Self::Constant(value) => Some(Cell::from(value)),
-            Self::Field(field) => match fields[*field].cell(row) {
-                // These count against the budget of an evaluation.
-                Cell::Text(text) if text.len() >= LARGE_TEXT_BYTES => None,
-                Cell::Other(_) => None,
-                cell => Some(cell),
-            },
-            _ => self.eval_operator(fields, row),
+            Self::Field(field) => fields.find(*field).operand(),
+            _ => self.eval_operator(fields),
         }
     }
 
-    fn eval_operator<'a>(&'a self, fields: &[&'a Column], row: u32) -> Option<Cell<'a>> {
-        let eval = |node: &'a Self| node.eval(fields, row);
+    fn eval_operator<'a>(&'a self, fields: impl Fields<'a>) -> Option<Cell<'a>> {
+        let eval = |node: &'a Self| node.eval(fields);
         match self {
             Self::Constant(_) | Self::Field(_) => None,
+            Self::IsPresent(field) => match fields.find(*field) {
+                Found::Value(_) => Some(Cell::Bool(true)),
+                Found::Absent => Some(Cell::Bool(false)),
+                Found::Unknown => None,
+            },
+            Self::OrDefault(field, default) => {
+                // The engine evaluates the default even if it is not needed, and may fail there.
+                let default = eval(default)?;
+                match fields.find(*field) {
+                    Found::Absent => Some(default),
+                    found => found.operand(),
+                }
+            }
             Self::Unary(op, operand) => op.apply(eval(operand)?),
             Self::Binary(op, operands) => op.apply(eval(&operands[0])?, eval(&operands[1])?),
             Self::And(operands) => {
@@ -119,6 +158,15 @@ impl UnaryOperator {
             (Self::Negate, _) => match number(cell)? {
                 Number::Int(n) => Cell::Int(i64::try_from(n).ok()?.checked_neg()?),
                 Number::Float(x) => Cell::Float(-x),
+            },
+            (Self::Abs, _) => match number(cell)? {
+                Number::Int(n) => Cell::Int(i64::try_from(n).ok()?.checked_abs()?),
+                Number::Float(x) => Cell::Float(x.abs()),
+            },
+            (Self::Round(places), _) => match number(cell)? {
+                Number::Int(n) => Cell::Int(i64::try_from(n).ok()?),
+                // Scaling by a power of ten would round some halves the other way than the engine does.
+                Number::Float(x) => Cell::Float(format!("{x:.places$}").parse().ok()?),
             },
             (Self::Float, Cell::Text(text)) => Cell::Float(text.parse().ok()?),
             (Self::Float, _) => Cell::Float(exact_f64(number(cell)?)?),
