@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    comparison::{Comparison, as_number, display_value, not_a_number},
+    comparison::{Comparison, as_number, display_value, is_missing_marker, not_a_number},
     data_warnings,
     expr::PartialExpr,
     node::{Body, BuildContext, Input, Item, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
@@ -149,6 +149,12 @@ struct LastValue {
     /// The last amount other than 0 that the counter has counted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     step: Option<f64>,
+    /// The value before a restart that the next reading may still refute.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    before_restart: Option<Box<Value>>,
+    /// What a refuted restart has counted, and the next differences must make up for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    excess: Option<Box<Value>>,
     /// A low or very high reading of a counter that waits for the next one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     held: Option<Box<HeldReading>>,
@@ -171,7 +177,26 @@ struct Reading<'r> {
 
 impl LastValue {
     fn new(value: Value, at: Micros) -> Self {
-        Self { value, at, passed_at: None, has_read_zero: false, step: None, held: None }
+        Self {
+            value,
+            at,
+            passed_at: None,
+            has_read_zero: false,
+            step: None,
+            before_restart: None,
+            excess: None,
+            held: None,
+        }
+    }
+
+    /// Returns the part of an `amount` that has not been counted already.
+    fn deduct_excess(&mut self, amount: Value) -> Value {
+        let Some(excess) = self.excess.take() else { return amount };
+        if excess.as_f64() <= amount.as_f64() {
+            return difference(&excess, &amount, 0.0).unwrap_or(amount);
+        }
+        self.excess = difference(&amount, &excess, 0.0).map(Box::new);
+        Value::Int(0)
     }
 }
 
@@ -199,16 +224,19 @@ impl Reading<'_> {
 impl ChangeLogic {
     /// Returns the value of an item, or `None` for a gap.
     fn read(&self, item: &Value) -> Result<Option<Value>> {
+        let needs_number = self.config.deadband.is_some() || self.meter.is_some();
         let value = if self.config.keep_gaps {
             self.value.expression().eval_item(ITEM, item)?
         } else {
             let Some(value) = eval_unless_gap(&self.value, item)?.filter(|value| !is_gap(value)) else {
                 return Ok(None);
             };
+            if needs_number && value.as_str().is_some_and(is_missing_marker) {
+                return Ok(None);
+            }
             value
         };
 
-        let needs_number = self.config.deadband.is_some() || self.meter.is_some();
         if needs_number && !as_number(&value).and_then(|number| number.as_f64()).is_some_and(f64::is_finite) {
             return Err(not_a_number("state.value", &value));
         }
@@ -234,9 +262,15 @@ impl ChangeLogic {
 
         last.has_read_zero = false;
         if is_change || self.passes_unchanged(last, reading.at) {
+            let difference = difference.map(|amount| last.deduct_excess(amount));
             reading.emit(Some(last), difference, out);
+
             let step = size.filter(|size| self.meter.is_some() && *size > 0.0).or(last.step);
-            *last = LastValue { step, ..LastValue::new(reading.value.clone(), reading.at) };
+            *last = LastValue {
+                step,
+                excess: last.excess.take(),
+                ..LastValue::new(reading.value.clone(), reading.at)
+            };
         }
     }
 
@@ -249,24 +283,40 @@ impl ChangeLogic {
         out: &mut Emitted,
     ) {
         let mut movement = meter.movement(&last.value, reading.value, last.step);
-        if let Some(held) = last.held.take_if(|_| movement != Movement::Failure) {
-            if meter.bears_out(&last.value, &held.value, (reading.value, movement)) {
-                if movement == Movement::Fall {
-                    warn_of_restart(key, &held.value, &last.value);
-                }
-                self.release(last, *held, out);
-                movement = meter.movement(&last.value, reading.value, last.step);
+        if movement != Movement::Failure
+            && let Some(former) = last.before_restart.take()
+        {
+            let from_former = meter.movement(&former, reading.value, last.step);
+            if matches!(from_former, Movement::Forward | Movement::Dip) {
+                warn_of_wrong_reading(key, &last.value, &former);
+                last.excess = Some(Box::new(std::mem::replace(&mut last.value, *former)));
+                movement = from_former;
             } else {
-                warn_of_wrong_reading(key, &held.value, &last.value);
+                warn_of_restart(key, &last.value, &former);
             }
         }
 
-        let is_confirmed = !self.config.confirm_restart || last.has_read_zero && movement == Movement::Fall;
+        let mut is_confirmed = !self.config.confirm_restart
+            || last.has_read_zero && matches!(movement, Movement::Fall | Movement::Restart);
+        if let Some(held) = last.held.take_if(|_| movement != Movement::Failure) {
+            match meter.bears_out(&last.value, &held.value, (reading.value, movement)) {
+                // This reading counts for both. The held one would come too late for the windows behind the node.
+                Some(true) if movement == Movement::Leap => is_confirmed = true,
+                Some(true) => {
+                    warn_of_restart(key, &held.value, &last.value);
+                    is_confirmed = true;
+                }
+                Some(false) => warn_of_wrong_reading(key, &held.value, &last.value),
+                None => {}
+            }
+        }
+
         match movement {
             Movement::Forward => self.compare(last, reading, out),
-            Movement::Fall | Movement::Leap | Movement::Zero if is_confirmed => {
+            Movement::Restart | Movement::Fall | Movement::Leap | Movement::Zero if is_confirmed => {
                 self.compare(last, reading, out);
             }
+            Movement::Restart => self.restart(last, reading, out),
             Movement::Fall | Movement::Leap => {
                 let item = reading.item.value.clone();
                 last.held =
@@ -285,10 +335,15 @@ impl ChangeLogic {
         }
     }
 
-    /// Counts a `held` reading.
-    fn release(&self, last: &mut LastValue, held: HeldReading, out: &mut Emitted) {
-        let item = Item::from(held.item);
-        self.compare(last, Reading { item: &item, value: &held.value, at: held.at }, out);
+    /// Counts a `reading` as a restart, so that the next one can take that back.
+    fn restart(&self, last: &mut LastValue, reading: Reading<'_>, out: &mut Emitted) {
+        let former = last.value.clone();
+        self.compare(last, reading, out);
+
+        // Below the deadband, nothing has been counted yet.
+        if last.value != former {
+            last.before_restart = Some(Box::new(former));
+        }
     }
 }
 
@@ -304,8 +359,12 @@ fn warn_of_restart(key: &Key, low: &Value, last: &Value) {
 
 fn warn_of_wrong_reading(key: &Key, wrong: &Value, last: &Value) {
     data_warnings::record("state.reading", || {
-        let values = format!("{} after {}", display_value(wrong), display_value(last));
-        let message = format!("{} has read {values}, which is dropped as a wrong reading", an_item_of(key));
+        let mut values = display_value(wrong);
+        if !last.is_null() {
+            values = format!("{values} after {}", display_value(last));
+        }
+        let message =
+            format!("{} has read {values}, which does not count: it is a wrong reading", an_item_of(key));
         Error::invalid("state.reading", message)
             .with_hint("if the counter really restarts or leaps that quickly, set `confirm_restart: false`")
     });
@@ -335,6 +394,9 @@ impl KeyedLogic for ChangeLogic {
         match (slot.as_mut(), self.meter) {
             (Some(last), Some(meter)) => self.count(meter, last, (event.key, reading), out),
             (Some(last), None) => self.compare(last, reading, out),
+            (None, Some(meter)) if meter.starts_with_failure(&value) => {
+                warn_of_wrong_reading(event.key, &value, &Value::Null);
+            }
             (None, _) => {
                 if self.config.first {
                     reading.emit(None, None, out);
@@ -348,7 +410,8 @@ impl KeyedLogic for ChangeLogic {
     /// No further reading can refute a held one.
     fn on_end(&self, mut last: LastValue, _: &Key, out: &mut Emitted) {
         if let Some(held) = last.held.take() {
-            self.release(&mut last, *held, out);
+            let item = Item::from(held.item);
+            self.compare(&mut last, Reading { item: &item, value: &held.value, at: held.at }, out);
         }
     }
 

@@ -3,8 +3,9 @@
 //! ```text
 //! 100  103  102.9  104        a dip: nothing is counted until the value has passed 103
 //! 100  103  0      104        a wrong reading: the next one is back, so 1 is counted
-//! 100  103  2      5          a restart: the next one is low too, so 2 and 3 are counted
-//! 100  103  9000   104        a wrong reading as well: the leap waits for the next one, which is back
+//! 100  103  2      5          a restart: 2 and 3 are counted
+//! 100  103  60     104        a wrong reading: 60 is too much for a restart, and waits for the next one, which is back
+//! 100  103  9000   104        the same for a leap
 //! ```
 
 use kailash_core::{Value, comparison::as_number};
@@ -19,6 +20,13 @@ const PLAUSIBLE_WRAP_TO_ZERO: f64 = 0.01;
 
 /// How many times its last step a counter may count at once, for that to be believed without the next reading.
 const PLAUSIBLE_STEPS: f64 = 100.0;
+
+/// The same for what it has counted since a restart, and the share of its value that stands in for that without a step.
+const PLAUSIBLE_STEPS_SINCE_RESTART: f64 = 10.0;
+const PLAUSIBLE_SHARE_SINCE_RESTART: f64 = 0.05;
+
+/// How many times its value a counter may count at once before it has taken a step.
+const PLAUSIBLE_GROWTH: f64 = 10.0;
 
 /// The highest values of 16 and 32 bits, by which many devices report a failure.
 const FAILURE_CODES: [f64; 4] = [32_767.0, 65_535.0, 2_147_483_647.0, 4_294_967_295.0];
@@ -39,6 +47,8 @@ pub(super) enum Movement {
     Dip,
     /// It is 0, which counts nothing whether or not the counter has restarted.
     Zero,
+    /// It is so low that counting it as a restart can do little harm.
+    Restart,
     /// It is a restart or a wrong reading.
     Fall,
     /// It is far higher than its earlier steps suggest, and may be a wrong reading.
@@ -50,7 +60,7 @@ pub(super) enum Movement {
 impl Meter {
     /// Judges a `new` reading. `last_step` is the last amount that was counted, if there is one.
     pub(super) fn movement(self, old: &Value, new: &Value, last_step: Option<f64>) -> Movement {
-        let change = difference(old, new, 0.0).and_then(|change| change.as_f64()).unwrap_or(0.0);
+        let change = change(old, new);
         let [old, new] = [old, new].map(|value| as_number(value).and_then(|n| n.as_f64()).unwrap_or(0.0));
         if change >= 0.0 {
             return self.rise(change, new, last_step);
@@ -66,24 +76,33 @@ impl Meter {
             Movement::Failure
         } else if new == 0.0 {
             Movement::Zero
+        } else if self.wraps_at.is_none() && new > 0.0 && new <= plausible_since_restart(old, last_step) {
+            Movement::Restart
         } else {
             Movement::Fall
         }
     }
 
     /// Returns whether the `next` reading, with its `movement` from the `trusted` one, shows that a `held` one was right.
+    /// Returns `None` if it only repeats a leap, as a faulty device does.
     pub(super) fn bears_out(
         self,
         trusted: &Value,
         held: &Value,
         (next, movement): (&Value, Movement),
-    ) -> bool {
-        let has_risen = difference(trusted, held, 0.0).and_then(|change| change.as_f64()) > Some(0.0);
-        if !has_risen {
-            return movement == Movement::Fall;
+    ) -> Option<bool> {
+        if change(trusted, held) < 0.0 {
+            return Some(matches!(movement, Movement::Fall | Movement::Restart));
         }
-        movement == Movement::Leap
-            && matches!(self.movement(held, next, None), Movement::Forward | Movement::Dip)
+
+        let further = change(held, next);
+        if further == 0.0 { None } else { Some(further > 0.0) }
+    }
+
+    /// Returns whether the first reading of a counter is one by which devices report a failure.
+    pub(super) fn starts_with_failure(self, first: &Value) -> bool {
+        let first = change(&Value::Int(0), first);
+        self.wraps_at.is_none() && [-1.0].iter().chain(&FAILURE_CODES).any(|code| (code - first).abs() < 0.5)
     }
 
     /// Judges a reading that has risen by `change` to `new`.
@@ -96,7 +115,9 @@ impl Meter {
         let is_leap = last_step.map(|step| change > PLAUSIBLE_STEPS * step);
         if FAILURE_CODES.contains(&new) && is_leap != Some(false) {
             Movement::Failure
-        } else if is_leap == Some(true) {
+        } else if is_leap
+            .unwrap_or(new > change && change > PLAUSIBLE_STEPS.max(PLAUSIBLE_GROWTH * (new - change)))
+        {
             Movement::Leap
         } else {
             Movement::Forward
@@ -116,6 +137,17 @@ impl Meter {
             None => as_number(new),
         }
     }
+}
+
+fn plausible_since_restart(old: f64, last_step: Option<f64>) -> f64 {
+    match last_step {
+        Some(step) => step * PLAUSIBLE_STEPS_SINCE_RESTART,
+        None => old * PLAUSIBLE_SHARE_SINCE_RESTART,
+    }
+}
+
+fn change(old: &Value, new: &Value) -> f64 {
+    difference(old, new, 0.0).and_then(|change| change.as_f64()).unwrap_or(0.0)
 }
 
 /// Returns `new` − `old` + `carry`, if both values are numbers. It is exact if all three are whole.

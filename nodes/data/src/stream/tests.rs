@@ -79,10 +79,11 @@ async fn a_counter_restarts_or_wraps() {
     for (config, readings, expected) in [
         (value!({"counter": true}), value!([65_530, 65_530, 4]), value!([0, 4])),
         (value!({"counter": true}), value!([100, 4, 4, 9]), value!([4, 0, 5])),
+        (value!({"counter": true}), value!([100, 40, 45]), value!([45])),
         (value!({"counter": true}), value!([100, 0, 0, 3, 5]), value!([0, 0, 3, 2])),
         (value!({"wraps_at": 65_536}), value!([65_530, 65_530, 4]), value!([0, 10])),
         (value!({"wraps_at": 65_536}), value!([65_535, 0, 1]), value!([1, 1])),
-        (value!({"wraps_at": 1000}), value!([700, 100, 500]), value!([400, 400])),
+        (value!({"wraps_at": 1000}), value!([700, 100, 500]), value!([800])),
         (value!({"wraps_at": top}), value!([(u64::MAX - 399), (u64::MAX - 99), 5]), value!([300, 105])),
     ] {
         assert_eq!(counted(config, &readings).await, expected, "{readings}");
@@ -104,6 +105,20 @@ async fn a_dip_or_a_wrong_reading_does_not_book_the_total() {
 }
 
 #[tokio::test]
+async fn the_sum_makes_up_for_a_restart_that_the_next_reading_refutes() {
+    let readings = value!([100, 101, 3, 102, 103, 106]);
+    assert_eq!(counted(value!({"counter": true}), &readings).await, value!([1, 3, 0, 0, 2]));
+}
+
+#[tokio::test]
+async fn a_counter_starts_with_its_first_real_reading() {
+    for first in value!([65_535, (-1), "unknown"]).as_list().unwrap() {
+        let readings = value!([(first.clone()), 100, 101]);
+        assert_eq!(counted(value!({"counter": true}), &readings).await, value!([1]), "{first}");
+    }
+}
+
+#[tokio::test]
 async fn a_negative_reading_of_a_counter_is_dropped() {
     for (readings, expected) in
         [(value!([100, 101, (-1), (-1), 102]), value!([1, 1])), (value!([100, 2, (-1), 5]), value!([2, 3]))]
@@ -119,7 +134,9 @@ async fn a_leap_of_a_counter_counts_only_if_the_next_reading_bears_it_out() {
             (value!([1000, 1001, 64_000, 1002, 1003]), value!([1, 1, 1])),
             (value!([1000, 1001, 9000, 5000, 1003]), value!([1, 2])),
             (value!([1001, 65_535, 65_535, 1002]), value!([1])),
-            (value!([1000, 1001, 9000, 9000, 9001]), value!([1, 7999, 0, 1])),
+            (value!([1000, 1001, 9000, 9000, 9001]), value!([1, 8000])),
+            (value!([1000, 1001, 9000, 9000, 1002]), value!([1, 1])),
+            (value!([100, 100, 9000, 101]), value!([0, 1])),
             (value!([1000, 1001, 9000]), value!([1, 7999])),
         ] {
             assert_eq!(counted(config.clone(), &readings).await, expected, "{config} {readings}");
@@ -130,8 +147,8 @@ async fn a_leap_of_a_counter_counts_only_if_the_next_reading_bears_it_out() {
 #[tokio::test]
 async fn a_restart_of_a_counter_is_reported() {
     let mut driven = DrivenStage::start("Changes", &value!({"value": "kwh", "counter": true})).await;
-    driven.process(0, &[1001, 60_000, 1002, 1003].map(|kwh| value!({"kwh": kwh}))).await;
-    assert!(driven.warnings("state.restart")[0].contains("has read `1002` after `60000`"));
+    driven.process(0, &[1001, 6000, 1002, 1003].map(|kwh| value!({"kwh": kwh}))).await;
+    assert!(driven.warnings("state.restart")[0].contains("has read `1002` after `6000`"));
 }
 
 #[tokio::test]
