@@ -28,6 +28,10 @@ keyed_config! {
         /// Instead of `every`, to debounce: the time without a further item after which the last one passes.
         #[serde(default)]
         quiet: Option<Seconds>,
+        /// With `time`, how long a sensor may hold its items back, as while it is offline. Until a key has sent nothing for
+        /// this long, only its own items end its pause.
+        #[serde(default)]
+        idle: Option<Seconds>,
     }
 }
 
@@ -44,7 +48,7 @@ impl NodeType for Throttle {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        self.keyed_settings()?.warn(setup);
+        self.keyed_settings()?.with_idle(self.idle)?.warn(setup);
         self.logic().map(drop)
     }
 
@@ -53,7 +57,7 @@ impl NodeType for Throttle {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        Ok(self.keyed_settings()?.body(self.logic()?, 1))
+        Ok(self.keyed_settings()?.with_idle(self.idle)?.body(self.logic()?, 1))
     }
 }
 

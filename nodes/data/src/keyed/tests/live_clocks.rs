@@ -28,7 +28,8 @@ async fn live(type_name: &str, config: &Value, skew: impl Fn(i64) -> i64) -> Dri
 
 #[tokio::test]
 async fn a_clock_that_is_a_little_ahead_changes_nothing_for_other_keys() {
-    let skews: [(&str, fn(i64) -> i64); 4] = [
+    type Skew = fn(i64) -> i64;
+    let skews: [(&str, Skew); 4] = [
         ("once", |second| if second == 100 { 55 } else { 0 }),
         ("from the start", |_| 50),
         ("after a step", |second| if second >= 100 { 50 } else { 0 }),
@@ -43,11 +44,37 @@ async fn a_clock_that_is_a_little_ahead_changes_nothing_for_other_keys() {
     }
 }
 
+/// Returns the types that would raise an alarm if more time passed than really does in [`live`].
+fn alarms() -> [(&'static str, Value); 3] {
+    let rule = value!([{"rule": "hot", "field": "v", "limit": 80, "for": 45}]);
+    [
+        ("Alarm", keyed(value!({"when": "v > 80", "for": 45}))),
+        ("Alarm", keyed(value!({"silent": 30}))),
+        ("Rules", keyed(value!({"table": rule}))),
+    ]
+}
+
 #[tokio::test]
-async fn a_key_continues_after_one_item_that_was_a_little_ahead() {
-    let config = keyed(value!({"value": "v", "all": true}));
-    let driven = live("Changes", &config, |second| if second == 100 { 55 } else { 0 }).await;
-    assert_eq!(driven.recording.errors, Vec::<String>::new());
+async fn a_key_continues_when_its_clock_is_right_again() {
+    // The second at which the clock is wrong first, that at which it is right again, and its lead.
+    for (from, until, lead) in [(70, 75, 40), (70, 75, 600), (0, 5, 120), (0, 70, 600), (70, 140, 40)] {
+        for (type_name, config) in alarms() {
+            let skew = |second| if (from..until).contains(&second) { lead } else { 0 };
+            let driven = live(type_name, &config, skew).await;
+
+            assert_eq!(driven.recording.items, [], "{type_name} {config} {from} {lead}");
+            assert_eq!(driven.warnings("state.old"), [""; 0], "{type_name} {config} {from} {lead}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn one_item_that_is_ahead_closes_no_window_of_its_own_key() {
+    for lead in [40, 600] {
+        let config = keyed(value!({"length": 10, "close_by": "key", "idle": 30}));
+        let driven = live("Window", &config, |second| if second == 70 { lead } else { 0 }).await;
+        assert_eq!(driven.recording.fields(1, &["t"]), value!([]), "{lead}");
+    }
 }
 
 #[tokio::test]
@@ -66,13 +93,7 @@ async fn items_that_run_faster_than_the_clock_close_their_windows() {
 
 #[tokio::test]
 async fn a_clock_that_is_set_forward_to_the_right_time_raises_nothing() {
-    let rule = value!([{"rule": "hot", "field": "v", "limit": 80, "for": 45}]);
-    for (type_name, config) in [
-        ("Alarm", value!({"when": "v > 80", "for": 45})),
-        ("Alarm", value!({"silent": 45})),
-        ("Rules", value!({"table": rule})),
-    ] {
-        let config = keyed(config);
+    for (type_name, config) in alarms() {
         // The second of these follows a crash.
         for (behind, set_at) in [(NOW, 5), (600, 70), (45, 80)] {
             let driven = live(type_name, &config, |second| if second < set_at { -behind } else { 0 }).await;
@@ -122,18 +143,19 @@ async fn sensors_may_send_their_queues_one_after_another() {
         ("Alarm", value!({"when": "v > 80", "for": 45})),
         ("Alarm", value!({"silent": 45})),
         ("Rules", value!({"table": rule})),
+        ("Throttle", value!({"quiet": 45})),
         ("Window", value!({"length": 30, "close_by": "key"})),
     ] {
         let config = keyed(config);
         let mut with_idle = config.clone().into_map().unwrap();
-        with_idle.insert("idle".into(), 120.into());
+        with_idle.insert("idle", 120);
 
         for (config, is_seen) in [(config, true), (with_idle.into(), false)] {
             let recording = with_queues(type_name, &config, is_seen).await;
-            if type_name == "Window" {
-                assert_eq!(recording.fields(1, &["t"]), value!([]), "{config}");
-            } else {
-                assert_eq!(recording.items, [], "{type_name} {config}");
+            match type_name {
+                "Window" => assert_eq!(recording.fields(1, &["t"]), value!([]), "{config}"),
+                "Throttle" => assert_eq!(recording.items.len(), 3, "{config}"),
+                _ => assert_eq!(recording.items, [], "{type_name} {config}"),
             }
         }
     }

@@ -23,8 +23,8 @@ const UNSET: Micros = 10 * 365 * 86_400 * SECOND;
 /// The least correction of a clock that can be told from a change in the delay of its items.
 const MIN_CORRECTION: Micros = 30 * SECOND;
 
-/// How far a right clock may be ahead of the machine's.
-const JITTER: Micros = 2 * SECOND;
+/// How far the time of an item from a right clock may be from the machine's.
+const JITTER: Micros = 3 * SECOND;
 
 /// What a stage knows of the time of one key.
 #[derive(Clone, Copy, Debug)]
@@ -44,10 +44,10 @@ pub(super) struct KeyClock {
     /// How long after its stated time the newest item has entered the flow.
     delay: Micros,
     /// Whether the item before had about the same delay, unlike the items of a backlog.
-    is_steady: bool,
+    pub(super) is_steady: bool,
     /// The newest time that was not ahead of the machine's clock.
     pub(super) trusted: Option<Micros>,
-    /// The time of an item that was refused for its leap. A second one after it confirms that the clock was set.
+    /// The time of an item whose leap was not believed. A second one after it confirms that the clock was set.
     pub(super) refused: Option<Micros>,
     /// Whether its only item is ahead of the stream, and no other has borne that out or refuted it.
     pub(super) is_unproven: bool,
@@ -98,27 +98,47 @@ impl KeyClock {
         step > UNSET && self.is_leap(step) && !is_ahead(time, entered_at)
     }
 
-    /// If a clock that was steadily behind is right for an item at `time`, returns the time between the two items.
-    pub(super) fn time_across_correction(&self, time: Micros, entered_at: Micros) -> Option<Micros> {
+    /// Returns by how much a steady clock has been set forward for an item at `time`, if that is certain: it was well behind
+    /// and is right now, or it has jumped ahead of the machine's.
+    pub(super) fn forward_correction(&self, time: Micros, entered_at: Micros) -> Option<Micros> {
         let delay = entered_at - time;
         let correction = self.delay - delay;
-        if !self.is_steady || delay.abs() > MIN_CORRECTION || correction < MIN_CORRECTION {
-            return None;
-        }
+        let has_caught_up = correction >= MIN_CORRECTION && delay <= MIN_CORRECTION;
+        let has_jumped_ahead = correction > JITTER && delay < -JITTER;
 
         // If it is the machine's clock that was set back, the key takes its usual step.
-        let step = time - self.stated();
-        if step - self.step < correction / 2 {
-            return None;
-        }
-        Some((step - correction).max(0))
+        let takes_longer_step = time - self.stated() - self.step > correction / 2;
+        (self.is_steady && takes_longer_step && (has_caught_up || has_jumped_ahead)).then_some(correction)
+    }
+
+    /// Returns whether a steady clock suddenly states a `time` ahead of the machine's, and has not done so just before.
+    pub(super) fn is_doubtful_jump(&self, time: Micros, entered_at: Micros) -> bool {
+        time - entered_at > JITTER
+            && self.forward_correction(time, entered_at).is_some()
+            && self.refused.is_none_or(|refused| time <= refused)
+    }
+
+    /// Lets an item at `time` count as the one that follows the newest after the time that has `passed`.
+    pub(super) fn shift_to(&mut self, time: Micros, entered_at: Micros, passed: Micros) {
+        self.shift = self.time + passed.max(0) - time;
+        self.delay = entered_at - time;
+    }
+
+    /// Returns the time between the newest item and one from a clock that was set back, as far as that is certain.
+    pub(super) fn time_until(&self, entered_at: Micros) -> Micros {
+        if self.is_steady { self.step.min(entered_at - self.stated() - self.delay) } else { 0 }
     }
 
     /// Returns whether an item at `time` shows that the newest one came from a clock that was ahead, and is right again.
     pub(super) fn is_corrected_by(&self, time: Micros, entered_at: Micros) -> bool {
-        let follows_last_but_one = self.stated() - self.step < time && time < self.stated();
-        if follows_last_but_one && self.stated() - entered_at > JITTER && time - entered_at <= JITTER {
-            return true;
+        if self.stated() - time > JITTER && self.stated() - entered_at > JITTER && time - entered_at <= JITTER
+        {
+            // In a stream that runs faster than the machine's clock, such an item is only an old one.
+            let is_live = (self.is_steady || self.step == 0) && entered_at - time <= JITTER;
+            let follows_last_but_one = time > self.stated() - self.step;
+            if is_live || follows_last_but_one {
+                return true;
+            }
         }
 
         let was_ahead = is_ahead(self.stated(), entered_at) && is_ahead(self.stated(), time);
@@ -153,7 +173,7 @@ impl KeyClock {
             Some(self.shift).filter(|shift| *shift != 0),
             self.refused,
             self.is_unproven.then_some(1),
-            Some(self.delay).filter(|delay| self.is_steady && *delay >= MIN_CORRECTION),
+            Some(self.delay).filter(|_| self.is_steady),
         ];
         while numbers.pop_if(|number| number.is_none()).is_some() {}
         numbers.into_iter().map(Value::from).collect()

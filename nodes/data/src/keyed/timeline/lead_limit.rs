@@ -12,7 +12,7 @@ const EARLIEST_SET_CLOCK: Micros = 1_767_225_600 * SECOND;
 /// clock is in doubt until an item agrees with it.
 #[derive(Default)]
 pub(super) struct LeadLimit {
-    is_clock_confirmed: bool,
+    pub(super) is_clock_confirmed: bool,
     /// Items that have entered the flow before this time have waited through the restart, and confirm nothing.
     restarted_at: Option<Micros>,
 }

@@ -114,7 +114,8 @@ impl Timeline {
         now: &Moment<'_>,
     ) -> Result<Option<Placement>> {
         let StageTime::ByKey(clocks) = &mut self.time else { return Ok(None) };
-        let (verdict, clock) = clocks.observe(key, (stated, entered_at), now);
+        let refuses_leaps = now.is_in_flow() && self.lead_limit.is_clock_confirmed;
+        let (verdict, clock) = clocks.observe(key, (stated, entered_at), refuses_leaps, now);
         let rules = clocks.rules;
 
         let text = |time| time_text(time, &self.zone);
@@ -147,11 +148,11 @@ impl Timeline {
             }),
             Verdict::SetForward(behind) => data_warnings::record("state.clock", || {
                 let message =
-                    format!("{} follows one at {}, whose clock was behind", subject(), text(behind));
-                Error::invalid("state.clock", message).with_hint(
-                    "the step does not count as time that has passed; check the earlier times of this key",
-                )
+                    format!("{} follows one at {}, so its clock was set forward", subject(), text(behind));
+                Error::invalid("state.clock", message)
+                    .with_hint("the step does not count as time that has passed; check the times of this key")
             }),
+            Verdict::Early => warn_of_item_ahead(key, stated, &self.zone),
             Verdict::First | Verdict::Known | Verdict::Old(_) => {}
         }
 

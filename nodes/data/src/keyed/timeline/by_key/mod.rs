@@ -12,11 +12,13 @@
 mod catch_up;
 mod new_keys;
 mod silence;
+mod verdict;
 
 use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
 
 use self::catch_up::CatchUp;
+pub(super) use self::verdict::Verdict;
 use super::{
     KeyOffset,
     guard::ClockGuard,
@@ -24,9 +26,6 @@ use super::{
     moment::{MIN_SILENCE, Moment},
 };
 use crate::keyed::{Key, Micros, logic::OldItems};
-
-/// How long the stage may have seen no progress before an item tells it that the input was held up, and not silent.
-const MAX_UNCHECKED: Micros = 3 * MIN_SILENCE;
 
 /// What the node and its settings demand of the clocks.
 #[derive(Clone, Copy)]
@@ -55,21 +54,6 @@ impl StreamTime {
     pub(super) fn starting_at(present: Micros) -> Self {
         Self { present, lead: 0, latest: present }
     }
-}
-
-/// What becomes of an item.
-pub(super) enum Verdict {
-    /// The first item of its key.
-    First,
-    Known,
-    /// It corrects a clock that was ahead, and stated this time.
-    Corrects(Micros),
-    /// It comes from a clock that has been set forward since it stated this time.
-    SetForward(Micros),
-    /// It is older than the newest item of its key, at this time.
-    Old(Micros),
-    /// It leaps far ahead.
-    Doubtful,
 }
 
 pub(super) struct KeyClocks {
@@ -161,63 +145,6 @@ impl KeyClocks {
         offset
     }
 
-    /// Takes the `stated` time of an item, and returns the clock of its key after it.
-    pub(super) fn observe(
-        &mut self,
-        key: &Key,
-        (stated, entered_at): (Micros, Micros),
-        now: &Moment<'_>,
-    ) -> (Verdict, KeyClock) {
-        if !self.is_silent && now.steady - self.moved_at > MAX_UNCHECKED {
-            self.restart_silence(now);
-        }
-
-        let has_expired =
-            |clock: &KeyClock| self.rules.expire.is_some_and(|expire| clock.position + expire <= self.limit);
-        let known = self.clocks.get(key).filter(|clock| stated >= clock.stated() || !has_expired(clock));
-        let Some(mut clock) = known else {
-            return (Verdict::First, self.add_key(key, (stated, entered_at), now));
-        };
-
-        let mut verdict = Verdict::Known;
-        if clock.is_corrected_by(stated, entered_at) && self.rules.lateness.is_none() {
-            verdict = Verdict::Corrects(clock.stated());
-            clock.shift = clock.time - stated;
-        } else if stated < clock.stated() && !self.follows_old_items() {
-            return (Verdict::Old(clock.stated()), clock);
-        } else if now.is_in_flow() && clock.is_doubtful_leap(stated, entered_at) {
-            clock.refused = Some(stated);
-            self.clocks.set(key, clock);
-            return (Verdict::Doubtful, clock);
-        } else if let Some(passed) = self.time_across_setting(&clock, (stated, entered_at), now) {
-            verdict = Verdict::SetForward(clock.stated());
-            clock.shift = clock.time + passed - stated;
-        }
-        (verdict, self.move_key(key, clock, (stated, entered_at), now))
-    }
-
-    /// If an item shows that `clock` was set forward, returns the time that has really passed since the item before.
-    fn time_across_setting(
-        &self,
-        clock: &KeyClock,
-        (stated, entered_at): (Micros, Micros),
-        now: &Moment<'_>,
-    ) -> Option<Micros> {
-        // Windows, daily patterns and holidays need the date that an item states.
-        if self.rules.old_items == OldItems::Taken {
-            return None;
-        }
-        if clock.was_unset(stated, entered_at) {
-            return Some(clock.step.max(self.running_present(now) - clock.position));
-        }
-        clock.time_across_correction(stated, entered_at)
-    }
-
-    /// Returns whether the present of a key is the time of its latest item, even if that is an old one.
-    fn follows_old_items(&self) -> bool {
-        self.rules.old_items == OldItems::Taken && self.rules.lateness.is_none()
-    }
-
     fn move_key(
         &mut self,
         key: &Key,
@@ -245,6 +172,9 @@ impl KeyClocks {
         clock.position = if was_set { elapsed } else { by_own_clock.max(elapsed) };
         clock.floor = (clock.floor + step).clamp(elapsed, clock.position);
         clock.record_item(stated, entered_at);
+        if !clock.is_steady {
+            self.catch_up.record_queued_item(now.steady);
+        }
         if clock.position > elapsed + MIN_SILENCE {
             self.note_leading(key, now);
         }
@@ -346,6 +276,8 @@ impl KeyClocks {
     /// Gives a restored key a clock that shows `seen`, unless it has one that is at least as new.
     pub(super) fn adopt(&mut self, key: &Key, seen: Micros, has_saved_clocks: bool) {
         let is_outdated = match self.clocks.get(key) {
+            // A window also takes an item that is ahead, without following it.
+            Some(_) if self.rules.lateness.is_some() && Some(seen) > self.front() => false,
             Some(clock) => clock.time < seen && !self.follows_old_items(),
             // Among saved clocks, a key has none if it is only expected.
             None => !has_saved_clocks,

@@ -11,10 +11,9 @@ use crate::keyed::{
 impl KeyClocks {
     /// Advances the limit as far as the input has been taken, and the stream's time by its silence.
     pub(in crate::keyed::timeline) fn advance(&mut self, now: &Moment<'_>) {
-        let earliest = self.catch_up.settles_at.unwrap_or(now.steady).max(now.steady);
-        let (candidate, since) = *self.candidate.get_or_insert((self.present(), earliest));
+        let (candidate, since) = *self.candidate.get_or_insert((self.present(), now.steady));
         let drained_at = now.all_drained(Reach::Peers);
-        if drained_at >= since {
+        if drained_at >= self.catch_up.end_of_wait(since) {
             self.limit = self.limit.max(candidate);
             self.candidate = None;
         }
@@ -65,7 +64,8 @@ impl KeyClocks {
             return TimerWait::ForItems;
         }
         if due <= self.present() {
-            return now.wait_for_silence(self.candidate.map_or(now.steady, |(_, since)| since));
+            let end = self.candidate.map(|(_, since)| self.catch_up.end_of_wait(since));
+            return now.wait_for_silence(end.unwrap_or(now.steady));
         }
 
         let mut end = self.moved_at + if self.is_silent { due - self.moved_to } else { MIN_SILENCE };
