@@ -104,6 +104,16 @@ async fn a_clock_that_is_set_forward_to_the_right_time_raises_nothing() {
 }
 
 #[tokio::test]
+async fn an_item_that_has_waited_shows_no_clock_that_is_behind() {
+    let mut driven = DrivenStage::start("Changes", &keyed(value!({"value": "v"}))).await;
+    for (sent, taken) in [(0, 0), (400, 480), (900, 900)] {
+        driven.wait_until(taken).await;
+        driven.process(0, &[item("a", NOW + sent, sent)]).await;
+    }
+    assert_eq!(driven.recording.fields(0, &["seconds"]), value!([[null], [400], [500]]));
+}
+
+#[tokio::test]
 async fn a_duration_continues_across_the_correction_of_its_clock() {
     let config = keyed(value!({"when": "v > 80", "for": 30}));
     let driven = live("Alarm", &config, |second| if second < 20 { -600 } else { 0 }).await;

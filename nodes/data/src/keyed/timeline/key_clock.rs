@@ -87,7 +87,7 @@ impl KeyClock {
         let delay = entered_at - time;
         if step > 0 {
             self.step = step;
-            self.is_steady = (delay - self.delay).abs() < step / 2;
+            self.is_steady = (delay - self.delay).abs() < JITTER.min(step / 2);
         }
         self.delay = delay;
     }
