@@ -9,7 +9,6 @@ mod fuse;
 mod lines_log;
 mod live_table;
 mod lookup;
-mod meter;
 mod rules;
 mod split;
 mod state;

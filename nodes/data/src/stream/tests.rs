@@ -105,9 +105,15 @@ async fn a_dip_or_a_wrong_reading_does_not_book_the_total() {
 }
 
 #[tokio::test]
-async fn the_sum_makes_up_for_a_restart_that_the_next_reading_refutes() {
-    let readings = value!([100, 101, 3, 102, 103, 106]);
-    assert_eq!(counted(value!({"counter": true}), &readings).await, value!([1, 3, 0, 0, 2]));
+async fn the_sum_makes_up_for_a_reading_that_the_next_one_refutes() {
+    for (readings, expected) in [
+        (value!([100, 101, 3, 102, 103, 106]), value!([1, 3, 0, 0, 2])),
+        (value!([100, 101, 150, 102, 103, 160]), value!([1, 49, 0, 0, 10])),
+        (value!([100, 101, 150, 102, 140, 103, 160]), value!([1, 49, 0, 0, 0, 10])),
+        (value!([10, 20, 11, 15]), value!([10, 11, 4])),
+    ] {
+        assert_eq!(counted(value!({"counter": true}), &readings).await, expected, "{readings}");
+    }
 }
 
 #[tokio::test]
@@ -147,8 +153,8 @@ async fn a_leap_of_a_counter_counts_only_if_the_next_reading_bears_it_out() {
 #[tokio::test]
 async fn a_restart_of_a_counter_is_reported() {
     let mut driven = DrivenStage::start("Changes", &value!({"value": "kwh", "counter": true})).await;
-    driven.process(0, &[1001, 6000, 1002, 1003].map(|kwh| value!({"kwh": kwh}))).await;
-    assert!(driven.warnings("state.restart")[0].contains("has read `1002` after `6000`"));
+    driven.process(0, &[1001, 6000, 1502, 1503].map(|kwh| value!({"kwh": kwh}))).await;
+    assert!(driven.warnings("state.restart")[0].contains("has read `1502` after `6000`"));
 }
 
 #[tokio::test]

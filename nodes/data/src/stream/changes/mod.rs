@@ -1,11 +1,13 @@
 //! `Changes`: passes the items whose value differs from the last one of their key, and tells by how much.
 
+mod counting;
+mod meter;
+
 use std::sync::Arc;
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    comparison::{Comparison, as_number, display_value, is_missing_marker, not_a_number},
-    data_warnings,
+    comparison::{Comparison, as_number, is_missing_marker, not_a_number},
     expr::PartialExpr,
     node::{Body, BuildContext, Input, Item, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
     value,
@@ -13,10 +15,13 @@ use kailash_core::{
 use kailash_nodes_kit::field::ITEM;
 use serde::{Deserialize, Serialize};
 
-use super::meter::{Meter, Movement, difference};
+use self::{
+    counting::warn_of_wrong_reading,
+    meter::{Meter, difference},
+};
 use crate::keyed::{
-    self, Emitted, Event, Key, KeyedLogic, Micros, OldItems, Seconds, an_item_of, count_gap, eval_unless_gap,
-    is_gap, keyed_config, seconds_value, with_fields,
+    self, Emitted, Event, Key, KeyedLogic, Micros, OldItems, Seconds, count_gap, eval_unless_gap, is_gap,
+    keyed_config, seconds_value, with_fields,
 };
 
 keyed_config! {
@@ -149,10 +154,10 @@ struct LastValue {
     /// The last amount other than 0 that the counter has counted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     step: Option<f64>,
-    /// The value before a restart that the next reading may still refute.
+    /// The value before the last rise or restart, which the next reading may still refute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    before_restart: Option<Box<Value>>,
-    /// What a refuted restart has counted, and the next differences must make up for.
+    former: Option<Box<Value>>,
+    /// What a refuted reading has counted, and the next differences must make up for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     excess: Option<Box<Value>>,
     /// A low or very high reading of a counter that waits for the next one.
@@ -183,20 +188,10 @@ impl LastValue {
             passed_at: None,
             has_read_zero: false,
             step: None,
-            before_restart: None,
+            former: None,
             excess: None,
             held: None,
         }
-    }
-
-    /// Returns the part of an `amount` that has not been counted already.
-    fn deduct_excess(&mut self, amount: Value) -> Value {
-        let Some(excess) = self.excess.take() else { return amount };
-        if excess.as_f64() <= amount.as_f64() {
-            return difference(&excess, &amount, 0.0).unwrap_or(amount);
-        }
-        self.excess = difference(&amount, &excess, 0.0).map(Box::new);
-        Value::Int(0)
     }
 }
 
@@ -273,101 +268,6 @@ impl ChangeLogic {
             };
         }
     }
-
-    /// Takes the `reading` of a counter, which may be a dip or a wrong one.
-    fn count(
-        &self,
-        meter: Meter,
-        last: &mut LastValue,
-        (key, reading): (&Key, Reading<'_>),
-        out: &mut Emitted,
-    ) {
-        let mut movement = meter.movement(&last.value, reading.value, last.step);
-        if movement != Movement::Failure
-            && let Some(former) = last.before_restart.take()
-        {
-            let from_former = meter.movement(&former, reading.value, last.step);
-            if matches!(from_former, Movement::Forward | Movement::Dip) {
-                warn_of_wrong_reading(key, &last.value, &former);
-                last.excess = Some(Box::new(std::mem::replace(&mut last.value, *former)));
-                movement = from_former;
-            } else {
-                warn_of_restart(key, &last.value, &former);
-            }
-        }
-
-        let mut is_confirmed = !self.config.confirm_restart
-            || last.has_read_zero && matches!(movement, Movement::Fall | Movement::Restart);
-        if let Some(held) = last.held.take_if(|_| movement != Movement::Failure) {
-            match meter.bears_out(&last.value, &held.value, (reading.value, movement)) {
-                // This reading counts for both. The held one would come too late for the windows behind the node.
-                Some(true) if movement == Movement::Leap => is_confirmed = true,
-                Some(true) => {
-                    warn_of_restart(key, &held.value, &last.value);
-                    is_confirmed = true;
-                }
-                Some(false) => warn_of_wrong_reading(key, &held.value, &last.value),
-                None => {}
-            }
-        }
-
-        match movement {
-            Movement::Forward => self.compare(last, reading, out),
-            Movement::Restart | Movement::Fall | Movement::Leap | Movement::Zero if is_confirmed => {
-                self.compare(last, reading, out);
-            }
-            Movement::Restart => self.restart(last, reading, out),
-            Movement::Fall | Movement::Leap => {
-                let item = reading.item.value.clone();
-                last.held =
-                    Some(Box::new(HeldReading { item, value: reading.value.clone(), at: reading.at }));
-            }
-            Movement::Failure => warn_of_wrong_reading(key, reading.value, &last.value),
-            Movement::Dip | Movement::Zero => {
-                let is_zero = movement == Movement::Zero;
-                let is_change = is_zero && !last.has_read_zero && self.config.deadband.is_none();
-                last.has_read_zero = is_zero;
-                if is_change || self.passes_unchanged(last, reading.at) {
-                    reading.emit(Some(last), Some(Value::Int(0)), out);
-                    last.passed_at = Some(reading.at);
-                }
-            }
-        }
-    }
-
-    /// Counts a `reading` as a restart, so that the next one can take that back.
-    fn restart(&self, last: &mut LastValue, reading: Reading<'_>, out: &mut Emitted) {
-        let former = last.value.clone();
-        self.compare(last, reading, out);
-
-        // Below the deadband, nothing has been counted yet.
-        if last.value != former {
-            last.before_restart = Some(Box::new(former));
-        }
-    }
-}
-
-/// A wrong reading that was too high, and has been counted, looks like a restart at the next one, so the user must hear of each.
-fn warn_of_restart(key: &Key, low: &Value, last: &Value) {
-    data_warnings::record("state.restart", || {
-        let values = format!("{} after {}", display_value(low), display_value(last));
-        let message = format!("{} has read {values}, which counts as a restart or a wrap", an_item_of(key));
-        Error::invalid("state.restart", message)
-            .with_hint("if the higher reading was wrong, correct the sums, and filter such readings out")
-    });
-}
-
-fn warn_of_wrong_reading(key: &Key, wrong: &Value, last: &Value) {
-    data_warnings::record("state.reading", || {
-        let mut values = display_value(wrong);
-        if !last.is_null() {
-            values = format!("{values} after {}", display_value(last));
-        }
-        let message =
-            format!("{} has read {values}, which does not count: it is a wrong reading", an_item_of(key));
-        Error::invalid("state.reading", message)
-            .with_hint("if the counter really restarts or leaps that quickly, set `confirm_restart: false`")
-    });
 }
 
 impl KeyedLogic for ChangeLogic {

@@ -28,6 +28,9 @@ const PLAUSIBLE_SHARE_SINCE_RESTART: f64 = 0.05;
 /// How many times its value a counter may count at once before it has taken a step.
 const PLAUSIBLE_GROWTH: f64 = 10.0;
 
+/// The share of a rise, and of the value before it, within which the next reading is back at that value.
+const BACK_SHARE: f64 = 0.1;
+
 /// The highest values of 16 and 32 bits, by which many devices report a failure.
 const FAILURE_CODES: [f64; 4] = [32_767.0, 65_535.0, 2_147_483_647.0, 4_294_967_295.0];
 
@@ -61,7 +64,7 @@ impl Meter {
     /// Judges a `new` reading. `last_step` is the last amount that was counted, if there is one.
     pub(super) fn movement(self, old: &Value, new: &Value, last_step: Option<f64>) -> Movement {
         let change = change(old, new);
-        let [old, new] = [old, new].map(|value| as_number(value).and_then(|n| n.as_f64()).unwrap_or(0.0));
+        let [old, new] = [old, new].map(size);
         if change >= 0.0 {
             return self.rise(change, new, last_step);
         }
@@ -99,9 +102,25 @@ impl Meter {
         if further == 0.0 { None } else { Some(further > 0.0) }
     }
 
+    /// Returns whether the `next` reading is back at the `former` value, so that the `last` one was wrong.
+    pub(super) fn refutes(self, former: &Value, last: &Value, next: &Value) -> bool {
+        let rise = change(former, last);
+        if rise < 0.0 {
+            return matches!(
+                self.movement(former, next, Some(size(last))),
+                Movement::Forward | Movement::Dip
+            );
+        }
+
+        // A counter that restarts often passes its former values too, but in steps of their size.
+        let real_rise = change(former, next);
+        let is_back = real_rise > 0.0 && real_rise < rise.min(size(former)) * BACK_SHARE;
+        is_back && self.movement(last, next, None) != Movement::Dip
+    }
+
     /// Returns whether the first reading of a counter is one by which devices report a failure.
     pub(super) fn starts_with_failure(self, first: &Value) -> bool {
-        let first = change(&Value::Int(0), first);
+        let first = size(first);
         self.wraps_at.is_none() && [-1.0].iter().chain(&FAILURE_CODES).any(|code| (code - first).abs() < 0.5)
     }
 
@@ -146,7 +165,12 @@ fn plausible_since_restart(old: f64, last_step: Option<f64>) -> f64 {
     }
 }
 
-fn change(old: &Value, new: &Value) -> f64 {
+fn size(value: &Value) -> f64 {
+    as_number(value).and_then(|number| number.as_f64()).unwrap_or(0.0)
+}
+
+/// Returns `new` − `old`, or 0 if one is no number.
+pub(super) fn change(old: &Value, new: &Value) -> f64 {
     difference(old, new, 0.0).and_then(|change| change.as_f64()).unwrap_or(0.0)
 }
 
