@@ -92,10 +92,21 @@ async fn items_that_run_faster_than_the_clock_close_their_windows() {
 }
 
 #[tokio::test]
+async fn windows_close_on_time_if_the_machine_is_a_little_behind_all_keys() {
+    let mut driven = DrivenStage::start("Window", &keyed(value!({"length": 30}))).await;
+    driven.set_clock_by(-90);
+    for second in 0..=30_i64 {
+        driven.wait_until(second.cast_unsigned()).await;
+        driven.process(0, &[item("ahead", NOW + second + 20, 1), item("a", NOW + second, 1)]).await;
+    }
+    assert_eq!(driven.recording.fields(0, &["k", "count"]), value!([["a", 30], ["ahead", 10]]));
+}
+
+#[tokio::test]
 async fn a_clock_that_is_set_forward_to_the_right_time_raises_nothing() {
     for (type_name, config) in alarms() {
         // The second of these follows a crash.
-        for (behind, set_at) in [(NOW, 5), (600, 70), (45, 80)] {
+        for (behind, set_at) in [(NOW, 5), (600, 70), (25, 80)] {
             let driven = live(type_name, &config, |second| if second < set_at { -behind } else { 0 }).await;
             assert_eq!(driven.recording.items, [], "{type_name} {config} {behind}");
             assert_eq!(driven.warnings("state.clock").len(), 1, "{type_name} {config} {behind}");

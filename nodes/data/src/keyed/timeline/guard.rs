@@ -3,7 +3,7 @@
 //! | its lead over the machine's clock | it moves the time |
 //! |---|---|
 //! | none | to its own |
-//! | up to two minutes | as far as the keys that were last on time have come |
+//! | up to two minutes | as far as two witnesses have come: the keys that were last on time, or are least ahead |
 //! | more | only if the other items have led there, so that the machine's clock must be behind |
 
 use kailash_core::Value;
@@ -24,6 +24,9 @@ const DOUBT_AFTER: Micros = 300 * SECOND;
 /// With two, the item of one witness is judged by the other.
 const MAX_WITNESSES: usize = 2;
 
+/// How long a first key that is ahead waits for others, before its lead counts.
+const FIRST_WAIT: Micros = 10 * SECOND;
+
 /// Returns whether `time` is well ahead of the machine's clock, which showed `entered_at` when the item entered the flow.
 pub(super) fn is_ahead(time: Micros, entered_at: Micros) -> bool {
     time - TOLERANCE > entered_at
@@ -36,8 +39,10 @@ pub(super) struct ClockGuard {
     pub(super) is_machine_behind: bool,
     /// Whether an item has come about at its own time, unlike those of a file.
     pub(super) is_live: bool,
-    /// The keys that were last on time, the most recent first, each with the lead of its latest item.
+    /// The keys that were last on time or are least ahead, the most recent first, each with the lead of its latest item.
     witnesses: Vec<(Key, Micros)>,
+    /// When the first item has entered the flow, if it was ahead.
+    first_ahead_at: Option<Micros>,
     /// The lead that the items have gained in small steps since the last one that was on time.
     gained: Micros,
     /// The first of the items that have been far ahead since the last one that was not.
@@ -90,23 +95,28 @@ impl ClockGuard {
             self.witnesses.insert(0, (key.clone(), lead));
             return Some(time);
         }
-        Some(entered_at + self.confirm(key, lead))
+        Some(entered_at + self.confirm(key, lead, entered_at))
     }
 
-    /// Returns the part of the `lead` of `key` that the other witnesses share.
-    fn confirm(&mut self, key: &Key, lead: Micros) -> Micros {
+    /// Returns the part of the `lead` of `key` that the witnesses share.
+    fn confirm(&mut self, key: &Key, lead: Micros, entered_at: Micros) -> Micros {
         if self.witnesses.is_empty() {
-            return 0;
+            self.first_ahead_at = Some(entered_at);
         }
 
-        let mut confirmed = lead;
-        for (witness, witness_lead) in &mut self.witnesses {
-            if witness == key {
-                *witness_lead = lead;
-            }
-            confirmed = confirmed.min(*witness_lead);
+        if let Some(own) = self.witnesses.iter_mut().find(|(witness, _)| witness == key) {
+            own.1 = lead;
+        } else if self.witnesses.len() < MAX_WITNESSES {
+            self.witnesses.push((key.clone(), lead));
+        } else if let Some(furthest) = self.witnesses.iter_mut().max_by_key(|(_, lead)| *lead)
+            && furthest.1 > lead
+        {
+            *furthest = (key.clone(), lead);
         }
-        confirmed
+
+        let is_early = self.first_ahead_at.is_some_and(|first| entered_at - first < FIRST_WAIT);
+        let least = self.witnesses.iter().map(|(_, lead)| *lead).fold(lead, Micros::min);
+        if is_early { least.min(0) } else { least }
     }
 
     fn judge_far_ahead(

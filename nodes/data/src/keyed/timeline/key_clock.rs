@@ -21,7 +21,7 @@ const LEAP: Micros = 1800 * SECOND;
 const UNSET: Micros = 10 * 365 * 86_400 * SECOND;
 
 /// The least correction of a clock that can be told from a change in the delay of its items.
-const MIN_CORRECTION: Micros = 30 * SECOND;
+const MIN_CORRECTION: Micros = 10 * SECOND;
 
 /// How far the time of an item from a right clock may be from the machine's.
 const JITTER: Micros = 3 * SECOND;
