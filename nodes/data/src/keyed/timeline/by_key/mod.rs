@@ -258,6 +258,7 @@ impl KeyClocks {
     /// Lets all timers fire that the items have made due, because no item follows that could cancel one.
     pub(super) fn finish(&mut self, now: &Moment<'_>) {
         self.prove_new_keys(now);
+        self.limit = self.present();
 
         // Windows close at the end anyway.
         if self.rules.lateness.is_none() && self.rules.idle.take().is_some() {

@@ -60,12 +60,14 @@ impl KeyClocks {
         self.unproven.iter().filter_map(|key| self.clocks.get(key)).map(|clock| clock.position)
     }
 
-    /// Believes the times of all new keys and lets timers follow them, because no item will bear them out, or their states
+    /// Believes the times of all new keys and stops waiting for queues, because no item will bear them out, or their states
     /// need the room.
     pub(in crate::keyed::timeline) fn prove_new_keys(&mut self, now: &Moment<'_>) {
         let latest = self.unproven_positions().max();
         self.prove_until(latest, now);
-        self.limit = self.present();
+
+        self.catch_up.settles_at = None;
+        self.follow_stream();
     }
 
     fn prove_until(&mut self, time: Option<Micros>, now: &Moment<'_>) {
