@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     DirectExpr, Shape, Step,
-    eval::{ExprNode, Fields, Found},
+    eval::{ExprNode, FieldValue, Fields},
 };
 use crate::{
     Text,
@@ -26,8 +26,8 @@ struct Row<'c, 'a>(&'c [&'a Column], u32);
 
 impl<'a> Fields<'a> for Row<'_, 'a> {
     #[inline]
-    fn find(self, field: usize) -> Found<'a> {
-        Found::Value(self.0[field].cell(self.1))
+    fn find(self, field: usize) -> FieldValue<'a> {
+        FieldValue::Value(self.0[field].cell(self.1))
     }
 }
 

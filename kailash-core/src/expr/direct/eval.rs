@@ -19,10 +19,11 @@ const MAX_EXACT_INT: u64 = 1 << 53;
 
 /// The values that an expression reads, by their position among its fields.
 pub(super) trait Fields<'a>: Copy {
-    fn find(self, field: usize) -> Found<'a>;
+    fn find(self, field: usize) -> FieldValue<'a>;
 }
 
-pub(super) enum Found<'a> {
+/// What the lookup of a field finds.
+pub(super) enum FieldValue<'a> {
     Value(Cell<'a>),
     /// The last step of the lookup finds nothing.
     Absent,
@@ -85,7 +86,7 @@ pub(super) enum ArithmeticOperator {
     Remainder,
 }
 
-impl<'a> Found<'a> {
+impl<'a> FieldValue<'a> {
     #[inline]
     fn operand(self) -> Option<Cell<'a>> {
         match self {
@@ -112,15 +113,15 @@ impl ExprNode {
         match self {
             Self::Constant(_) | Self::Field(_) => None,
             Self::IsPresent(field) => match fields.find(*field) {
-                Found::Value(_) => Some(Cell::Bool(true)),
-                Found::Absent => Some(Cell::Bool(false)),
-                Found::Unknown => None,
+                FieldValue::Value(_) => Some(Cell::Bool(true)),
+                FieldValue::Absent => Some(Cell::Bool(false)),
+                FieldValue::Unknown => None,
             },
             Self::OrDefault(field, default) => {
                 // The engine evaluates the default even if it is not needed, and may fail there.
                 let default = eval(default)?;
                 match fields.find(*field) {
-                    Found::Absent => Some(default),
+                    FieldValue::Absent => Some(default),
                     found => found.operand(),
                 }
             }

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::{
     DirectExpr, Lookup, Shape, Step,
-    eval::{ExprNode, Fields, Found},
+    eval::{ExprNode, FieldValue, Fields},
 };
 use crate::{Map, Value, columns::Cell, data_warnings, expr::convert::Bindings};
 
@@ -28,7 +28,7 @@ impl DirectExpr {
 }
 
 impl<'a> Fields<'a> for Variables<'a> {
-    fn find(self, field: usize) -> Found<'a> {
+    fn find(self, field: usize) -> FieldValue<'a> {
         let lookup = &self.fields[field];
         let mut found = self.bindings.cell(&lookup.variable);
         for step in &lookup.steps {
@@ -37,10 +37,10 @@ impl<'a> Fields<'a> for Variables<'a> {
                 (Some(Cell::Other(Value::List(items))), Step::Index(index)) => {
                     items.get(*index).map(Cell::from)
                 }
-                _ => return Found::Unknown,
+                _ => return FieldValue::Unknown,
             };
         }
-        found.map_or(Found::Absent, Found::Value)
+        found.map_or(FieldValue::Absent, FieldValue::Value)
     }
 }
 
@@ -77,7 +77,8 @@ impl Shape {
 /// Returns the list or map of the input that `node` names, if it does.
 fn shared_container(node: &ExprNode, variables: Variables<'_>) -> Option<Value> {
     let ExprNode::Field(field) = node else { return None };
-    let Found::Value(Cell::Other(value @ (Value::List(_) | Value::Map(_)))) = variables.find(*field) else {
+    let FieldValue::Value(Cell::Other(value @ (Value::List(_) | Value::Map(_)))) = variables.find(*field)
+    else {
         return None;
     };
 

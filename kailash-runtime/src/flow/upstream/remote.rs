@@ -3,7 +3,7 @@
 //! ```text
 //! source ──> node ──> SenderLag ═══ heartbeat with the lag ═══> LinkContact ──> node ──> stage
 //! ```
-//! The sending process follows its own part of the way, and tells the result with each heartbeat. The lags of several
+//! The sending process follows its own part of the way, and reports the result with each heartbeat. The lags of several
 //! processes add up, and their clocks need not agree.
 
 use std::{
@@ -94,11 +94,11 @@ pub(in crate::flow) struct LinkContact {
     /// Heartbeats are among them, so a link that works always has more.
     messages: AtomicU64,
     has_ended: AtomicBool,
-    /// `None` while the present connection has told no lag. An earlier release tells none.
+    /// `None` while the present connection has reported no lag. An earlier release reports none.
     report: Mutex<Option<LagReport>>,
 }
 
-/// The lag that a heartbeat has told.
+/// The lag that a heartbeat has reported.
 #[derive(Clone, Copy)]
 pub(super) struct LagReport {
     received_at: Monotonic,

@@ -20,7 +20,7 @@ const LEAP: Micros = 1800 * SECOND;
 /// A step between two items that only a clock takes which was never set, and showed 1970 or 2000.
 const UNSET: Micros = 10 * 365 * 86_400 * SECOND;
 
-/// The least correction of a clock that can be told from a change in the delay of its items.
+/// The least correction of a clock that differs clearly from a change in the delay of its items.
 const MIN_CORRECTION: Micros = 10 * SECOND;
 
 /// How far the time of an item from a right clock may be from the machine's.

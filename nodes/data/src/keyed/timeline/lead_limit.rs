@@ -5,8 +5,8 @@ use crate::keyed::{Micros, time::SECOND};
 
 const DAY: Micros = 86_400 * SECOND;
 
-/// A clock that shows a time before 2026 was never set.
-const EARLIEST_SET_CLOCK: Micros = 1_767_225_600 * SECOND;
+/// A clock that shows a time before 2025 was never set. That of `kailash test` starts with that year.
+const EARLIEST_SET_CLOCK: Micros = 1_735_689_600 * SECOND;
 
 /// A machine without a hardware clock starts with the time at which it was turned off, or with that of its image. So its
 /// clock is in doubt until an item agrees with it.
