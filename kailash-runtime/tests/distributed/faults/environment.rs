@@ -92,6 +92,8 @@ impl FaultEnv {
     /// Waits until Redis has no task, no pending entry, no lost consumer and no leaked key.
     pub(crate) async fn assert_clean(&self) {
         for queue in [QUEUE.to_owned(), format!("{QUEUE}:high"), format!("{QUEUE}:low")] {
+            // A worker announces itself before it creates its queues, and a refused run does not wait for them.
+            wait_until("the queue exists", || self.server.query(&format!("EXISTS {queue}"))).await;
             wait_until_none("a task is left", || self.server.query(&format!("XRANGE {queue} - + COUNT 10")))
                 .await;
             wait_until_none("a task is still pending", || {
