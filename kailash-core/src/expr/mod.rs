@@ -3,7 +3,7 @@
 //! The language is that of Jinja2 expressions: `error < 0.01 and iteration > 2`. minijinja evaluates it, after
 //! `rewrite` has replaced its operators with ones that follow the [comparison rule](crate::comparison) for text and
 //! numbers. An undefined name is an error, except with `is defined` and `default(..)`.
-//! The most common forms are also translated for `direct`, which gives the same results several times as fast.
+//! The most common forms are also translated for `direct`, which gives the same results faster.
 
 mod absent;
 mod budget;
