@@ -18,9 +18,9 @@ def gate(item):
     return item
 """
 # The oven, its time, its temperature and its meter. The clock of `b` is ten minutes ahead.
-EARLIER = [("a", 0, 20, 100), ("b", 600, 20, 500), ("a", 60, 20, 104), ("b", 660, 90, 503), ("a", 70, 20, 2)]
+EARLIER = [("a", 0, 20, 100), ("b", 600, 20, 500), ("a", 60, 20, 104), ("b", 660, 90, 503), ("a", 70, 20, 60)]
 # The first of these is old, and would start an alarm if the clock of `a` were lost.
-LATER = [("a", 10, 90, 101), ("a", 400, 20, 5), ("b", 1000, 91, 504)]
+LATER = [("a", 10, 90, 101), ("a", 400, 20, 65), ("b", 1000, 91, 504)]
 KEYED = {
     "alarms": ("Alarm", "raised", {"when": "celsius > 80", "for": "5m"}),
     "meters": ("Changes", "changes", {"value": "kwh", "counter": True, "first": False}),
@@ -66,7 +66,7 @@ expected = {
     "kind": "clocks",
     "formats": {"timeline": "1.0"},
     "alarms": [["b", "2026-03-02T08:11:00Z"]],
-    "meters": [["a", 4], ["b", 3], ["a", 2], ["a", 3], ["b", 1]],
+    "meters": [["a", 4], ["b", 3], ["a", 65], ["b", 1]],
     "own": 7,
     "shared": 8,
 }
