@@ -17,7 +17,7 @@ const MAX_SPARE_CLOCKS: usize = 100_000;
 /// How far ahead of the machine's clock a key must leap to be doubted. A wrong time zone is off by at least this.
 const LEAP: Micros = 1800 * SECOND;
 
-/// A step between two items that only a clock takes which was never set, and showed 1970 or 2000.
+/// A longer step between two items means that the clock had no date before, and showed 1970 or 2000.
 const UNSET: Micros = 10 * 365 * 86_400 * SECOND;
 
 /// The least correction of a clock that differs clearly from a change in the delay of its items.

@@ -1,4 +1,4 @@
-//! How much a counter has counted between two readings, and what a smaller reading means.
+//! How much a counter has counted between two readings, and what an odd reading means.
 //!
 //! ```text
 //! 100  103  102.9  104        a dip: nothing is counted until the value has passed 103
@@ -21,8 +21,10 @@ const PLAUSIBLE_WRAP_TO_ZERO: f64 = 0.01;
 /// How many times its last step a counter may count at once, for that to be believed without the next reading.
 const PLAUSIBLE_STEPS: f64 = 100.0;
 
-/// The same for what it has counted since a restart, and the share of its value that stands in for that without a step.
+/// How many times its last step a counter may have counted since a restart, for that to be believed at once.
 const PLAUSIBLE_STEPS_SINCE_RESTART: f64 = 10.0;
+
+/// The same limit before the counter has taken a step, as a share of its former value.
 const PLAUSIBLE_SHARE_SINCE_RESTART: f64 = 0.05;
 
 /// How many times its value a counter may count at once before it has taken a step.
