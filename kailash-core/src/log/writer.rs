@@ -31,8 +31,8 @@ const PREALLOCATION_RANGE: (u64, u64) = (16 << 10, 1 << 20);
 /// Among writes of this size, zeros would double the bytes written, and save little.
 const LARGE_WRITE_BYTES: usize = 256 << 10;
 
-/// The bytes that fill preallocated space.
-static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
+/// The bytes that fill preallocated space. Linux caches a larger write as one unit, all of which the next record makes dirty.
+static ZEROS: [u8; 4 << 10] = [0; 4 << 10];
 
 /// The state of the writer.
 pub(super) struct LogWriter {
