@@ -14,11 +14,11 @@ pub use kailash_core::{
     workflow::{self, CycleDraft, Params, PlaceRules, VarDraft},
 };
 pub use kailash_runtime::{
-    ClockReading, DeadLetters, Events, FailedItem, Flow, FlowChange, FlowCompletion, FlowControl, FlowFolder,
-    FlowRuntime, HealthLog, HistoryEntry, Hook, IntoItems, IntoSinkResult, ItemAges, Journal, JournaledRun,
-    KeyPage, KeyQuery, LinkTransport, Linker, LocalRuntime, NodeChange, NodeError, NodeFate, NodeHealth,
-    NodeRef, NodeStats, NodeStatus, NodeWarning, OutputRetention, PeerConnection, PeerConnector, Permit,
-    Plan, Prepared, Results, ResumeCondition, RunControl, RunEnd, RunError, RunHandle, Runtime,
+    ClockReading, DeadLetters, DiskWrites, Events, FailedItem, Flow, FlowChange, FlowCompletion, FlowControl,
+    FlowFolder, FlowRuntime, HealthLog, HistoryEntry, Hook, IntoItems, IntoSinkResult, ItemAges, Journal,
+    JournaledRun, KeyPage, KeyQuery, LinkTransport, Linker, LocalRuntime, NodeChange, NodeError, NodeFate,
+    NodeHealth, NodeRef, NodeStats, NodeStatus, NodeWarning, OutputRetention, PeerConnection, PeerConnector,
+    Permit, Plan, Prepared, Results, ResumeCondition, RunControl, RunEnd, RunError, RunHandle, Runtime,
     SalvageOutcome, Salvaged, Settings, Stall, StartOptions, SteadyTime, Summary, System, TimedHistoryEntry,
     TimelineEntry, TimerClock, Unfinished, WarmupReport, runtime_by_name,
 };

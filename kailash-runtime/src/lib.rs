@@ -99,11 +99,11 @@ pub use distributed::{
     QueueWork, RateLimit, Route, Worker, WorkerInfo, WorkerProfile, WorkerSettings, WorkerStats,
 };
 #[doc(hidden)]
-pub use flow::recording;
+pub use flow::{COMMITS_FOLDER, recording};
 pub use flow::{
-    DeadLetters, FailedItem, Flow, FlowChange, FlowCompletion, FlowControl, FlowFolder, FlowRuntime,
-    HealthLog, ItemAges, ItemHold, KeyPage, KeyQuery, LinkTransport, NodeChange, NodeFate, NodeHealth,
-    NodeStats, PeerConnection, PeerConnector, Stall, Tap, TapFeed, TapMode, TappedItem, standby,
+    DeadLetters, DiskWrites, FailedItem, Flow, FlowChange, FlowCompletion, FlowControl, FlowFolder,
+    FlowRuntime, HealthLog, ItemAges, ItemHold, KeyPage, KeyQuery, LinkTransport, NodeChange, NodeFate,
+    NodeHealth, NodeStats, PeerConnection, PeerConnector, Stall, Tap, TapFeed, TapMode, TappedItem, standby,
 };
 #[cfg(feature = "isolated")]
 pub use flow::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime, SocketFolder};

@@ -10,6 +10,8 @@ use crate::{Text, Value};
 pub struct StageState {
     entries: HashMap<Text, Value>,
     changed: HashSet<Text>,
+    /// The entries that were handed over since the last checkpoint, in their order. None of them is in `entries`.
+    handed_over: Vec<(Text, Option<Value>)>,
 }
 
 impl StageState {
@@ -31,6 +33,24 @@ impl StageState {
         let (key, value) = self.entries.remove_entry(key)?;
         self.changed.insert(key);
         Some(value)
+    }
+
+    /// Sets or removes an entry that the stage has in a form of its own, and reads only when it
+    /// [resumes](super::Stage::resume). The entry goes to the next checkpoint without staying here, so a large state is not
+    /// in memory twice. Not a stable interface.
+    #[doc(hidden)]
+    pub fn hand_over(&mut self, key: Text, value: Option<Value>) {
+        self.entries.remove(&key);
+        if !self.changed.is_empty() {
+            self.changed.remove(&key);
+        }
+        self.handed_over.push((key, value));
+    }
+
+    /// Returns the entries that were [handed over](Self::hand_over) since the last call. They precede all other changes.
+    #[doc(hidden)]
+    pub fn take_handed_over(&mut self) -> Vec<(Text, Option<Value>)> {
+        std::mem::take(&mut self.handed_over)
     }
 
     /// Sets or removes a saved entry without counting that as a change. Flows use it; a stage has no reason to.
@@ -63,6 +83,7 @@ impl StageState {
     #[doc(hidden)]
     pub fn forget_changes(&mut self) {
         self.changed.clear();
+        self.handed_over.clear();
     }
 
     /// Counts every entry as changed, for a flow that starts to save them.
@@ -73,15 +94,19 @@ impl StageState {
 
     /// Returns the entries that changed since the last call. Removed entries have the value `None`.
     pub fn take_changes(&mut self) -> Vec<(Text, Option<Value>)> {
-        let entries = &self.entries;
-        self.changed.drain().map(|key| (key.clone(), entries.get(&key).cloned())).collect()
+        let mut changes = self.take_handed_over();
+        for key in self.changed.drain() {
+            let value = self.entries.get(&key).cloned();
+            changes.push((key, value));
+        }
+        changes
     }
 }
 
 /// Restores saved entries. None of them counts as changed.
 impl FromIterator<(Text, Value)> for StageState {
     fn from_iter<T: IntoIterator<Item = (Text, Value)>>(entries: T) -> Self {
-        Self { entries: entries.into_iter().collect(), changed: HashSet::new() }
+        Self { entries: entries.into_iter().collect(), ..Self::default() }
     }
 }
 

@@ -210,6 +210,13 @@ pub trait Stage: Send {
         None
     }
 
+    /// Returns a future that ends when the stage has work that no batch or time announces. A flow then calls
+    /// [`Stage::wake`]. It asks after each call, and may drop the future before its end. Not a stable interface.
+    #[doc(hidden)]
+    fn wake_signal(&mut self) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
+
     /// Does the work that is due. Its items and state changes are checkpointed like those of a batch.
     ///
     /// # Errors

@@ -27,7 +27,7 @@ pub(super) struct AdaptedBody<'p> {
 
 impl AdaptedBody<'_> {
     pub(super) fn call_limits(&self) -> Option<CallLimits> {
-        if let Whole::Future(body) = self.body { body.call_limits() } else { None }
+        self.plan.call_limits()
     }
 
     /// Calls the body with `item` and appends its outputs to `emitted`, by output port. Returns the wake condition if

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, ErrorKind, Map, Result, Retry, Size, Value,
+    Error, ErrorKind, Map, Result, Retry, Value,
     exec::Timestamp,
     node::{Item, Origin},
 };
@@ -33,7 +33,7 @@ pub(super) fn item_from_parts((origin, meta): ItemMetadata<Map>, value: Value) -
 /// # Errors
 /// Kind `Limit`, code `value.depth`.
 pub(super) fn check_depth(value: &Value) -> Result<()> {
-    if Size::of(value, u64::MAX).depth <= MAX_VALUE_DEPTH {
+    if !value.is_deeper(MAX_VALUE_DEPTH) {
         return Ok(());
     }
     let message = format!("a link cannot store or send a value of more than {MAX_VALUE_DEPTH} levels");

@@ -31,8 +31,10 @@ impl NodeTask {
         self.cx = self.cx.clone().for_stream();
         let flow = Arc::clone(&self.flow);
         let plan = adapted.plan;
-        let mut queue =
-            HeldItems::restore(self.checkpoints.as_mut().map(CheckpointWriter::state), &*flow.clock)?;
+        let mut queue = HeldItems::restore(
+            self.checkpoints.as_mut().map(CheckpointWriter::state).transpose()?,
+            &*flow.clock,
+        )?;
         let mut joiner = self.open_joiner()?;
         let is_durable = self.checkpoints.is_some();
         self.inbox.reload.set_allowed(is_durable && joiner.is_none());
@@ -56,6 +58,7 @@ impl NodeTask {
                 biased;
                 () = flow.wait_for_phase(FlowPhase::Stopping), if is_durable && !is_pausing => continue,
                 () = elapsed(wait) => {
+                    self.wait_before_effects(adapted.call_limits().is_some()).await?;
                     sizer.start_batch();
                     for _ in 0..self.limit_to_capacity(sizer.size) {
                         let Some(delayed) = queue.pop_due(&*flow.clock) else { break };
@@ -68,6 +71,7 @@ impl NodeTask {
                         has_input = false;
                         continue;
                     };
+                    self.wait_before_effects(adapted.call_limits().is_some()).await?;
                     sizer.start_batch();
                     for item in items {
                         let joined = self.join(joiner.as_mut(), port, &item).await?;
@@ -84,9 +88,6 @@ impl NodeTask {
                 checkpoints.record_changes(queue.state());
             }
             self.checkpoint().await?;
-            if plan.has_effects {
-                self.flush().await?;
-            }
         };
         self.close_joiner(joiner);
         report_deferred_warning(&self.cx);

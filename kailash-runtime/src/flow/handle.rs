@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
 };
 
 use futures_util::future::join_all;
@@ -53,7 +54,7 @@ impl FlowFolder {
     /// # Errors
     /// Storage errors.
     pub fn remove(self) -> Result<()> {
-        self.store.map_or(Ok(()), |store| store.remove())
+        self.store.map_or(Ok(()), |mut store| store.remove())
     }
 }
 
@@ -80,7 +81,7 @@ impl Flow {
                 () = scope.wait_for_phase(FlowPhase::Cancelled) => return Err(cancelled()),
             }
         }
-        if let (Some(store), false, false) = (&self.store, self.retains_ledgers, is_resumable) {
+        if let (Some(store), false, false) = (&mut self.store, self.retains_ledgers, is_resumable) {
             store.remove()?;
         }
         Ok(results)
@@ -138,6 +139,17 @@ impl Drop for Flow {
             self.control.cancel();
         }
     }
+}
+
+/// What a flow has made its disk write since its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DiskWrites {
+    /// An estimate of the bytes for its durable links and its saved state, in which each sync counts a whole block. Flows
+    /// share the bytes of a sync that they share. Files that its nodes write do not count.
+    pub bytes: u64,
+    /// The time since its start.
+    pub period: Duration,
 }
 
 /// A cloneable handle that monitors and stops a running flow.
@@ -210,6 +222,13 @@ impl FlowControl {
             stats
         };
         self.counters.iter().map(stats_of).collect()
+    }
+
+    /// Returns what the flow has written, if it uses a commit log.
+    #[must_use]
+    pub fn disk_writes(&self) -> Option<DiskWrites> {
+        let (bytes, period) = self.scope.commits.as_ref()?.written();
+        Some(DiskWrites { bytes, period })
     }
 
     /// Returns the ages of the items that each local node has received, in workflow order.

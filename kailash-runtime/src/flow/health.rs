@@ -229,12 +229,25 @@ impl FlowControl {
         if !counters.has_ended() {
             health.connection = counters.peer.locked().connection();
             health.stall = self.stall_of(index, counters);
+            health.is_failing |= self.disk_fault(index).is_some();
         }
         health
     }
 
-    /// Returns the present fault of a node that no failed attempt shows: a lost peer, or a stall.
+    /// Returns the error of a full disk, while that keeps the checkpoints of the node at `index` waiting.
+    fn disk_fault(&self, index: usize) -> Option<Error> {
+        if self.scope.layout.nodes[index].ledgers.is_empty() {
+            return None;
+        }
+        self.scope.commits.as_ref()?.obstacle()
+    }
+
+    /// Returns the present fault of a node that no failed attempt shows: a full disk, a lost peer, or a stall.
     pub(super) fn silent_fault(&self, index: usize, counters: &NodeCounters) -> Option<Error> {
+        if let Some(error) = self.disk_fault(index).filter(|_| !counters.has_ended()) {
+            return Some(error);
+        }
+
         let health = self.health_of(index, counters);
         if health.is_failing || health.is_blocked {
             return None;

@@ -136,7 +136,7 @@ impl NodeTask {
         let durable = self.flow.plan.links.iter().filter(|link| link.link.qos == Qos::Durable);
         let lead =
             durable.filter(|_| self.inbox.has_durable_links()).map(|link| link.link.holds()).sum::<usize>();
-        let state = self.checkpoints.as_mut().map(CheckpointWriter::state);
+        let state = self.checkpoints.as_mut().map(CheckpointWriter::state).transpose()?;
         InputJoiner::restore(self.plan.ports.len(), self.plan.flow.join, MAX_PENDING_ITEMS + lead, state)
             .map(Some)
     }

@@ -1,6 +1,6 @@
 //! Flows: workflows that process streams continuously.
 //!
-//! Each node is a task, and each connection is a link with a quality of service.
+//! Each node is a task, which quick nodes lend each other (`chain.rs`), and each connection is a link with a quality of service.
 //!
 //! ```text
 //! camera ──[ realtime ]──> detect ──[ reliable ]──> store
@@ -11,10 +11,12 @@
 //! new version, `remote/` carries links between processes, `standby/` copies ledgers to other hosts, and `isolated/`
 //! runs each node in its own process. `upstream/` tells a stage whether items wait before it.
 
+mod ack_pace;
 mod adapted_body;
 mod advice;
 mod batch_sizer;
 mod call_guard;
+mod chain;
 mod change;
 mod codec;
 mod completion;
@@ -64,7 +66,9 @@ mod wiring;
 pub use change::{FlowChange, NodeChange, NodeFate};
 pub use completion::FlowCompletion;
 pub use dead_letters::{DeadLetters, FailedItem};
-pub use handle::{Flow, FlowControl, FlowFolder};
+#[doc(hidden)]
+pub use durable::COMMITS_FOLDER;
+pub use handle::{DiskWrites, Flow, FlowControl, FlowFolder};
 pub use health::{NodeHealth, PeerConnection, Stall};
 pub use health_log::HealthLog;
 pub use inspection::{KeyPage, KeyQuery};

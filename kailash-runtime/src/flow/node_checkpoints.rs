@@ -1,6 +1,6 @@
 //! How a node task commits its checkpoints, and waits for the disk or for room in its links.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use futures_util::FutureExt;
 use kailash_core::{
@@ -18,6 +18,8 @@ impl NodeTask {
         match checkpoints.wait_for_capacity().now_or_never() {
             Some(result) => result,
             None => {
+                // The consumer may be waiting for a commit, and a sync interval must not limit the throughput.
+                checkpoints.commit_within(Duration::ZERO);
                 let lacks_room = &self.errors.counters.activity.lacks_room;
                 lacks_room.store(checkpoints.ledger().index().has_full_link(), Relaxed);
                 let result = tokio::select! {
@@ -31,7 +33,28 @@ impl NodeTask {
         }
     }
 
-    /// Waits until all checkpoints are on disk, so that a crash repeats only the next batch.
+    /// Waits until a node with side effects may have the next ones. Its last checkpoint must be on disk for that, so that a
+    /// crash repeats only one batch. A sync interval lifts this rule, unless the node `relies_on_state` that it has stored.
+    pub(super) async fn wait_before_effects(&self, relies_on_state: bool) -> Result<()> {
+        let Some(checkpoints) = self.checkpoints.as_ref().filter(|_| self.plan.has_effects) else {
+            return Ok(());
+        };
+        if relies_on_state || checkpoints.sync_interval().is_zero() {
+            checkpoints.flush().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether all checkpoints are on disk.
+    ///
+    /// # Errors
+    /// The error that has failed the ledger.
+    pub(super) fn is_on_disk(&self) -> Result<bool> {
+        let Some(checkpoints) = &self.checkpoints else { return Ok(true) };
+        Ok(checkpoints.wait_for_disk().now_or_never().transpose()?.is_some())
+    }
+
+    /// Waits until all checkpoints are on disk.
     pub(super) async fn flush(&self) -> Result<()> {
         match &self.checkpoints {
             Some(checkpoints) => checkpoints.flush().await,

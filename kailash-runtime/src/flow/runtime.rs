@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use kailash_core::{
     Result, RunId, Services, Text, Workflow,
     exec::{Clock, Monotonic, SystemClock, Timestamp},
+    node::{BoxFuture, Outputs},
     validate::Issues,
     workflow::{Params, Qos},
 };
@@ -22,12 +23,14 @@ use tokio::{
 };
 
 use super::{
+    chain::run_chained,
     change::{DrainPlan, FlowChange, FlowLayout, Handover},
     dead_letters::DeadLetters,
-    durable::CheckpointStore,
+    durable::{CheckpointStore, CommitSettings, FlowCommits},
     handle::{Flow, FlowControl, FlowFolder},
     health::watch_peer,
     item_hold::ItemHold,
+    node_task::NodeTask,
     outbox::ItemObserver,
     recording::{LinkGate, ReplayWiring},
     remote::PeerConnector,
@@ -68,6 +71,8 @@ pub struct FlowRuntime {
     services: Services,
     clock: Arc<dyn Clock>,
     folder: Option<PathBuf>,
+    /// `None` if each ledger syncs its own checkpoints.
+    commit_settings: Option<CommitSettings>,
     /// Whether the ledgers stay on disk after the flow has ended.
     retains_ledgers: bool,
     /// Whether the flow ended before this start.
@@ -116,6 +121,7 @@ pub(super) struct Launch {
     pub(super) layout: FlowLayout,
     /// The folder in which the layout is stored.
     pub(super) ledger_folder: Option<PathBuf>,
+    pub(super) commits: Option<Arc<FlowCommits>>,
     /// What this start has changed in the stored flow.
     pub(super) change: FlowChange,
 }
@@ -128,6 +134,7 @@ impl FlowRuntime {
             services,
             clock: Arc::new(ExecutorClock(SystemClock::default(), tokio::time::Instant::now())),
             folder: None,
+            commit_settings: Some(CommitSettings::default()),
             retains_ledgers: false,
             has_ended: false,
             part: None,
@@ -332,7 +339,12 @@ impl FlowRuntime {
     /// Outside of a tokio executor.
     pub fn start(&self, workflow: &Workflow, params: &Params) -> Result<Flow, Issues> {
         let plan = self.plan(workflow, params)?;
-        let (store, launch) = self.open_store(&plan, workflow, params)?;
+        let (mut store, mut launch) = self.open_store(&plan, workflow, params)?;
+        if let Some(store) = &mut store {
+            launch.commits = self.join_commit_log(store);
+            launch.ledger_folder = Some(store.folder().to_owned());
+        }
+
         let mut flow = self.launch(plan, launch, store.as_ref().map(|store| store as _))?;
         flow.store = store;
         Ok(flow)
@@ -342,7 +354,7 @@ impl FlowRuntime {
     pub(super) fn launch(
         &self,
         plan: FlowPlan,
-        Launch { fingerprint, durable_id, is_movable, layout, ledger_folder, change }: Launch,
+        Launch { fingerprint, durable_id, is_movable, layout, ledger_folder, commits, change }: Launch,
         store: Option<&dyn CheckpointStore>,
     ) -> Result<Flow, Issues> {
         let clock = Arc::clone(&self.clock);
@@ -364,6 +376,7 @@ impl FlowRuntime {
             counters: counters.collect(),
             layout,
             ledger_folder,
+            commits,
             change,
             handover,
             predecessor: self.predecessor.as_ref().map(Arc::downgrade).unwrap_or_default(),
@@ -425,20 +438,35 @@ impl FlowRuntime {
             {
                 links.spawn(watch_peer(Arc::clone(&scope), index, check, task.cx.clone()));
             }
-            if let Some(cost) = task.cost.clone() {
-                tasks.spawn(async move { (index, name.clone(), run_bounded(name, task, cost).await) });
-            } else if members[index].has_thread && self.test_hooks.is_none() {
-                let result = spawn_on_thread(&name, task.run())?;
-                tasks.spawn(async move { (index, name, result.await) });
-            } else {
-                tasks.spawn(async move { (index, name, task.run().await) });
-            }
+            let node = self.drive(&scope, task)?;
+            tasks.spawn(async move { (index, name, node.await) });
         }
         Ok(Flow { control, tasks, store: None, retains_ledgers: self.retains_ledgers, link_clients: links })
     }
 }
 
 impl FlowRuntime {
+    /// Returns the future that runs `task`: on a thread of its own, in chains, or only in the task that awaits it.
+    fn drive(&self, scope: &FlowScope, task: NodeTask) -> Result<BoxFuture<'static, Result<Outputs>>> {
+        let index = task.node_index;
+        let member = &scope.plan.members[index];
+        let name = scope.names[task.slot].clone();
+        let node: BoxFuture<'static, _> = match task.cost.clone() {
+            Some(cost) => Box::pin(run_bounded(name, task, cost)),
+            None if member.has_thread && self.test_hooks.is_none() => {
+                return Ok(Box::pin(spawn_on_thread(&name, task.run())?));
+            }
+            None => Box::pin(task.run()),
+        };
+
+        // Replicas exist to work in parallel, and a link that drops items exists so that its consumer delays no producer.
+        let may_lag = scope.plan.links.iter().any(|link| link.to == index && !link.link.qos.waits());
+        if member.replicas > 1 || may_lag || self.test_hooks.is_some() {
+            return Ok(node);
+        }
+        Ok(Box::pin(run_chained(scope.id, node)))
+    }
+
     /// Returns the folder of the ledgers.
     pub(super) fn folder(&self) -> Option<&Path> {
         self.folder.as_deref()

@@ -21,6 +21,7 @@ use tokio::{runtime::Handle, sync::watch};
 use super::{
     change::{DrainPlan, FlowChange, FlowLayout, Handover},
     dead_letters::DeadLetters,
+    durable::FlowCommits,
     inbox::DurableOrigin,
     item_hold::ItemHold,
     outbox::ItemObserver,
@@ -58,6 +59,8 @@ pub(super) struct FlowScope {
     /// The ledgers of the nodes and links at this start, and the folder in which that layout is stored.
     pub(super) layout: Arc<FlowLayout>,
     pub(super) ledger_folder: Option<PathBuf>,
+    /// Set if the ledgers write to a commit log.
+    pub(super) commits: Option<Arc<FlowCommits>>,
     /// What this start has changed in the stored flow.
     pub(super) change: FlowChange,
     /// Takes the nodes that the next version continues.
@@ -147,6 +150,9 @@ impl FlowScope {
             *current = phase.max(*current);
             is_later
         });
+        if let Some(commits) = &self.commits {
+            commits.begin_stop();
+        }
     }
 
     /// Waits until a standalone part stops while remote nodes may keep running. Never returns for any other flow.

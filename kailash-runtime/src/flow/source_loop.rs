@@ -6,7 +6,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result,
     exec::Clock,
@@ -19,6 +18,7 @@ use tokio::{
 };
 
 use super::{
+    ack_pace::AckPace,
     change::{ParkedBody, SourceScope},
     durable::CheckpointWriter,
     error_handling::ErrorHandler,
@@ -101,6 +101,9 @@ impl NodeTask {
             if would_repeat_items || error.kind() == ErrorKind::Cancelled {
                 return Err(error);
             }
+            // The source may have failed in its flush, and only a new start of the flow opens the ledger again.
+            self.is_on_disk()?;
+
             attempt += 1;
             tokio::select! {
                 waited = self.wait_to_reopen(error, attempt) => waited?,
@@ -157,7 +160,7 @@ impl NodeTask {
                 *state = position;
                 state.mark_all_changed();
             }
-            (Some(state), None, Some(checkpoints)) => *state = checkpoints.state(),
+            (Some(state), None, Some(checkpoints)) => *state = checkpoints.state()?,
             _ => {}
         }
         Ok(Some((source, scope)))
@@ -170,6 +173,8 @@ impl NodeTask {
     async fn pull_until_exit(&mut self, source: &mut dyn Source, attempt: &mut u32) -> Result<PullExit> {
         let mut is_idle = false;
         let mut is_first = true;
+        let mut ack_pace =
+            AckPace::new(self.checkpoints.as_ref().map(CheckpointWriter::sync_interval).unwrap_or_default());
         while self.should_continue() {
             if let Some((port, items)) = self.next_resent().await? {
                 self.outbox.emit(port, items).await?;
@@ -189,6 +194,7 @@ impl NodeTask {
                 clock: &*self.flow.clock,
                 outbox: &mut self.outbox,
                 checkpoints: self.checkpoints.as_mut(),
+                ack_pace: &mut ack_pace,
                 errors: &self.errors,
                 idle: is_idle.then(|| (Arc::clone(&self.flow), Arc::clone(&self.inbox.reload))),
                 letter_poll,
@@ -213,8 +219,7 @@ impl NodeTask {
                 self.errors.counters.record_success();
             }
             // A write that is still in flight may fail, which only the next checkpoint reports.
-            is_idle = self.errors.counters.emitted() == emitted_before
-                && self.flush().now_or_never().transpose()?.is_some();
+            is_idle = self.errors.counters.emitted() == emitted_before && self.is_on_disk()?;
             consume_budget().await;
         }
         Ok(PullExit::Stopped)
@@ -242,6 +247,7 @@ struct SourceEmitter<'m> {
     clock: &'m dyn Clock,
     outbox: &'m mut Outbox,
     checkpoints: Option<&'m mut CheckpointWriter>,
+    ack_pace: &'m mut AckPace,
     errors: &'m ErrorHandler,
     /// Set after a pull without items. That one has reported the source as healthy, so this one may take long.
     idle: Option<(Arc<FlowScope>, Arc<NodeReload>)>,
@@ -291,7 +297,8 @@ impl Emit for SourceEmitter<'_> {
         checkpoints.commit(std::iter::empty(), self.outbox.take_uncommitted(), None, reject)?;
 
         self.progress.begin_handover(self.clock);
-        let result = checkpoints.flush().await;
+        checkpoints.commit_within(self.ack_pace.next_interval(self.errors.counters.emitted()));
+        let result = checkpoints.wait_for_disk().await;
         self.progress.end_handover(self.clock);
         result
     }

@@ -6,10 +6,12 @@ use std::{
     time::Instant,
 };
 
+use futures_util::future::OptionFuture;
 use kailash_core::{
     Error, ErrorKind, Result, Value,
     node::{Emit, Item, Outputs, Stage, StageFactory, StageState, Streaming, Wake},
 };
+use tokio::task::coop::consume_budget;
 
 use super::{
     adapted_body::AdaptedBody,
@@ -40,6 +42,7 @@ impl NodeTask {
         let competes = plan.competes() && !self.inbox.has_durable_links();
         let mut sizer = if competes { BatchSizer::ADAPTIVE } else { BatchSizer::MAX };
         while let Some((port, items)) = self.recv_or_wake(&mut stage, sizer.size).await? {
+            self.wait_before_effects(stage.state().is_some()).await?;
             sizer.start_batch();
             let failed_after = self.errors.counters.failed() + items.len() as u64;
             if self.can_roll_back(&mut *stage) {
@@ -56,10 +59,8 @@ impl NodeTask {
             self.record_state(&mut *stage);
             sizer.finish_batch();
             self.checkpoint_stage(&mut stage).await?;
-            if plan.has_effects {
-                self.flush().await?;
-            }
         }
+        self.wait_before_effects(true).await?;
 
         let is_wanted = !self.should_continue() && self.flow.handover.wants(&plan.id);
         if is_wanted && stage.keys().is_some() {
@@ -94,7 +95,8 @@ impl NodeTask {
         loop {
             // A pausing node saves its timers for the next start.
             let wait = stage.next_wake(&self.cx).filter(|_| !self.is_pausing());
-            if wait.is_none() && self.plan.state.is_none() {
+            let signal = stage.wake_signal().filter(|_| !self.is_pausing());
+            if wait.is_none() && signal.is_none() && self.plan.state.is_none() {
                 return self.recv(max).await;
             }
 
@@ -106,8 +108,10 @@ impl NodeTask {
                     continue;
                 }
                 () = elapsed(wait) => {}
+                Some(()) = OptionFuture::from(signal) => consume_budget().await,
                 batch = self.recv(max) => return batch,
             }
+            self.wait_before_effects(stage.state().is_some()).await?;
             catch_panic(stage.wake(&self.cx, &mut self.outbox)).await?;
             self.record_state(&mut **stage);
             self.checkpoint_stage(stage).await?;
@@ -175,7 +179,7 @@ impl NodeTask {
 
         let Some(checkpoints) = &mut self.checkpoints else { return Ok(stage) };
         if let Some(state) = stage.state() {
-            *state = checkpoints.state();
+            *state = checkpoints.state()?;
             catch_panic(stage.resume(&self.cx)).await?;
             checkpoints.record_changes(stage.state());
         } else if stage.keeps_state() && self.inbox.has_durable_links() {
@@ -288,6 +292,7 @@ impl NodeTask {
         self.mark_started();
 
         while let Some((port, items)) = self.recv(sizer.size).await? {
+            self.wait_before_effects(adapted.call_limits().is_some()).await?;
             sizer.start_batch();
             let mut started = Instant::now();
             for item in items {
@@ -307,9 +312,6 @@ impl NodeTask {
             }
             sizer.finish_batch();
             self.checkpoint().await?;
-            if has_side_effects {
-                self.flush().await?;
-            }
         }
         self.close_joiner(joiner);
         report_deferred_warning(&self.cx);

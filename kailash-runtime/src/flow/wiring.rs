@@ -16,8 +16,8 @@ use super::{
     dead_letters::DeadLetterWriter,
     dedup::Deduplicator,
     durable::{
-        CheckpointStore, CheckpointWriter, ItemFilter, LedgerReplica, LedgerSource, LedgerSubscription,
-        RecoveredCheckpoint,
+        CheckpointStore, CheckpointWriter, Delivery, ItemFilter, LedgerReplica, LedgerSource,
+        LedgerSubscription, RecoveredCheckpoint,
     },
     error_handling::ErrorHandler,
     inbox::{Inbox, InputLink, MemoryReceiver},
@@ -375,6 +375,7 @@ impl FlowWiring {
                         (filter, capacity),
                         number,
                     );
+                    subscription.deliver(delivery_to(&flow.plan, link.to));
                     subscription.is_drained =
                         flow.drain.as_ref().is_some_and(|drain| drain.reads(&layout.to, &feed.id));
                     subscription
@@ -471,21 +472,18 @@ fn to_u32(index: usize) -> u32 {
     u32::try_from(index).unwrap_or(u32::MAX)
 }
 
-/// Describes the durable links of a flow. The text differs whenever the stored ledgers would be misread.
-///
-/// Its hash names the ledger folder, so the format must not change, including the literal `Way`.
-pub(super) fn link_signature(plan: &FlowPlan) -> String {
-    let describe = |link: &FlowLink| {
-        let [from, to] = [link.from, link.to].map(|index| &plan.members[index]);
-        let replicas = [from, to].into_iter().filter(|node| node.replicas > 1);
-        let partitions: String =
-            replicas.map(|node| format!(" {} {} {:?}", node.id, node.replicas, node.partition_by)).collect();
-        let output = &from.outputs[link.output];
-        let input = &to.input_names[link.input];
-        let prefix = format!("Way {{ from: {:?}, output: {output:?}, input: {input:?} }}", from.name(0));
-        format!("{prefix} {} {:?}{partitions}\n", link.output, to.id)
-    };
-    plan.durable_links().map(describe).collect()
+/// Returns when the node at `index` gets the items of its durable links.
+fn delivery_to(plan: &FlowPlan, index: usize) -> Delivery {
+    let member = &plan.members[index];
+    if member.call_limits().is_some() {
+        return Delivery::StoredAtOnce;
+    }
+
+    // Whatever is behind a link in memory cannot wait for the disk, and the last node exists for some effect.
+    let mut outgoing = plan.links.iter().filter(|link| link.from == index).peekable();
+    let has_only_durable_outputs =
+        outgoing.peek().is_some() && outgoing.all(|link| link.link.qos == Qos::Durable);
+    if has_only_durable_outputs && !member.has_effects { Delivery::Early } else { Delivery::Stored }
 }
 
 /// Returns which outputs of the node at `index` have durable links.

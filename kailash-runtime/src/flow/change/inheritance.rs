@@ -219,7 +219,7 @@ impl FormerCensus<'_> {
     }
 
     fn states_of(&self, node: &NodeLayout) -> Result<Vec<SavedState>> {
-        let state_in = |ledger| Ok(self.fetch(node, ledger, RecordRange::State)?.into_saved_state());
+        let state_in = |ledger| self.fetch(node, ledger, RecordRange::State)?.into_saved_state();
         node.ledgers.iter().map(state_in).collect()
     }
 

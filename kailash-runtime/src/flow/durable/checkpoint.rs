@@ -1,9 +1,6 @@
 //! Writes the checkpoints of a node: its input offsets, its state changes and its emitted items.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    sync::Arc,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use kailash_core::{
     Error, ErrorKind, Result, RunId, Text, Value,
@@ -11,11 +8,11 @@ use kailash_core::{
 };
 
 use super::{
-    ledger::Ledger,
-    record::{
-        DurableLinkId, EncodedRecord, LedgerOffset, RecordEncoder, StateEntry, decode_outputs, encode_outputs,
-    },
+    commit_log::{FlowCommits, Urgency},
+    ledger::{EncodedCheckpoint, Ledger},
+    record::{DurableLinkId, EncodedRecord, LedgerOffset, RecordEncoder, decode_outputs, encode_outputs},
     recovery::RecoveredCheckpoint,
+    state_copy::{StateCopy, UnwrittenChanges},
     store::{changed_error, hash_of},
     subscription::LedgerSubscription,
 };
@@ -42,8 +39,8 @@ pub(in crate::flow) struct CheckpointWriter {
     ledger: Arc<Ledger>,
     session: RunId,
     /// The state after the last successful batch, and the changes to it that are not written yet.
-    state: HashMap<Text, Value>,
-    changes: Vec<StateEntry>,
+    state: StateCopy,
+    changes: UnwrittenChanges,
     /// A copy of `state` that was made before the start, until the stage takes it.
     stage_state: Option<StageState>,
     /// The recent deduplication entries, oldest first, and how many of the newest are not written yet.
@@ -104,7 +101,7 @@ impl CheckpointWriter {
             ledger,
             session: RunId::generate(),
             state,
-            changes: Vec::new(),
+            changes: UnwrittenChanges::default(),
             stage_state,
             admitted,
             unwritten_admitted: 0,
@@ -196,18 +193,24 @@ impl CheckpointWriter {
     }
 
     /// Returns the state after the last successful batch.
-    pub(in crate::flow) fn state(&mut self) -> StageState {
-        let copy = || self.state.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
-        let mut state = self.stage_state.take().unwrap_or_else(copy);
+    ///
+    /// # Errors
+    /// An entry cannot be decoded.
+    pub(in crate::flow) fn state(&mut self) -> Result<StageState> {
+        let mut state = match self.stage_state.take() {
+            Some(state) => state,
+            None => self.state.entries()?,
+        };
         state.restore(&SHAPE_KEY.into(), None);
-        state
+        Ok(state)
     }
 
     /// Removes all entries of the node itself with the next checkpoint.
     pub(in crate::flow) fn clear_state(&mut self) {
         self.stage_state = None;
-        let removed = self.state.extract_if(|name, _| !is_runtime_entry(name));
-        self.changes.extend(removed.map(|(name, _)| (name, None)));
+        for name in self.state.remove_if(|name| !is_runtime_entry(name)) {
+            self.changes.push((name, None));
+        }
     }
 
     /// Returns the keys of that state.
@@ -217,10 +220,10 @@ impl CheckpointWriter {
 
     /// Returns the keys that the next checkpoint sets or removes.
     pub(in crate::flow) fn changed_keys(&self) -> impl Iterator<Item = &Text> {
-        self.changes.iter().map(|(key, _)| key)
+        self.changes.keys()
     }
 
-    /// Returns one entry of that state.
+    /// Returns one entry of that state, unless the stage has handed it over.
     pub(in crate::flow) fn entry(&self, key: &str) -> Option<&Value> {
         self.state.get(key)
     }
@@ -232,13 +235,22 @@ impl CheckpointWriter {
 
     /// Collects the state changes of a successful batch, or of a successful part of one.
     pub(in crate::flow) fn record_changes(&mut self, state: Option<&mut StageState>) {
-        for (key, value) in state.map(StageState::take_changes).unwrap_or_default() {
-            match &value {
-                Some(value) => self.state.insert(key.clone(), value.clone()),
-                None => self.state.remove(&key),
-            };
-            self.changes.push((key, value));
+        let Some(state) = state else { return };
+        for (key, value) in state.take_handed_over() {
+            match value.as_ref().and_then(|value| self.changes.push_encoded(&key, value)) {
+                Some(bytes) => self.state.set_encoded(key, bytes),
+                // The checkpoint reports a value that cannot be encoded.
+                None => self.record_change(key, value),
+            }
         }
+        for (key, value) in state.take_changes() {
+            self.record_change(key, value);
+        }
+    }
+
+    fn record_change(&mut self, key: Text, value: Option<Value>) {
+        self.state.set(key.clone(), value.clone());
+        self.changes.push((key, value));
     }
 
     /// Writes a checkpoint: the input offsets, the state changes, the emitted `items` and, at the end, the final
@@ -256,8 +268,10 @@ impl CheckpointWriter {
         let mut offsets = Vec::new();
         let mut acks = Vec::new();
         let mut moved = false;
+        let mut reads_early = false;
         for link in links {
             moved |= link.has_moved();
+            reads_early |= link.is_early();
             let (link_id, offset, ack) = link.checkpoint();
             offsets.push((link_id, offset));
             acks.push(ack);
@@ -270,17 +284,20 @@ impl CheckpointWriter {
         {
             return Ok(());
         }
+
+        let is_position = moved && items.is_empty() && final_outputs.is_none();
         let final_outputs = final_outputs.map(|outputs| self.spill(outputs)).transpose()?;
         let mut encoder = self.encoder();
-        let mut entries = std::mem::take(&mut self.changes);
+        let changes = std::mem::take(&mut self.changes);
         let mut first_to_write = self.admitted.len() - std::mem::take(&mut self.unwritten_admitted);
         let is_snapshot = self.state.is_empty() && self.admitted.is_empty()
             || self.bytes_since_snapshot > SNAPSHOT_INTERVAL_BYTES + 4 * self.snapshot_bytes;
         if is_snapshot {
             first_to_write = 0;
-            entries = self.state.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
+            self.state.write_snapshot(&mut encoder)?;
+        } else {
+            changes.write(&mut encoder)?;
         }
-        entries.iter().try_for_each(|entry| encoder.add_entry(entry))?;
         let admitted: Vec<_> = self.admitted.range(first_to_write..).copied().collect();
         if is_snapshot {
             self.snapshot_record = self.next_record;
@@ -304,7 +321,14 @@ impl CheckpointWriter {
             final_outputs.as_ref().map(|outputs| (outputs, &self.inputs_hash)),
         )?;
         self.count(&records);
-        self.ledger.append(records, self.snapshot_record, final_outputs.is_some(), acks)
+        self.ledger.append(EncodedCheckpoint {
+            records,
+            snapshot_record: self.snapshot_record,
+            ended: final_outputs.is_some(),
+            acks,
+            urgency: if is_position { Urgency::Position } else { Urgency::Items },
+            may_overtake: is_position && !reads_early,
+        })
     }
 
     /// Writes a checkpoint that differs from the last only in one entry of the state. Does not wait for the disk.
@@ -314,13 +338,17 @@ impl CheckpointWriter {
     pub(in crate::flow) fn commit_entry(&mut self, key: &Text, value: Option<Value>) -> Result<()> {
         let mut encoder = self.encoder();
         encoder.add_entry(&(key.clone(), value.clone()))?;
-        match value {
-            Some(value) => self.state.insert(key.clone(), value),
-            None => self.state.remove(key),
-        };
+        self.state.set(key.clone(), value);
         let records = encoder.finish(self.snapshot_record, self.offsets.clone(), Vec::new(), None)?;
         self.count(&records);
-        self.ledger.append(records, self.snapshot_record, false, Vec::new())
+        self.ledger.append(EncodedCheckpoint {
+            records,
+            snapshot_record: self.snapshot_record,
+            ended: false,
+            acks: Vec::new(),
+            urgency: Urgency::AtOnce,
+            may_overtake: false,
+        })
     }
 
     fn encoder(&self) -> RecordEncoder {
@@ -347,109 +375,37 @@ impl CheckpointWriter {
         self.ledger.index().wait_for_capacity().await
     }
 
-    /// Waits until all checkpoints are on disk.
+    /// Waits until all checkpoints are on disk, and lets no commit wait meanwhile.
     ///
     /// # Errors
     /// The error that failed the ledger.
     pub(in crate::flow) async fn flush(&self) -> Result<()> {
+        self.commit_within(Duration::ZERO);
+        self.wait_for_disk().await
+    }
+
+    /// Brings the checkpoints to the disk no later than `interval` after the last commit.
+    pub(in crate::flow) fn commit_within(&self, interval: Duration) {
+        if let Some(commits) = self.ledger.commits()
+            && self.ledger.index().has_unflushed()
+        {
+            commits.commit_within(interval);
+        }
+    }
+
+    /// Waits until all checkpoints are on disk, whenever their commit is due.
+    ///
+    /// # Errors
+    /// The error that failed the ledger.
+    pub(in crate::flow) async fn wait_for_disk(&self) -> Result<()> {
         self.ledger.index().flush().await
+    }
+
+    /// Returns the least time between two commits. It is zero for a ledger without a commit log.
+    pub(in crate::flow) fn sync_interval(&self) -> Duration {
+        self.ledger.commits().map(FlowCommits::sync_interval).unwrap_or_default()
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use kailash_core::log::Folder;
-    use tokio::sync::Notify;
-
-    use super::*;
-    use crate::flow::durable::{ItemFilter, LedgerPoll, LedgerSource};
-
-    const LINK_ID: fn(&str) -> DurableLinkId =
-        |input| DurableLinkId { from: "a".into(), output: "out".into(), input: input.into() };
-
-    fn open(folder: &std::path::Path) -> CheckpointWriter {
-        let flow = RunId::from_u128(1);
-        let (ledger, recovered) =
-            Ledger::open(Folder::open(folder).unwrap(), flow, 2, RecoveredCheckpoint::default()).unwrap();
-        CheckpointWriter::new(ledger, recovered, Text::default())
-    }
-
-    #[tokio::test]
-    async fn final_outputs_may_be_larger_than_a_record() {
-        let folder = tempfile::tempdir().unwrap();
-        let outputs: Outputs = [None, Some(Value::bytes(vec![7_u8; 17 << 20]))].into_iter().collect();
-        let mut writer = open(folder.path());
-        writer.commit(std::iter::empty(), Vec::new(), Some(&outputs), |error| Err(error.clone())).unwrap();
-        writer.flush().await.unwrap();
-        drop(writer);
-        assert!(open(folder.path()).take_final_outputs().unwrap() == Some(outputs));
-    }
-
-    #[tokio::test]
-    async fn fingerprints_are_written_at_linear_cost_and_the_newest_are_recovered() {
-        let folder = tempfile::tempdir().unwrap();
-        let count = 8 * DEDUP_WINDOW as u64;
-        let mut writer = open(folder.path());
-        let mut bytes = 0;
-        let mut rewrites = 0;
-        for first in (0..count).step_by(256) {
-            (first..first + 256).for_each(|number| writer.admit((number, !number)));
-            let snapshot_record = writer.snapshot_record;
-            let bytes_since_snapshot = writer.bytes_since_snapshot;
-            writer.commit(std::iter::empty(), Vec::new(), None, |error| Err(error.clone())).unwrap();
-            rewrites += usize::from(writer.snapshot_record != snapshot_record);
-            bytes += writer.bytes_since_snapshot
-                - if writer.snapshot_record == snapshot_record { bytes_since_snapshot } else { 0 };
-        }
-        writer.flush().await.unwrap();
-        drop(writer);
-        assert!(rewrites > 0 && (bytes as u64) < 25 * count, "{bytes} bytes, {rewrites} rewrites");
-        let newest = (count - DEDUP_WINDOW as u64..count).map(|number| (number, !number));
-        assert!(open(folder.path()).admitted().eq(newest));
-    }
-
-    /// The second node consumes the items of the first, and both commit a checkpoint for each item.
-    #[tokio::test]
-    async fn consumed_records_are_purged_and_unchanged_state_is_preserved() {
-        let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-        let size = |index: usize| -> u64 {
-            let files = std::fs::read_dir(folders[index].path()).unwrap();
-            // A file that is being purged counts as empty.
-            files.map(|file| file.unwrap().metadata().map_or(0, |file| file.len())).sum()
-        };
-        let mut peak = 0;
-        for round in 0..3 {
-            let [mut producer, mut consumer] = [0, 1].map(|index| open(folders[index].path()));
-            assert_eq!(producer.state().get("once"), (round > 0).then_some(&Value::Null));
-            if round == 0 {
-                let mut state = StageState::default();
-                state.set("once", Value::Null);
-                producer.record_changes(Some(&mut state));
-            }
-            let offset = consumer.offset(&LINK_ID("x")).unwrap_or_default();
-            let wakeup = Arc::new(Notify::new());
-            let mut link = {
-                let source = LedgerSource::local(producer.ledger(), (1, 1000), offset, &wakeup).unwrap();
-                let filter = ItemFilter { output: 1, path: None, key: None, replicas: 1, replica: 0 };
-                LedgerSubscription::new(LINK_ID("x"), source, (filter, 1000), 1)
-            };
-            for step in 0..200_i64 {
-                let item =
-                    Item::from(Value::bytes(vec![0_u8; 100_000])).with_meta("turn", round * 200 + step);
-                let items = vec![(0, Item::from(step)), (1, item)];
-                producer.commit(std::iter::empty(), items, None, |error| Err(error.clone())).unwrap();
-                producer.flush().await.unwrap();
-                let LedgerPoll::Items(items) = link.poll(10) else { panic!("expected items") };
-                let steps =
-                    items.iter().map(|item| item.meta.as_ref().unwrap().get("turn").unwrap().as_i64());
-                assert_eq!(steps.collect::<Vec<_>>(), [Some(round * 200 + step)]);
-                consumer
-                    .commit([&mut link].into_iter(), Vec::new(), None, |error| Err(error.clone()))
-                    .unwrap();
-                consumer.flush().await.unwrap();
-                peak = peak.max(size(0));
-            }
-        }
-        assert!(peak > 8 << 20 && peak < 32 << 20, "{peak} bytes of 60 MB");
-    }
-}
+mod tests;

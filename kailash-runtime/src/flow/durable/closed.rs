@@ -113,7 +113,7 @@ impl ClosedLedger {
     pub(in crate::flow) fn read_state(&self) -> Result<SavedState> {
         let mut recovered = RecoveredCheckpoint::default();
         recovered.advance(&self.log)?;
-        Ok(recovered.into_saved_state())
+        recovered.into_saved_state()
     }
 }
 

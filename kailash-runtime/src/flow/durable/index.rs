@@ -1,31 +1,45 @@
 //! The in-memory index of a ledger: a cache of its newest batches, the offsets of its readers, and its backlog.
 
-use std::{
-    collections::VecDeque,
-    num::NonZeroU32,
-    sync::{Arc, Mutex},
-};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use bytes::Bytes;
-use kailash_core::{Error, Result, RunId, locks::MutexExt, node::Item};
+use kailash_core::{Error, Result, locks::MutexExt};
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
-use super::record::{self, DecodedRecord, EncodedRecord, LedgerOffset};
-
-/// The size of the batch cache that serves readers.
-pub(super) const MAX_CACHED_BYTES: usize = 4 << 20;
+use super::{
+    batch_cache::{BatchCache, CacheMiss, LedgerBatch},
+    record::{EncodedRecord, LedgerOffset},
+};
 
 /// The number of bytes not yet on disk at which the node must wait.
 const MAX_UNFLUSHED_BYTES: usize = 8 << 20;
 
-/// The items of a record.
-pub(super) struct LedgerBatch {
-    index: u64,
-    bytes: usize,
-    /// `None` for a batch that was cached when it was written: its readers share the disk of its ledger.
-    pub(super) checksum: Option<NonZeroU32>,
-    pub(super) session: Option<RunId>,
-    pub(super) items: Vec<(usize, Item)>,
+/// When a reader gets the items of a ledger that uses a commit log. Those of any other it gets once they are on disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::flow) enum Delivery {
+    /// At once. Its node has no effect but its own checkpoints, which follow those of the producer in the log.
+    Early,
+    /// Once they are on disk.
+    Stored,
+    /// The same, and their commit does not wait for the sync interval.
+    StoredAtOnce,
+}
+
+/// Where a checkpoint stands in its ledger.
+pub(super) struct BegunAppend {
+    pub(super) first: u64,
+    pub(super) first_needed: u64,
+    /// Whether it has items for a reader with [`Delivery::StoredAtOnce`].
+    pub(super) is_awaited: bool,
+}
+
+/// What changes in a ledger when a checkpoint is on disk.
+#[derive(Clone, Copy)]
+pub(super) struct AppendSummary {
+    pub(super) records: u64,
+    pub(super) bytes: usize,
+    pub(super) snapshot_record: u64,
+    pub(super) ended: bool,
 }
 
 /// The state of a ledger that is available without reading the disk.
@@ -37,8 +51,9 @@ pub(in crate::flow) struct LedgerIndex {
 
 #[derive(Default)]
 struct IndexState {
-    cache: VecDeque<Arc<LedgerBatch>>,
-    cached_bytes: usize,
+    cache: BatchCache,
+    /// The index after the last record that waits for a commit log.
+    queued_end: u64,
     /// The index after the last record on disk.
     next_record: u64,
     /// The number of records that are being written.
@@ -59,34 +74,14 @@ struct IndexState {
 struct LedgerReader {
     output: usize,
     capacity: u64,
-    /// The offset that the consumer has committed to its own ledger.
+    delivery: Delivery,
+    /// The offset that the consumer has committed to its own ledger. With a commit log, that need not be on disk yet.
     committed: LedgerOffset,
+    /// The record at which the consumer would continue after a crash.
+    stored_record: u64,
     /// The number of items of which none is left for the consumer, although it has not committed them yet.
     skipped: u64,
     wakeup: Arc<Notify>,
-}
-
-impl LedgerBatch {
-    /// Decodes `records`, whose indices start at `first`.
-    ///
-    /// # Errors
-    /// A corrupt record or a newer format.
-    pub(super) fn decode_all(first: u64, records: &[Bytes]) -> Result<VecDeque<Arc<Self>>> {
-        let batch = |(index, record): (u64, &Bytes)| {
-            let checksum = Some(record::checksum(record));
-            let DecodedRecord { header, items } = record::decode(record)?;
-            Ok(Arc::new(Self { index, bytes: record.len(), checksum, session: header.session, items }))
-        };
-        (first..).zip(records).map(batch).collect()
-    }
-
-    pub(super) fn index(&self) -> u64 {
-        self.index
-    }
-
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
-    }
 }
 
 impl LedgerIndex {
@@ -124,28 +119,52 @@ impl LedgerIndex {
         state.readers.push(LedgerReader {
             output,
             capacity,
+            delivery: Delivery::Stored,
             committed,
+            stored_record: committed.record,
             skipped: 0,
             wakeup: Arc::clone(wakeup),
         });
         state.readers.len() - 1
     }
 
-    /// Records that `records` are being written. Returns the first record that is still needed.
+    pub(super) fn set_delivery(&self, reader: usize, delivery: Delivery) {
+        self.state.locked().readers[reader].delivery = delivery;
+    }
+
+    /// Records that `records` are being written.
     ///
     /// # Errors
     /// The error that failed the ledger.
-    pub(super) fn begin_append(&self, records: &[EncodedRecord]) -> Result<u64> {
-        let mut state = self.state.locked();
+    pub(super) fn begin_append(&self, records: Vec<EncodedRecord>) -> Result<BegunAppend> {
+        let state = &mut *self.state.locked();
         if let Some(error) = &state.error {
             return Err(error.clone());
         }
-        state.unflushed_records += records.len() as u64;
-        state.unflushed_bytes += records.iter().map(|record| record.bytes.len()).sum::<usize>();
-        for (output, _) in records.iter().flat_map(|record| &record.items) {
-            state.emitted[*output] += 1;
+
+        let first = state.next_record + state.unflushed_records;
+        let mut is_awaited = false;
+        for (index, record) in (first..).zip(records) {
+            state.unflushed_records += 1;
+            state.unflushed_bytes += record.bytes.len();
+            for (output, _) in &record.items {
+                state.emitted[*output] += 1;
+            }
+            for reader in state.readers.iter().filter(|reader| reader.delivery == Delivery::StoredAtOnce) {
+                is_awaited |= record.items.iter().any(|(output, _)| *output == reader.output);
+            }
+            if !state.readers.is_empty() {
+                state.cache.push(index, record);
+            }
         }
-        Ok(state.first_needed())
+        Ok(BegunAppend { first, first_needed: state.first_needed(), is_awaited })
+    }
+
+    /// Shows the early readers all records so far, which must have their place in the queue of a commit log.
+    pub(super) fn show_queued(&self) {
+        let mut state = self.state.locked();
+        state.queued_end = state.next_record + state.unflushed_records;
+        wake_readers(state, |reader| reader.delivery == Delivery::Early);
     }
 
     /// Marks the ledger as failed: it accepts no more writes.
@@ -154,66 +173,58 @@ impl LedgerIndex {
         self.progress.notify_waiters();
     }
 
-    /// Records the committed offset of a reader. Returns the first record that is still needed.
-    pub(super) fn commit_reader(&self, reader: usize, offset: LedgerOffset) -> u64 {
-        let needed = {
-            let mut state = self.state.locked();
-            state.readers[reader].committed = offset;
-            let first_unread = state.first_unread();
-            while let Some(batch) = state.cache.pop_front_if(|batch| batch.index < first_unread) {
-                state.cached_bytes -= batch.bytes;
-            }
-            state.first_needed()
-        };
+    /// Records the offset of a reader's newest checkpoint, which frees room in its link.
+    pub(super) fn advance_reader(&self, reader: usize, offset: LedgerOffset) {
+        let mut state = self.state.locked();
+        state.readers[reader].committed = offset;
+        let first_unread = state.readers.iter().map(|reader| reader.committed.record).min();
+        state.cache.remove_before(first_unread.unwrap_or(0));
+        drop(state);
+
         self.progress.notify_waiters();
-        needed
+    }
+
+    /// Records that a checkpoint of a reader with `offset` is on disk. Returns the first record that is still needed.
+    pub(super) fn store_reader(&self, reader: usize, offset: LedgerOffset) -> u64 {
+        let mut state = self.state.locked();
+        state.readers[reader].stored_record = offset.record;
+        state.first_needed()
+    }
+
+    pub(super) fn first_needed(&self) -> u64 {
+        self.state.locked().first_needed()
     }
 
     /// Records that a checkpoint is on disk, or that its write failed.
-    pub(super) fn complete_append(
-        &self,
-        first: Result<u64>,
-        records: Vec<EncodedRecord>,
-        snapshot_record: u64,
-        ended: bool,
-    ) {
+    pub(super) fn complete_append(&self, outcome: Result<()>, append: AppendSummary) {
         let mut state = self.state.locked();
-        state.unflushed_records -= records.len() as u64;
-        state.unflushed_bytes -= records.iter().map(|record| record.bytes.len()).sum::<usize>();
-        match first {
+        state.unflushed_records -= append.records;
+        state.unflushed_bytes -= append.bytes;
+        match outcome {
             Err(error) => drop(state.error.get_or_insert(error)),
-            Ok(first) => {
-                state.snapshot_record = snapshot_record;
-                state.ended = ended;
-                state.next_record = first + records.len() as u64;
-                for (index, EncodedRecord { bytes, session, items }) in (first..).zip(records) {
-                    state.cache_batch(LedgerBatch {
-                        index,
-                        bytes: bytes.len(),
-                        checksum: None,
-                        session,
-                        items,
-                    });
-                }
+            Ok(()) => {
+                state.snapshot_record = append.snapshot_record;
+                state.ended = append.ended;
+                state.next_record += append.records;
+                let newest = state.next_record - 1;
+                state.cache.shrink_before(newest);
             }
         }
-        let wakeups: Vec<_> = state.readers.iter().map(|reader| Arc::clone(&reader.wakeup)).collect();
-        drop(state);
-        wakeups.iter().for_each(|wakeup| wakeup.notify_waiters());
+
+        let may_end = state.ended || state.is_closed;
+        wake_readers(state, |reader| may_end || reader.delivery != Delivery::Early);
         self.progress.notify_waiters();
     }
 
-    /// Returns batch `index` from the cache, or `None` if it is not on disk yet. An error means that it must be read
+    /// Returns batch `index` from the cache, or `None` if `reader` does not get it yet. An error means that it must be read
     /// from the log.
-    pub(super) fn batch(&self, index: u64) -> Result<Option<Arc<LedgerBatch>>, CacheMiss> {
+    pub(super) fn batch(&self, reader: usize, index: u64) -> Result<Option<Arc<LedgerBatch>>, CacheMiss> {
         let state = self.state.locked();
-        if index >= state.next_record {
-            return Ok(None);
+        let is_early = state.readers[reader].delivery == Delivery::Early;
+        if index < state.next_record || is_early && index < state.queued_end {
+            return state.cache.get(index).map(Some);
         }
-        let first = state.cache.front().map_or(state.next_record, |batch| batch.index);
-        let position =
-            index.checked_sub(first).and_then(|position| usize::try_from(position).ok()).ok_or(CacheMiss)?;
-        state.cache.get(position).cloned().map(Some).ok_or(CacheMiss)
+        Ok(None)
     }
 
     /// Whether the node has ended and `next_record` is the end of the ledger.
@@ -227,9 +238,7 @@ impl LedgerIndex {
     pub(in crate::flow) fn close(&self) {
         let mut state = self.state.locked();
         state.is_closed = true;
-        let wakeups: Vec<_> = state.readers.iter().map(|reader| Arc::clone(&reader.wakeup)).collect();
-        drop(state);
-        wakeups.iter().for_each(|wakeup| wakeup.notify_waiters());
+        wake_readers(state, |_| true);
     }
 
     /// Returns the number of items that a reader has not committed.
@@ -291,6 +300,10 @@ impl LedgerIndex {
         }
     }
 
+    pub(super) fn has_unflushed(&self) -> bool {
+        self.state.locked().unflushed_records > 0
+    }
+
     /// Waits until all records are on disk.
     ///
     /// # Errors
@@ -318,32 +331,20 @@ impl IndexState {
         self.emitted[reader.output].saturating_sub(reader.committed.consumed)
     }
 
-    /// Returns the first record that a reader may still read.
-    fn first_unread(&self) -> u64 {
-        self.readers.iter().map(|reader| reader.committed.record).min().unwrap_or(self.next_record)
-    }
-
     /// Returns the first record that must stay: for a reader, for the state, or because it is the last one.
     fn first_needed(&self) -> u64 {
-        self.first_unread().min(self.snapshot_record).min(self.next_record.saturating_sub(1))
-    }
-
-    /// Caches a batch that is on disk, and evicts the oldest batches if the cache is full.
-    fn cache_batch(&mut self, batch: LedgerBatch) {
-        if self.readers.is_empty() {
-            return;
-        }
-        self.cached_bytes += batch.bytes;
-        self.cache.push_back(Arc::new(batch));
-        while self.cached_bytes > MAX_CACHED_BYTES
-            && self.cache.len() > 1
-            && let Some(oldest) = self.cache.pop_front()
-        {
-            self.cached_bytes -= oldest.bytes;
-        }
+        let own = self.snapshot_record.min(self.next_record.saturating_sub(1));
+        self.readers.iter().map(|reader| reader.stored_record).fold(own, u64::min)
     }
 }
 
-/// The requested batch is not cached and must be read from the log.
-#[derive(Debug)]
-pub(super) struct CacheMiss;
+/// Releases the lock, and then wakes the readers that `is_concerned` selects.
+fn wake_readers(state: MutexGuard<'_, IndexState>, is_concerned: impl Fn(&LedgerReader) -> bool) {
+    let concerned = state.readers.iter().filter(|reader| is_concerned(reader));
+    let wakeups: SmallVec<[_; 4]> = concerned.map(|reader| Arc::clone(&reader.wakeup)).collect();
+    drop(state);
+
+    for wakeup in wakeups {
+        wakeup.notify_waiters();
+    }
+}

@@ -1,30 +1,34 @@
 //! The ledger of a node: an append-only log of its checkpoints, with recovery and purging.
 //!
 //! ```text
-//! append ──> log ──on disk──> index: cache of batches that a reader still needs ──> subscriptions
-//!                               │ cache full: the oldest batches are read from the log again
+//! append ──> commit log, or the ledger's own ──> index: cache of batches that a reader still needs ──> subscriptions
+//!                                                  │ cache full: the oldest batches are read from the log again
 //! ```
 
 use std::{
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::Duration,
 };
 
 use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId,
-    log::{Disk, LogSettings, SegmentLog},
+    log::{Folder, SegmentLog},
 };
 use tokio::sync::Notify;
 
 use super::{
-    index::{LedgerIndex, MAX_CACHED_BYTES},
+    batch_cache::MAX_CACHED_BYTES,
+    commit_log::{FlowCommits, OnWritten, Urgency},
+    index::{AppendSummary, LedgerIndex},
     record::{self, EncodedRecord, LedgerOffset, RecordId},
     recovery::{RecoveredCheckpoint, read_record, read_records},
+    storage::{LEDGER_SEGMENT_BYTES, open_log, open_without_thread},
     subscription::OffsetAck,
+    tail::LedgerTail,
 };
 use crate::flow::standby::GatedLedger;
 
@@ -36,22 +40,28 @@ pub(in crate::flow) struct Ledger {
     index: Arc<LedgerIndex>,
     /// The records before this index are purged or being purged.
     purged: AtomicU64,
-    /// Set in a part that can move. A checkpoint then counts as on disk only when the standbys have it too.
-    gate: Option<GatedLedger>,
+    route: WriteRoute,
 }
 
-/// Opens the log of a ledger.
-///
-/// # Errors
-/// A corrupt record, a newer format, storage errors.
-pub(in crate::flow) fn open_log(disk: impl Disk + 'static) -> Result<SegmentLog> {
-    let settings = LogSettings {
-        wait_for_room: true,
-        patience: Duration::ZERO,
-        without_gaps: true,
-        ..LogSettings::default()
-    };
-    SegmentLog::open(disk, settings)
+/// The way of a checkpoint to the disk.
+enum WriteRoute {
+    /// The ledger writes and syncs it.
+    Direct,
+    /// The same in a part that can move, where it counts as on disk only when the standbys have it too.
+    Gated(GatedLedger),
+    Committed(LedgerTail),
+}
+
+/// A checkpoint that is ready to be appended.
+pub(super) struct EncodedCheckpoint {
+    pub(super) records: Vec<EncodedRecord>,
+    pub(super) snapshot_record: u64,
+    pub(super) ended: bool,
+    /// The offsets of its incoming links.
+    pub(super) acks: Vec<OffsetAck>,
+    pub(super) urgency: Urgency,
+    /// Whether it has no items, and its node has read nothing that is not on disk.
+    pub(super) may_overtake: bool,
 }
 
 /// The code of the error for a link whose ends disagree about its items.
@@ -64,23 +74,34 @@ pub(in crate::flow) fn state_lost(message: &str) -> Error {
 }
 
 impl Ledger {
-    /// Opens the ledger on `disk` for a node of `flow` with the given number of `outputs`. Truncates an incomplete
+    /// Opens the ledger in `folder` for a node of `flow` with the given number of `outputs`. Truncates an incomplete
     /// checkpoint. It reads only the checkpoints after `recovered`.
     ///
     /// # Errors
     /// A corrupt record, a newer format, storage errors; kind `Conflict` while another process uses the ledger.
     pub(super) fn open(
-        disk: impl Disk + 'static,
-        flow: RunId,
-        outputs: usize,
+        folder: &Path,
+        (flow, outputs): (RunId, usize),
         mut recovered: RecoveredCheckpoint,
+        commits: Option<&Arc<FlowCommits>>,
     ) -> Result<(Arc<Self>, RecoveredCheckpoint)> {
-        let log = open_log(disk)?;
+        let log = match commits {
+            Some(_) => open_without_thread(folder, LEDGER_SEGMENT_BYTES)?,
+            None => open_log(Folder::open(folder)?)?,
+        };
         recovered.advance(&log)?;
         if recovered.next_record < log.next() {
             pollster::block_on(log.truncate(recovered.next_record)?)?;
         }
-        Ok((Self::new(Arc::new(log), flow, &mut recovered, outputs, None), recovered))
+
+        let Some(commits) = commits else {
+            return Ok((Self::new(Arc::new(log), flow, &mut recovered, outputs, None), recovered));
+        };
+        let name = Bytes::copy_from_slice(folder.file_name().unwrap_or_default().as_encoded_bytes());
+        let route = WriteRoute::Committed(LedgerTail::new(Arc::clone(commits), name, &log));
+        let ledger = Self::with_route(Arc::new(log), flow, &mut recovered, outputs, route);
+        commits.add_ledger(&ledger);
+        Ok((ledger, recovered))
     }
 
     /// Creates the ledger on a `log` that ends with the checkpoint `recovered`.
@@ -91,6 +112,16 @@ impl Ledger {
         outputs: usize,
         gate: Option<GatedLedger>,
     ) -> Arc<Self> {
+        Self::with_route(log, flow, recovered, outputs, gate.map_or(WriteRoute::Direct, WriteRoute::Gated))
+    }
+
+    fn with_route(
+        log: Arc<SegmentLog>,
+        flow: RunId,
+        recovered: &mut RecoveredCheckpoint,
+        outputs: usize,
+        route: WriteRoute,
+    ) -> Arc<Self> {
         recovered.emitted.resize(outputs, 0);
         let index = Arc::new(LedgerIndex::new(
             recovered.next_record,
@@ -98,12 +129,27 @@ impl Ledger {
             recovered.snapshot_record,
             recovered.final_outputs.is_some(),
         ));
-        Arc::new(Self { flow, purged: AtomicU64::new(log.first()), log, index, gate })
+        Arc::new(Self { flow, purged: AtomicU64::new(log.first()), log, index, route })
     }
 
     /// Returns the epoch of the ledger's writer, which is 0 unless the node can move.
     pub(super) fn epoch(&self) -> u64 {
-        self.gate.as_ref().map_or(0, |gate| gate.epoch)
+        match &self.route {
+            WriteRoute::Gated(gate) => gate.epoch,
+            WriteRoute::Direct | WriteRoute::Committed(_) => 0,
+        }
+    }
+
+    fn tail(&self) -> Option<&LedgerTail> {
+        match &self.route {
+            WriteRoute::Committed(tail) => Some(tail),
+            WriteRoute::Direct | WriteRoute::Gated(_) => None,
+        }
+    }
+
+    /// Returns the flow's use of a commit log, if the checkpoints go there.
+    pub(super) fn commits(&self) -> Option<&FlowCommits> {
+        Some(&self.tail()?.commits)
     }
 
     pub(in crate::flow) fn index(&self) -> &Arc<LedgerIndex> {
@@ -148,7 +194,7 @@ impl Ledger {
             && last.map_or(Ok(true), |last| self.has_written(last))?;
         if is_valid {
             Ok(LedgerOffset { flow: Some(self.flow), ..offset })
-        } else if self.gate.is_some() && offset.flow == Some(self.flow) {
+        } else if matches!(self.route, WriteRoute::Gated(_)) && offset.flow == Some(self.flow) {
             // Starting again would repeat or skip items.
             let outdated = if offset.record < self.log.first() { "consumer" } else { "producer" };
             Err(state_lost(&format!("the {outdated} of a link has returned with an older state")))
@@ -191,56 +237,118 @@ impl Ledger {
         Ok(LedgerOffset { flow: Some(self.flow), record, item: 0, consumed, checksum: None })
     }
 
-    /// Appends the records of a checkpoint. Once they are on disk, readers can consume their items and the `acks` are
-    /// sent.
+    /// Appends a checkpoint. Once it is on disk, all readers can consume its items, and its `acks` are sent.
     ///
     /// # Errors
     /// The error that failed the log.
-    pub(super) fn append(
-        &self,
-        records: Vec<EncodedRecord>,
-        snapshot_record: u64,
-        ended: bool,
-        acks: Vec<OffsetAck>,
-    ) -> Result<()> {
-        self.purge(self.index.begin_append(&records)?);
-        let payloads = records.iter().map(|record| record.bytes.clone()).collect();
-        let index = Arc::clone(&self.index);
-        let on_written = move |first: Result<u64>| {
-            let is_written = first.is_ok();
-            index.complete_append(first, records, snapshot_record, ended);
-            if is_written {
-                acks.iter().for_each(OffsetAck::send);
+    pub(super) fn append(self: &Arc<Self>, checkpoint: EncodedCheckpoint) -> Result<()> {
+        let EncodedCheckpoint { records, snapshot_record, ended, acks, urgency, may_overtake } = checkpoint;
+        let payloads: Vec<Bytes> = records.iter().map(|record| record.bytes.clone()).collect();
+        let bytes = payloads.iter().map(Bytes::len).sum();
+        let summary = AppendSummary { records: payloads.len() as u64, bytes, snapshot_record, ended };
+        let begun = self.index.begin_append(records)?;
+
+        let appended = match &self.route {
+            WriteRoute::Direct | WriteRoute::Gated(_) => {
+                self.purge(begun.first_needed);
+                let on_written = self.completion(summary, acks);
+                let on_written = Box::new(move |first: Result<u64>| on_written(first.map(drop)));
+                match &self.route {
+                    WriteRoute::Gated(gate) => gate.append(&self.log, payloads, on_written),
+                    _ => self.log.append_with(payloads, on_written),
+                }
             }
-        };
-        let appended = match &self.gate {
-            Some(gate) => gate.append(&self.log, payloads, Box::new(on_written)),
-            None => self.log.append_with(payloads, Box::new(on_written)),
+            WriteRoute::Committed(tail) => {
+                let urgency = if begun.is_awaited { Urgency::AtOnce } else { urgency };
+                let on_written = self.completion(summary, acks.clone());
+                let records = (begun.first, payloads);
+                tail.commits.append((self, &tail.name), records, (urgency, may_overtake), on_written).inspect(
+                    |()| {
+                        self.index.show_queued();
+                        acks.iter().for_each(OffsetAck::announce);
+                    },
+                )
+            }
         };
         // Fail the ledger, because no later checkpoint contains the changes of this one.
         appended.inspect_err(|error| self.index.fail(error))
     }
 
-    /// Reads about a megabyte of encoded records, starting at `from`. Blocks.
-    pub(in crate::flow) fn read_records(&self, from: u64) -> Result<Vec<Bytes>> {
-        read_records(&self.log, from..self.next_record(), MAX_CACHED_BYTES / 4)
+    /// Returns what happens when a checkpoint is on disk, or its write has failed.
+    fn completion(&self, summary: AppendSummary, acks: Vec<OffsetAck>) -> OnWritten {
+        let index = Arc::clone(&self.index);
+        Box::new(move |outcome| {
+            let is_written = outcome.is_ok();
+            index.complete_append(outcome, summary);
+            if is_written {
+                acks.iter().for_each(OffsetAck::send);
+            }
+        })
     }
 
-    /// Records that a reader has committed `offset` to its own ledger.
-    pub(in crate::flow) fn commit_reader(&self, reader: usize, offset: LedgerOffset) {
-        // A remote reader may still report an offset in a previous ledger.
-        if offset.flow == Some(self.flow) {
-            self.purge(self.index.commit_reader(reader, offset));
+    /// Reads about a megabyte of encoded records, starting at `from`. Blocks.
+    pub(in crate::flow) fn read_records(&self, from: u64) -> Result<Vec<Bytes>> {
+        let range = from..self.next_record();
+        match self.tail() {
+            Some(tail) => tail.read(&self.log, range, MAX_CACHED_BYTES / 4),
+            None => read_records(&self.log, range, MAX_CACHED_BYTES / 4),
         }
     }
 
-    /// Purges the records that are no longer needed.
+    /// Records that a checkpoint of a reader with `offset` is on disk.
+    pub(in crate::flow) fn commit_reader(&self, reader: usize, offset: LedgerOffset) {
+        // A remote reader may still report an offset in a previous ledger.
+        if offset.flow != Some(self.flow) {
+            return;
+        }
+
+        if self.tail().is_none() {
+            self.index.advance_reader(reader, offset);
+        }
+        self.purge(self.index.store_reader(reader, offset));
+    }
+
+    /// Starts to purge the records that are no longer needed.
     fn purge(&self, first_needed: u64) {
-        let first_needed = self.gate.as_ref().map_or(first_needed, |gate| gate.first_to_keep(first_needed));
+        let first_needed = match &self.route {
+            WriteRoute::Direct => first_needed,
+            WriteRoute::Gated(gate) => gate.first_to_keep(first_needed),
+            WriteRoute::Committed(tail) => return tail.request_purge(first_needed),
+        };
+
         let first_retained = self.log.left_by_purge(first_needed);
         if self.purged.fetch_max(first_retained, Relaxed) < first_retained {
             // If the log has failed, the next checkpoint reports it.
             drop(self.log.purge(first_retained));
+        }
+    }
+
+    /// Takes the next `record` that the commit log has on disk, for which the disk has written `cost` bytes.
+    pub(super) fn keep_committed(&self, record: Bytes, cost: u64) {
+        if let Some(tail) = self.tail() {
+            tail.push(record);
+            tail.commits.count_written(cost);
+        }
+    }
+
+    /// Writes the committed records to the ledger's own files. Blocks.
+    ///
+    /// # Errors
+    /// Storage errors.
+    pub(super) fn spill(&self) -> Result<()> {
+        match self.tail() {
+            Some(tail) => tail.spill(&self.log, || self.index.first_needed()),
+            None => Ok(()),
+        }
+    }
+
+    /// Removes the segments for which a purge was requested. Blocks.
+    pub(super) fn purge_files(&self) {
+        if let Some(tail) = self.tail()
+            && tail.take_purge_request()
+            && let Err(error) = tail.purge(&self.log, self.index.first_needed())
+        {
+            self.index.fail(&error);
         }
     }
 }

@@ -9,7 +9,8 @@ use tokio::{
 };
 
 use super::{
-    index::{CacheMiss, LedgerBatch},
+    batch_cache::{CacheMiss, LedgerBatch},
+    index::Delivery,
     ledger::Ledger,
     record::LedgerOffset,
     replica::LedgerReplica,
@@ -40,6 +41,17 @@ impl LedgerSource {
         Ok((Self::Local(Arc::clone(ledger), reader), offset))
     }
 
+    /// Chooses when the consumer gets the items. Returns whether that is before they are on disk.
+    pub(super) fn deliver(&self, delivery: Delivery) -> bool {
+        match self {
+            Self::Local(ledger, reader) if ledger.commits().is_some() => {
+                ledger.index().set_delivery(*reader, delivery);
+                delivery == Delivery::Early
+            }
+            Self::Local(..) | Self::Remote(_) => false,
+        }
+    }
+
     /// Returns the offset at which the consumer must resume, if the remote ledger was replaced.
     pub(super) fn take_reset(&self) -> Option<LedgerOffset> {
         match self {
@@ -51,7 +63,7 @@ impl LedgerSource {
     /// Returns the batch at `offset`, if it exists yet. An error means that it must be loaded from disk.
     pub(super) fn batch(&self, offset: LedgerOffset) -> Result<Option<Arc<LedgerBatch>>, CacheMiss> {
         match self {
-            Self::Local(ledger, _) => ledger.index().batch(offset.record),
+            Self::Local(ledger, reader) => ledger.index().batch(*reader, offset.record),
             Self::Remote(replica) => Ok(replica.batch(offset)),
         }
     }
@@ -78,6 +90,13 @@ impl LedgerSource {
         match self {
             Self::Local(ledger, reader) => ledger.index().skip_to(*reader, offset.consumed),
             Self::Remote(replica) => replica.skip_to(offset.consumed),
+        }
+    }
+
+    /// Reports that a checkpoint with `offset` waits in the commit log that both ends of the link use.
+    pub(super) fn advance(&self, offset: LedgerOffset) {
+        if let Self::Local(ledger, reader) = self {
+            ledger.index().advance_reader(*reader, offset);
         }
     }
 

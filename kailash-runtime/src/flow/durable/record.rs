@@ -220,16 +220,16 @@ impl RecordEncoder {
         self
     }
 
-    /// Appends `content`, and starts a new record if it does not fit into the current one.
+    /// Appends what `write` produces, and starts a new record if it does not fit into the current one.
     ///
     /// # Errors
     /// Kind `Limit`, code `link.item`, if it is too large for any record.
-    fn add<T: Serialize>(&mut self, content: &T) -> Result<()> {
+    fn add(&mut self, write: &dyn Fn(&mut Vec<u8>) -> Result<()>) -> Result<()> {
         if self.bytes.len() >= SPLIT_THRESHOLD_BYTES {
             self.close_record(true)?;
         }
         let start = self.bytes.len();
-        let result = codec::encode(&mut self.bytes, content);
+        let result = write(&mut self.bytes);
         if result.is_ok() && self.bytes.len() <= MAX_PAYLOAD_BYTES {
             return Ok(());
         }
@@ -242,13 +242,22 @@ impl RecordEncoder {
                 .with_fixed_limit("split the item, or pass the path of a file"));
         }
         self.close_record(true)?;
-        self.add(content)
+        self.add(write)
     }
 
     /// Adds a state entry. All entries must come before the first item.
     pub(super) fn add_entry(&mut self, (key, value): &StateEntry) -> Result<()> {
-        value.iter().try_for_each(codec::check_depth)?;
-        self.add(&(key, value.as_slice()))?;
+        self.add(&|bytes| encode_entry(bytes, key, value.as_ref()))?;
+        self.header.entries += 1;
+        Ok(())
+    }
+
+    /// Adds the result of [`encode_entry`].
+    pub(super) fn add_encoded_entry(&mut self, entry: &[u8]) -> Result<()> {
+        self.add(&|bytes| {
+            bytes.extend_from_slice(entry);
+            Ok(())
+        })?;
         self.header.entries += 1;
         Ok(())
     }
@@ -258,7 +267,7 @@ impl RecordEncoder {
         codec::check_depth(&item.value)?;
         let (origin, meta) = codec::metadata(&item);
         let stored: StoredItem<&Value, &Map> = (output, origin, meta, &item.value);
-        self.add(&stored)?;
+        self.add(&|bytes| codec::encode(bytes, &stored))?;
         self.items.push((output, item));
         Ok(())
     }
@@ -309,6 +318,18 @@ impl RecordEncoder {
         self.close_record(false)?;
         Ok(self.records)
     }
+}
+
+/// Appends the stored form of a state entry to `bytes`.
+pub(super) fn encode_entry(bytes: &mut Vec<u8>, key: &Text, value: Option<&Value>) -> Result<()> {
+    value.into_iter().try_for_each(codec::check_depth)?;
+    codec::encode(bytes, &(key, value.as_slice()))
+}
+
+/// Decodes a state entry that has a value.
+pub(super) fn decode_entry(bytes: &[u8]) -> Result<(Text, Value)> {
+    let (key, [value]) = codec::decoder::<(Text, [Value; 1])>(bytes)()?;
+    Ok((key, value))
 }
 
 /// Decodes the header of a record, and returns it with its start position.

@@ -1,13 +1,10 @@
 //! Rebuilds the last checkpoint of a node from its ledger, at once or step by step as the ledger grows.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    ops::Range,
-};
+use std::{collections::VecDeque, ops::Range};
 
 use bytes::Bytes;
 use kailash_core::{
-    Error, Result, Text, Value,
+    Error, Result, Text,
     log::SegmentLog,
     node::{Outputs, StageState},
 };
@@ -15,6 +12,7 @@ use kailash_core::{
 use super::{
     SavedState,
     record::{self, DecodedRecord, DurableLinkId, LedgerOffset},
+    state_copy::StateCopy,
 };
 use crate::flow::{
     dedup::{DEDUP_WINDOW, DedupEntry},
@@ -25,7 +23,7 @@ use crate::flow::{
 #[derive(Default)]
 pub(in crate::flow) struct RecoveredCheckpoint {
     pub(super) offsets: Vec<(DurableLinkId, LedgerOffset)>,
-    pub(super) state: HashMap<Text, Value>,
+    pub(super) state: StateCopy,
     /// A second copy of `state` for the stage, if its start must not wait for one to be made.
     pub(super) stage_state: Option<StageState>,
     /// The recent deduplication entries, oldest first.
@@ -111,14 +109,14 @@ impl RecoveredCheckpoint {
         self.final_outputs.as_ref().map(|_| &self.inputs_hash)
     }
 
-    pub(in crate::flow) fn into_saved_state(self) -> SavedState {
-        SavedState {
-            entries: self.state,
+    pub(in crate::flow) fn into_saved_state(self) -> Result<SavedState> {
+        Ok(SavedState {
+            entries: self.state.entries()?,
             admitted: self.admitted.into(),
             end: self.final_outputs,
             partition_rule: self.partition_rule,
             passed_items: self.offsets.iter().map(|(_, offset)| offset.consumed).sum(),
-        }
+        })
     }
 
     /// Takes from the `last` record of a checkpoint what only that one has.
@@ -151,10 +149,7 @@ impl RecoveredCheckpoint {
             if let Some(stage_state) = &mut self.stage_state {
                 stage_state.restore(&key, value.clone());
             }
-            match value {
-                Some(value) => self.state.insert(key, value),
-                None => self.state.remove(&key),
-            };
+            self.state.set(key, value);
         }
         Ok(())
     }

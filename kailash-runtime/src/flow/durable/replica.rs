@@ -16,7 +16,7 @@ use kailash_core::{Result, RunId, locks::MutexExt};
 use tokio::sync::{Notify, watch};
 
 use super::{
-    index::LedgerBatch,
+    batch_cache::LedgerBatch,
     record::{LedgerOffset, RecordId},
 };
 

@@ -3,8 +3,10 @@
 //! ```text
 //! lock                                             one process at a time
 //! <id of the flow>.<hash of its durable links>/    `changed` replaces the hash at the first change of nodes or links
+//!                                                  a mark follows while a commit log has more than the ledgers
 //!     layout                                       see `change/layout.rs`
 //!     <hash of a ledger's name>/                   the ledger of a node, or a backlog
+//! _commits/                                        see `commit_log/`, unless a folder above has it
 //! ended.gone/                                      see `completion.rs`
 //! ```
 
@@ -13,6 +15,7 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     str::FromStr,
+    sync::Arc,
 };
 
 use kailash_core::{
@@ -24,7 +27,9 @@ use kailash_core::{
 
 use super::{
     CheckpointWriter, ClosedLedger, RecoveredCheckpoint,
-    ledger::{Ledger, open_log},
+    commit_log::{CommitMark, CommitSettings, FlowCommits, recover},
+    ledger::Ledger,
+    storage::open_log,
 };
 use crate::flow::change::FlowLayout;
 
@@ -65,6 +70,12 @@ pub(in crate::flow) struct LedgerStore {
     id: RunId,
     /// `None` in a process that runs only a part of the flow.
     lock: Option<Folder>,
+    /// Set while the ledgers that are opened write to a commit log.
+    commits: Option<Arc<FlowCommits>>,
+    /// Why the ledgers cannot be read: a commit log has more, and is in use or cannot be replayed.
+    obstacle: Option<Error>,
+    /// Whether a release without layouts, and therefore without commit logs, has run the flow last.
+    pub(in crate::flow) is_inherited: bool,
 }
 
 impl LedgerStore {
@@ -76,15 +87,22 @@ impl LedgerStore {
         let lock = Some(Folder::open(root)?);
         let io_error = |error| folder_error(&error, root);
         finish_removals(root).map_err(io_error)?;
-        if let Some(found) = Self::find(root)? {
+        if let Some(mut found) = Self::find(root)? {
             found.check(links)?;
-            return Ok(Self { lock, ..found });
+            found.check_complete()?;
+            found.is_inherited = FlowLayout::read(&found.folder)?.is_none();
+            found.lock = lock;
+            return Ok(found);
         }
 
         let id = RunId::generate();
         let folder = root.join(format!("{id}.{}", hash_of(&links.text)));
         fs::create_dir_all(&folder).map_err(io_error)?;
-        Ok(Self { folder, id, lock })
+        Ok(Self::new(folder, id, lock))
+    }
+
+    fn new(folder: PathBuf, id: RunId, lock: Option<Folder>) -> Self {
+        Self { folder, id, lock, commits: None, obstacle: None, is_inherited: false }
     }
 
     /// Joins a flow that another process has opened in `root`, to run a part of it.
@@ -97,19 +115,62 @@ impl LedgerStore {
         Self::find(root)?.ok_or_else(|| not_opened().at(root.display().to_string()))
     }
 
-    /// Returns the unfinished flow in `root`, without locking it.
+    /// Returns the unfinished flow in `root`, without locking it. After a crash, it first replays the flow's commit log.
     ///
     /// # Errors
     /// Storage errors.
     pub(in crate::flow) fn find(root: &Path) -> Result<Option<Self>> {
-        for folder in Self::ledger_folders(root)? {
+        let mut folders = Self::ledger_folders(root)?;
+        // A reader that has raced with a start may have created the folder again under its former name.
+        folders.sort_by_key(|folder| CommitMark::of(folder).is_none());
+
+        for folder in folders {
             let name = folder.file_name().unwrap_or_default().to_string_lossy();
             let id = name.split_once('.').and_then(|(id, _)| RunId::from_str(id).ok());
-            if let Some(id) = id.filter(|_| !name.ends_with(REMOVED_SUFFIX)) {
-                return Ok(Some(Self { folder, id, lock: None }));
+            let Some(id) = id.filter(|_| !name.ends_with(REMOVED_SUFFIX)) else { continue };
+
+            let mut store = Self::new(folder, id, None);
+            if let Some(mark) = CommitMark::of(&store.folder) {
+                match recover(&store.folder, mark) {
+                    Ok(()) => store.folder = CommitMark::strip(&store.folder),
+                    Err(error) => store.obstacle = Some(error),
+                }
             }
+            return Ok(Some(store));
         }
         Ok(None)
+    }
+
+    fn check_complete(&self) -> Result<()> {
+        match &self.obstacle {
+            Some(error) => Err(error.clone()),
+            None => Ok(()),
+        }
+    }
+
+    /// Lets the ledgers that are opened from now on write to a commit log, until this value is dropped. On a disk that has
+    /// no room for one, they still write their own files.
+    pub(in crate::flow) fn commit_through(&mut self, settings: &CommitSettings) -> Option<Arc<FlowCommits>> {
+        match FlowCommits::open(&self.folder, settings) {
+            Ok(Some(commits)) => {
+                commits.folder().clone_into(&mut self.folder);
+                self.commits = Some(commits);
+            }
+            Ok(None) => {
+                tracing::info!("the disk is nearly full, so each node of the flow syncs its own ledger");
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot create a commit log, so each node of the flow syncs its own ledger");
+            }
+        }
+        self.commits.clone()
+    }
+
+    /// Writes all that the commit log has of this flow to its ledgers, which take no more checkpoints. Blocks.
+    fn leave_commit_log(&mut self) {
+        if let Some(commits) = self.commits.take() {
+            self.folder = commits.close();
+        }
     }
 
     /// Checks whether a flow with these `links` can continue the stored one.
@@ -117,7 +178,7 @@ impl LedgerStore {
     /// # Errors
     /// Code `flow.changed` for other links, if the folder has no layout or either flow is a part.
     pub(in crate::flow) fn check(&self, links: &LinkSignature) -> Result<()> {
-        if self.folder.extension().is_some_and(|hash| *hash == *hash_of(&links.text)) {
+        if CommitMark::strip(&self.folder).extension().is_some_and(|hash| *hash == *hash_of(&links.text)) {
             return Ok(());
         }
 
@@ -152,6 +213,7 @@ impl LedgerStore {
     /// # Errors
     /// Code `log.locked` while its node runs; a corrupt record, a newer format, storage errors.
     pub(in crate::flow) fn read_ledger(&self, name: &Text) -> Result<ClosedLedger> {
+        self.check_complete()?;
         ClosedLedger::new(open_log(Folder::open(self.ledger_folder(name))?)?, self.id)
     }
 
@@ -195,10 +257,11 @@ impl LedgerStore {
     ///
     /// # Errors
     /// Storage errors.
-    pub(in crate::flow) fn remove(&self) -> Result<()> {
+    pub(in crate::flow) fn remove(&mut self) -> Result<()> {
         if self.lock.is_none() {
             return Ok(());
         }
+        self.leave_commit_log();
         remove_atomically(&self.folder)
     }
 
@@ -239,9 +302,17 @@ impl CheckpointStore for LedgerStore {
         inputs: &str,
         known: Option<RecoveredCheckpoint>,
     ) -> Result<CheckpointWriter> {
-        let folder = Folder::open(self.ledger_folder(name))?;
-        let (ledger, recovered) = Ledger::open(folder, self.id, outputs, known.unwrap_or_default())?;
+        self.check_complete()?;
+        let folder = self.ledger_folder(name);
+        let (ledger, recovered) =
+            Ledger::open(&folder, (self.id, outputs), known.unwrap_or_default(), self.commits.as_ref())?;
         CheckpointWriter::resume(ledger, recovered, name, inputs)
+    }
+}
+
+impl Drop for LedgerStore {
+    fn drop(&mut self) {
+        self.leave_commit_log();
     }
 }
 

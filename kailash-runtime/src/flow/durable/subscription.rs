@@ -6,7 +6,8 @@ use kailash_core::{Error, Result, RunId, node::Item};
 use tokio::task::JoinHandle;
 
 use super::{
-    index::{CacheMiss, LedgerBatch},
+    batch_cache::{CacheMiss, LedgerBatch},
+    index::Delivery,
     item_filter::ItemFilter,
     ledger_source::LedgerSource,
     record::{DurableLinkId, LedgerOffset},
@@ -26,6 +27,8 @@ pub(in crate::flow) struct LedgerSubscription {
     /// Whether the link is read to its end while the flow stops.
     pub(in crate::flow) is_drained: bool,
     source: LedgerSource,
+    /// Whether it gets items before they are on disk.
+    is_early: bool,
     filter: ItemFilter,
     /// The capacity of the link, in items.
     capacity: u64,
@@ -74,6 +77,7 @@ impl LedgerSubscription {
             backlog_rank: None,
             is_drained: false,
             source,
+            is_early: false,
             filter,
             capacity,
             number,
@@ -85,6 +89,15 @@ impl LedgerSubscription {
             loaded,
             loading,
         }
+    }
+
+    /// Chooses when the node gets the items.
+    pub(in crate::flow) fn deliver(&mut self, delivery: Delivery) {
+        self.is_early = self.source.deliver(delivery);
+    }
+
+    pub(super) fn is_early(&self) -> bool {
+        self.is_early
     }
 
     /// Returns the number of this link among the durable inputs of the consumer, from 1.
@@ -207,9 +220,15 @@ impl LedgerSubscription {
 }
 
 /// Acknowledges a committed offset to the upstream ledger.
+#[derive(Clone)]
 pub(super) struct OffsetAck(LedgerSource, LedgerOffset);
 
 impl OffsetAck {
+    /// Frees the room of the items before their checkpoint is on disk.
+    pub(super) fn announce(&self) {
+        self.0.advance(self.1);
+    }
+
     pub(super) fn send(&self) {
         self.0.commit(self.1);
     }

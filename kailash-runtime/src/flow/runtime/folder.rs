@@ -1,6 +1,10 @@
 //! How a [`FlowRuntime`] finds and opens the ledgers in its folder.
 
-use std::path::Path;
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use kailash_core::{Error, Result, Workflow, workflow::Params};
 
@@ -8,19 +12,62 @@ use super::{FlowRuntime, Launch};
 use crate::{
     flow::{
         change::{FlowChange, FlowLayout},
-        durable::{LedgerStore, LinkSignature},
-        wiring,
+        durable::{FlowCommits, LedgerStore, LinkSignature},
     },
-    plan::FlowPlan,
+    plan::{FlowLink, FlowPlan},
 };
 
 impl FlowRuntime {
+    /// The longest time that [`syncing_every`](Self::syncing_every) allows.
+    pub const MAX_SYNC_INTERVAL: Duration = Duration::from_secs(60);
+
+    /// Lets all flows whose [folders](Self::in_folder) are equally deep below `root` share one commit log, so that one sync
+    /// stores the checkpoints of all. After a crash, such a folder is complete only together with `root/_commits`.
+    #[must_use]
+    pub fn sharing_commits(mut self, root: impl Into<PathBuf>) -> Self {
+        if let Some(settings) = &mut self.commit_settings {
+            settings.root = Some(root.into());
+        }
+        self
+    }
+
+    /// Syncs the disk at most once in `interval`, which is limited to a minute. Side effects and acknowledgements wait for
+    /// the next sync, and a crash may repeat all side effects since the last one.
+    ///
+    /// The flow syncs earlier for a write to a machine, and when it would otherwise fall behind. The interval has no
+    /// effect on a flow that runs in several processes, or [without a commit log](Self::without_commit_log).
+    #[must_use]
+    pub fn syncing_every(mut self, interval: Duration) -> Self {
+        if let Some(settings) = &mut self.commit_settings {
+            settings.sync_interval = interval.min(Self::MAX_SYNC_INTERVAL);
+        }
+        self
+    }
+
+    /// Lets each node write and sync its own ledger. That costs a sync for each node and batch, but a release without commit
+    /// logs can continue the flow even after a crash.
+    #[must_use]
+    pub fn without_commit_log(mut self) -> Self {
+        self.commit_settings = None;
+        self
+    }
+
+    /// Lets the ledgers in `store` write to a commit log, if this start can have one.
+    pub(super) fn join_commit_log(&self, store: &mut LedgerStore) -> Option<Arc<FlowCommits>> {
+        // Other processes read the ledgers of a part, also after its nodes have ended. The first start after an upgrade must
+        // leave a way back, whatever becomes of it.
+        if self.part.is_some() || store.is_inherited || self.drain.is_some() || self.has_ended {
+            return None;
+        }
+        store.commit_through(self.commit_settings.as_ref()?)
+    }
+
     /// Describes the durable links and, for a standalone part, its nodes, because the folder holds only their ledgers.
     /// The text is hashed into a folder name and must not change.
     fn link_signature(&self, plan: &FlowPlan) -> LinkSignature {
         let part = self.part.iter().filter(|part| part.is_standalone).flat_map(|part| part.nodes.iter());
         let local_nodes: String = part.map(|node| format!("{node:?} here\n")).collect();
-        LinkSignature { text: wiring::link_signature(plan) + &local_nodes, is_part: self.is_standalone() }
+        LinkSignature { text: describe_links(plan) + &local_nodes, is_part: self.is_standalone() }
     }
 
     /// Opens the ledger store, if the flow has one, and brings it to the layout of `plan`.
@@ -36,6 +83,7 @@ impl FlowRuntime {
             is_movable: false,
             layout: FlowLayout::first(plan),
             ledger_folder: None,
+            commits: None,
             change: FlowChange::default(),
         };
         let Some(folder) = self.ledger_folder(plan)? else {
@@ -86,4 +134,21 @@ impl FlowRuntime {
         };
         Ok(Some(folder))
     }
+}
+
+/// Describes the durable links of a flow. The text differs whenever the stored ledgers would be misread.
+///
+/// Its hash names the ledger folder, so the format must not change, including the literal `Way`.
+fn describe_links(plan: &FlowPlan) -> String {
+    let describe = |link: &FlowLink| {
+        let [from, to] = [link.from, link.to].map(|index| &plan.members[index]);
+        let replicas = [from, to].into_iter().filter(|node| node.replicas > 1);
+        let partitions: String =
+            replicas.map(|node| format!(" {} {} {:?}", node.id, node.replicas, node.partition_by)).collect();
+        let output = &from.outputs[link.output];
+        let input = &to.input_names[link.input];
+        let prefix = format!("Way {{ from: {:?}, output: {output:?}, input: {input:?} }}", from.name(0));
+        format!("{prefix} {} {:?}{partitions}\n", link.output, to.id)
+    };
+    plan.durable_links().map(describe).collect()
 }

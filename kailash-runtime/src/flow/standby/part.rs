@@ -115,6 +115,7 @@ impl MovablePart {
             is_movable: true,
             layout: self.layout.clone(),
             ledger_folder: None,
+            commits: None,
             change: FlowChange::default(),
         };
         runtime.launch(self.plan.clone(), launch, Some(primary))

@@ -96,12 +96,12 @@ async fn promotion_fences_the_old_owner_and_discards_what_it_never_released() {
     assert_eq!(old_writer.flush().await.unwrap_err().code(), "flow.fenced");
 
     let mut new_writer = writer(&promoted);
-    assert_eq!(new_writer.state().get("n"), Some(&1.into()));
+    assert_eq!(new_writer.state().unwrap().get("n"), Some(&1.into()));
     set(&mut new_writer, "n", 2);
     let back = awaited(&promoted);
     connect(&back, &old, 2);
     back.catch_up().await;
-    let state = writer(&old.lead(3).await.unwrap()).state();
+    let state = writer(&old.lead(3).await.unwrap()).state().unwrap();
     assert_eq!((state.get("n"), state.get("lost")), (Some(&2.into()), None));
 }
 
@@ -123,12 +123,12 @@ async fn new_standby_gets_only_the_needed_records_and_its_loaded_state_follows_s
     assert_eq!(standby.prepare(true).await.unwrap().unwrap().len(), 64);
     assert!(target.0.ledgers[0].log.first() > 0 && target.bytes() < 4_000_000);
 
-    let mut state = writer.state();
+    let mut state = writer.state().unwrap();
     state.remove("removed");
     writer.record_changes(Some(&mut state));
     churn(&mut writer, 20).await;
     standby.catch_up().await;
-    let state = self::writer(&target.lead(2).await.unwrap()).state();
+    let state = self::writer(&target.lead(2).await.unwrap()).state().unwrap();
     assert_eq!((state.len(), state.get("large")), (1, Some(&Value::bytes(vec![19_u8; 300_000]))));
 }
 
@@ -161,7 +161,7 @@ async fn owner_that_has_lost_released_records_does_not_erase_them_on_the_standby
     }
     let stale = restored.lead(2).await.unwrap();
     assert_eq!(connect(&awaited(&stale), &other, 2).await.unwrap().code(), "standby.ahead");
-    assert_eq!(self::writer(&other.lead(3).await.unwrap()).state().get("n"), Some(&2.into()));
+    assert_eq!(self::writer(&other.lead(3).await.unwrap()).state().unwrap().get("n"), Some(&2.into()));
 }
 
 #[tokio::test]

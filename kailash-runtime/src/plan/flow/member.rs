@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, sync::Arc};
 use kailash_core::{
     Error, Kind, Map, Path, Result, Text, Value,
     exec::{FlowOptions, NodeOptions},
-    node::{Body, Context, Effect, Inputs, PeerCheck, StateSpec, StreamAdapter, Streaming, Warmup, Whole},
+    node::{
+        Body, CallLimits, Context, Effect, Inputs, PeerCheck, StateSpec, StreamAdapter, Streaming, Warmup,
+        Whole,
+    },
     workflow::Qos,
 };
 
@@ -117,6 +120,14 @@ impl FlowMember {
             && matches!(&self.form, Some(StreamForm::Adapted { body: Whole::Compute(body), .. }) if body.is_bounded())
     }
 
+    /// Returns the limits of a node that writes to a machine.
+    pub(crate) fn call_limits(&self) -> Option<CallLimits> {
+        match &self.form {
+            Some(StreamForm::Adapted { body: Whole::Future(body), .. }) => body.call_limits(),
+            _ => None,
+        }
+    }
+
     /// Returns whether `other` can replace this node on the same links.
     pub(super) fn is_replaceable_by(&self, other: &Self) -> bool {
         let topology = |node: &Self| {
@@ -125,6 +136,8 @@ impl FlowMember {
             (node.id.clone(), node.has_thread, node.is_bounded(), node.cycle, ports, names)
         };
         topology(self) == topology(other)
+            && self.has_effects == other.has_effects
+            && self.call_limits().is_some() == other.call_limits().is_some()
             && self.flow == other.flow
             && (self.setup_step.is_none() || self.same_behavior(other))
     }

@@ -1,0 +1,90 @@
+//! The newest records of a ledger as items, so that its readers need neither the disk nor a decoder.
+
+use std::{collections::VecDeque, num::NonZeroU32, sync::Arc};
+
+use bytes::Bytes;
+use kailash_core::{Result, RunId, node::Item};
+
+use super::record::{self, DecodedRecord, EncodedRecord};
+
+/// The size of the cache, beside the records that are not on disk yet.
+pub(super) const MAX_CACHED_BYTES: usize = 4 << 20;
+
+/// The items of a record.
+pub(super) struct LedgerBatch {
+    index: u64,
+    bytes: usize,
+    /// `None` for a batch that was cached when it was written: its readers share the disk of its ledger.
+    pub(super) checksum: Option<NonZeroU32>,
+    pub(super) session: Option<RunId>,
+    pub(super) items: Vec<(usize, Item)>,
+}
+
+impl LedgerBatch {
+    /// Decodes `records`, whose indices start at `first`.
+    ///
+    /// # Errors
+    /// A corrupt record or a newer format.
+    pub(super) fn decode_all(first: u64, records: &[Bytes]) -> Result<VecDeque<Arc<Self>>> {
+        let batch = |(index, record): (u64, &Bytes)| {
+            let checksum = Some(record::checksum(record));
+            let DecodedRecord { header, items } = record::decode(record)?;
+            Ok(Arc::new(Self { index, bytes: record.len(), checksum, session: header.session, items }))
+        };
+        (first..).zip(records).map(batch).collect()
+    }
+
+    pub(super) fn index(&self) -> u64 {
+        self.index
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+/// The requested batch is not cached and must be read from the log.
+#[derive(Debug)]
+pub(super) struct CacheMiss;
+
+/// Consecutive batches.
+#[derive(Default)]
+pub(super) struct BatchCache {
+    batches: VecDeque<Arc<LedgerBatch>>,
+    bytes: usize,
+}
+
+impl BatchCache {
+    pub(super) fn push(&mut self, index: u64, EncodedRecord { bytes, session, items }: EncodedRecord) {
+        self.bytes += bytes.len();
+        self.batches.push_back(Arc::new(LedgerBatch {
+            index,
+            bytes: bytes.len(),
+            checksum: None,
+            session,
+            items,
+        }));
+    }
+
+    pub(super) fn get(&self, index: u64) -> Result<Arc<LedgerBatch>, CacheMiss> {
+        let first = self.batches.front().ok_or(CacheMiss)?.index;
+        let position = index.checked_sub(first).and_then(|position| usize::try_from(position).ok());
+        self.batches.get(position.ok_or(CacheMiss)?).cloned().ok_or(CacheMiss)
+    }
+
+    /// Removes the batches before `index`.
+    pub(super) fn remove_before(&mut self, index: u64) {
+        while let Some(batch) = self.batches.pop_front_if(|batch| batch.index < index) {
+            self.bytes -= batch.bytes;
+        }
+    }
+
+    /// Removes the oldest batches before `index` while the cache is over its size.
+    pub(super) fn shrink_before(&mut self, index: u64) {
+        while self.bytes > MAX_CACHED_BYTES
+            && let Some(oldest) = self.batches.pop_front_if(|batch| batch.index < index)
+        {
+            self.bytes -= oldest.bytes;
+        }
+    }
+}
