@@ -38,6 +38,12 @@ pub fn read_time(value: &Value, zone: &TimeZone) -> Result<Micros> {
 
 /// Reads the time of an item, and leaves the choice to the caller if it occurs twice in `zone`.
 pub fn read_stated_time(value: &Value, zone: &TimeZone) -> Result<StatedTime> {
+    if let Value::Int(number) = value
+        && let Some(first) = from_usual_number(*number)
+    {
+        return Ok(StatedTime { first, second: None });
+    }
+
     let stated = match parse(value) {
         Some(ParsedTime::Instant(time)) => Some(StatedTime { first: time.as_microsecond(), second: None }),
         Some(ParsedTime::Local(time)) => in_zone(time, zone),
@@ -56,6 +62,15 @@ pub fn warn_of_repeated_time(value: &Value, does: &str) {
         let message = format!("the local time {time} occurs twice, because the clocks go back, and {does}");
         Error::invalid("state.ambiguous", message).with_hint("send times in UTC, or with their offset")
     });
+}
+
+/// Reads the seconds or milliseconds since 1970 of a time in this era. With ten or thirteen digits, they cannot be a date.
+fn from_usual_number(number: i64) -> Option<Micros> {
+    match number {
+        1_000_000_000..10_000_000_000 => Some(number * 1_000_000),
+        1_000_000_000_000..10_000_000_000_000 => Some(number * 1000),
+        _ => None,
+    }
 }
 
 fn parse(value: &Value) -> Option<ParsedTime> {

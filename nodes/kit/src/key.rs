@@ -6,6 +6,7 @@ mod entries;
 
 use std::{
     cmp::Ordering,
+    fmt::Write,
     hash::{Hash, Hasher},
     sync::Arc,
 };
@@ -108,7 +109,7 @@ pub struct RespelledKey {
 }
 
 /// What keys are compared by.
-#[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Identity<'k> {
     Null,
     Int(i64),
@@ -118,6 +119,10 @@ enum Identity<'k> {
 
 impl Key {
     pub fn new(value: Value) -> Result<Self> {
+        if let Value::Int(number) = value {
+            return Ok(Self::Int(number));
+        }
+
         let matched = match (matching_form(&value), &value) {
             (None, _) => return Self::as_written(value),
             (Some(whole), Value::Float(_)) => return Self::as_written(whole),
@@ -172,6 +177,14 @@ impl Key {
         }
     }
 
+    /// Appends the JSON of the key as it was written to `out`.
+    pub fn write_json(&self, out: &mut String) -> Result<()> {
+        match self {
+            Self::Int(number) => write!(out, "{number}").map_err(|error| Error::internal(error.to_string())),
+            _ => self.to_value().to_json().map(|json| out.push_str(&json)),
+        }
+    }
+
     /// Returns whether the key is null, or a list with a null part.
     pub fn has_missing_part(&self) -> bool {
         match self.identity() {
@@ -202,6 +215,9 @@ impl Key {
 impl PartialEq for Key {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
+        if let (Self::Int(own), Self::Int(other)) = (self, other) {
+            return own == other;
+        }
         self.identity() == other.identity()
     }
 }
@@ -211,6 +227,10 @@ impl Eq for Key {}
 impl Ord for Key {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
+        // Each timer compares its key with some twenty others.
+        if let (Self::Int(own), Self::Int(other)) = (self, other) {
+            return own.cmp(other);
+        }
         self.identity().cmp(&other.identity())
     }
 }
@@ -225,7 +245,12 @@ impl PartialOrd for Key {
 impl Hash for Key {
     #[inline]
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.identity().hash(state);
+        // The kind of the key would double the work for a number, and keys of different kinds rarely collide without it.
+        match self.identity() {
+            Identity::Null => {}
+            Identity::Int(number) => number.hash(state),
+            Identity::Text(text) | Identity::Json(text) => text.hash(state),
+        }
     }
 }
 

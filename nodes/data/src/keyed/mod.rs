@@ -3,8 +3,8 @@
 //! ```text
 //! item ──> its key and time ──> timers that are due fire ──> KeyedLogic::on_item(state of the key) ──> items
 //! ```
-//! A node type only decides, in a [`KeyedLogic`]. The stage owns the states, their timers and their limit, and mirrors
-//! each changed key as one entry of the `StageState`. The rules for time are in `timeline/`, and hold for every type.
+//! A node type only decides, in a [`KeyedLogic`]. The stage owns the states, their timers and their limit, and hands
+//! each changed key to the `StageState` as one entry. The rules for time are in `timeline/`, and hold for every type.
 
 mod gaps;
 mod inspection;

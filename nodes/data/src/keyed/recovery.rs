@@ -85,6 +85,7 @@ impl<L: KeyedLogic> KeyedStage<L> {
         self.timeline.restore(&mut self.state, key_sources)?;
         reporting(cx, || self.table.restore(&mut self.state, &mut self.timeline))?;
         self.is_saved = true;
+        self.has_ledger = true;
         self.update_initial_keys()?;
 
         let now = self.read_clock(cx);
@@ -94,9 +95,10 @@ impl<L: KeyedLogic> KeyedStage<L> {
         self.save(cx)
     }
 
-    /// Continues after a pause of the flow, in which no item could come. If it `saves`, the state is complete afterwards.
+    /// Continues after a pause of the flow, in which no item could come. If it `saves`, its ledger gets all keys.
     pub(super) fn continue_after_pause(&mut self, saves: bool, cx: &Context) -> Result<()> {
-        if saves && !self.is_saved {
+        let had_ledger = std::mem::replace(&mut self.has_ledger, saves);
+        if saves && !had_ledger {
             let key_sources = self.key_sources();
             self.is_saved = true;
             self.table.start_saving();

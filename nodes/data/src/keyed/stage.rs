@@ -62,6 +62,8 @@ pub(super) struct KeyedStage<L: KeyedLogic> {
     pub(super) state: StageState,
     /// Whether checkpoints save the state. Only then does the stage mirror its keys there.
     pub(super) is_saved: bool,
+    /// Whether the present version of the flow has a ledger for them. A new one lacks the entries that were handed over.
+    pub(super) has_ledger: bool,
     is_started: bool,
     /// The steady time before which the clock fires no timer.
     pub(super) quiet_until: Micros,
@@ -79,6 +81,7 @@ impl<L: KeyedLogic> KeyedStage<L> {
             late_cause: None,
             state: StageState::default(),
             is_saved: false,
+            has_ledger: false,
             is_started: false,
             quiet_until: Micros::MIN,
             wakes: Wakes::default(),
@@ -167,7 +170,9 @@ impl<L: KeyedLogic> KeyedStage<L> {
                 Ok(None) => Ok(()),
                 Err(error) => Err(error),
             };
-            batch.failed.extend(batch.items.next().zip(added.err()));
+            if let (Some(item), Err(error)) = (batch.items.next(), added) {
+                batch.failed.push((item, error));
+            }
         }
         true
     }

@@ -29,6 +29,8 @@ pub(super) struct KeyTable<L: KeyedLogic> {
     pub(super) logic: L,
     /// Dense, so that spare capacity costs little, and keys that report in turn lie side by side.
     entries: IndexMap<Key, KeyEntry<L::State>>,
+    /// The index after that of the last item's key. If the keys report in turn, the next item finds its key there.
+    next_index: usize,
     pub(super) timers: Timers<Key>,
     expire: Option<Micros>,
     max_keys: usize,
@@ -43,6 +45,7 @@ impl<L: KeyedLogic> KeyTable<L> {
         Self {
             logic,
             entries: IndexMap::new(),
+            next_index: 0,
             timers: Timers::default(),
             expire,
             max_keys,
@@ -101,9 +104,8 @@ impl<L: KeyedLogic> KeyTable<L> {
     /// Those of the logic; code `state.keys` for a new key beyond the limit.
     pub(super) fn add(&mut self, event: Event<'_>, offset: KeyOffset, out: &mut Emitted) -> Result<()> {
         out.shift = offset.shift;
-        let is_full = self.is_full();
-        let Some((index, _, entry)) = self.entries.get_full_mut(event.key) else {
-            if is_full {
+        let Some(index) = self.index_of_next(event.key) else {
+            if self.is_full() {
                 let message = format!("there are more than {} keys", self.max_keys);
                 return Err(Error::new(ErrorKind::Limit, "state.keys", message)
                     .with_retry(Retry::Never)
@@ -118,10 +120,21 @@ impl<L: KeyedLogic> KeyTable<L> {
             return Ok(());
         };
 
+        let entry = &mut self.entries[index];
         self.logic.on_item(&mut entry.state, event, out)?;
         entry.seen = entry.seen.max(event.time);
         self.settle(index, offset);
         Ok(())
+    }
+
+    /// Returns the index of the `key` of the next item. Among many keys, a lookup by hash misses the processor's cache.
+    fn index_of_next(&mut self, key: &Key) -> Option<usize> {
+        let index = match self.entries.get_index(self.next_index) {
+            Some((expected, _)) if expected == key => self.next_index,
+            _ => self.entries.get_index_of(key)?,
+        };
+        self.next_index = index + 1;
+        Some(index)
     }
 
     /// Records a change of the key at `index`, and removes the key if it has no state.

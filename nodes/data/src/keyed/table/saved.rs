@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use kailash_core::{Error, Result, Value, data_warnings, node::StageState};
+use kailash_core::{Error, Result, Text, Value, data_warnings, node::StageState};
 
 use super::{KeyEntry, KeyTable};
 use crate::keyed::{Key, KeyedLogic, Micros, StateConverter, logic::short_text, timeline::Timeline};
@@ -23,29 +23,35 @@ struct StoredKey<S> {
 }
 
 impl<L: KeyedLogic> KeyTable<L> {
-    /// Writes the changed keys to `state`. Returns whether there were any.
+    /// Hands the changed keys to the next checkpoint of `state`. Returns whether there were any.
     pub(in crate::keyed) fn save(&mut self, state: &mut StageState) -> Result<bool> {
+        self.write_changes(state, StageState::hand_over)
+    }
+
+    /// Passes the entry of each changed key to `write`. Snapshots stay in `state`, because a logic returns each only once.
+    fn write_changes(
+        &mut self,
+        state: &mut StageState,
+        write: fn(&mut StageState, Text, Option<Value>),
+    ) -> Result<bool> {
         let Some(changed) = &mut self.changed else { return Ok(false) };
         let has_changes = !changed.is_empty() || !self.removed.is_empty();
 
+        let mut name = String::new();
         for key in self.removed.drain(..) {
-            let json = key.to_value().to_json()?;
-            state.remove(&format!("{KEY_PREFIX}{json}"));
-            state.remove(&format!("{SNAPSHOT_PREFIX}{json}"));
+            write(state, entry_name(&mut name, KEY_PREFIX, &key)?.into(), None);
+            state.remove(entry_name(&mut name, SNAPSHOT_PREFIX, &key)?);
         }
         for key in changed.drain() {
             let Some((_, key, KeyEntry { state: Some(own), seen, .. })) = self.entries.get_full_mut(&key)
             else {
                 continue;
             };
-            let json = key.to_value().to_json()?;
             if let Some(snapshot) = self.logic.take_snapshot(own)? {
-                state.set(format!("{SNAPSHOT_PREFIX}{json}"), snapshot);
+                state.set(entry_name(&mut name, SNAPSHOT_PREFIX, key)?, snapshot);
             }
-            state.set(
-                format!("{KEY_PREFIX}{json}"),
-                Value::list(vec![(*seen).into(), self.logic.encode(own)?]),
-            );
+            let entry = Value::list(vec![(*seen).into(), self.logic.encode(own)?]);
+            write(state, entry_name(&mut name, KEY_PREFIX, key)?.into(), Some(entry));
         }
         Ok(has_changes)
     }
@@ -103,7 +109,8 @@ impl<L: KeyedLogic> KeyTable<L> {
 
             timeline.adopt(&key, seen);
             self.insert(&key, own, seen, timeline);
-            self.save(state)?;
+            // A third spelling of the key reads this entry.
+            self.write_changes(state, write_readable)?;
         }
         Ok(())
     }
@@ -146,6 +153,21 @@ impl<L: KeyedLogic> KeyTable<L> {
             state.set(format!("{REPLACED_PREFIX}{name}"), entry);
         }
         Ok(newer)
+    }
+}
+
+/// Returns the name of an entry of `key`, which it builds in `buffer`.
+fn entry_name<'b>(buffer: &'b mut String, prefix: &str, key: &Key) -> Result<&'b str> {
+    buffer.clear();
+    buffer.push_str(prefix);
+    key.write_json(buffer)?;
+    Ok(buffer)
+}
+
+fn write_readable(state: &mut StageState, name: Text, entry: Option<Value>) {
+    match entry {
+        Some(entry) => state.set(name, entry),
+        None => drop(state.remove(&name)),
     }
 }
 

@@ -254,12 +254,9 @@ impl ClockTable {
 
     pub(super) fn save(&mut self, state: &mut StageState) -> Result<()> {
         for key in self.changed.iter_mut().flat_map(HashSet::drain) {
-            let name =
-                format!("{CLOCK_PREFIX}{}", Key::for_matching([key.to_value()])?.to_value().to_json()?);
-            match self.clocks.get(&key) {
-                Some(clock) => state.set(name, clock.encode()),
-                None => drop(state.remove(&name)),
-            }
+            let mut name = CLOCK_PREFIX.to_owned();
+            Key::for_matching([key.to_value()])?.write_json(&mut name)?;
+            state.hand_over(name.into(), self.clocks.get(&key).map(|clock| clock.encode()));
         }
         Ok(())
     }
