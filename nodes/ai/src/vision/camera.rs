@@ -15,7 +15,10 @@ use kailash_core::{
         Progress, Setup, Source, Spec,
     },
 };
-use kailash_nodes_kit::seconds::{check_seconds, seconds};
+use kailash_nodes_kit::{
+    pull::within_pull,
+    seconds::{check_seconds, seconds},
+};
 use kailash_nodes_net::http::{
     HttpClient,
     digest::{self, PasswordUse},
@@ -80,9 +83,6 @@ impl NodeType for MjpegCamera {
         }))
     }
 }
-
-/// The maximum time that one pull waits for a chunk.
-const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
 
 struct CameraClient {
     client: HttpClient,
@@ -154,10 +154,10 @@ impl Source for CameraSource {
             return Ok(Progress::More);
         };
         let remaining = camera.idle_timeout.saturating_sub(connection.last_frame_at.elapsed());
-        let chunk = match timeout(remaining.min(MAX_PULL_WAIT), connection.response.chunk()).await {
-            Ok(chunk) => chunk.map_err(|error| error::from_reqwest(error, &camera.url, true))?,
-            Err(_) if remaining > MAX_PULL_WAIT => return Ok(Progress::More),
-            Err(_) => {
+        let chunk = match within_pull(out, timeout(remaining, connection.response.chunk())).await {
+            Some(Ok(chunk)) => chunk.map_err(|error| error::from_reqwest(error, &camera.url, true))?,
+            None => return Ok(Progress::More),
+            Some(Err(_)) => {
                 let message = format!("no frame received for {:?}", camera.idle_timeout);
                 return Err(camera.failure(ErrorKind::Timeout, "camera.silent", &message));
             }

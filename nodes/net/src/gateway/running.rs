@@ -5,18 +5,16 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use kailash_core::{
     Result, Text, Value,
-    node::{Backpressure, Context, Emit, Item, Outputs, Progress, Source, Stage},
+    node::{Backpressure, BoxFuture, Context, Emit, Item, Outputs, Progress, Source, Stage},
 };
+use kailash_nodes_kit::pull::within_pull;
 
 use super::{
     interface_task::{InterfaceTask, StreamBatch},
     tcp::FrameListener,
 };
 
-/// How long a source waits for a frame before it checks whether it must stop.
-const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
-
-/// How often a stage looks for frames. The runtime wakes it only for an input or at a time.
+/// How often a stage in a run looks for frames. Only a flow wakes it when one arrives.
 const FRAME_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The index of the output `frames`, which exists only with a listener.
@@ -39,11 +37,11 @@ impl RunningGateway {
         }
     }
 
-    /// Shows and emits the frames that have arrived over TCP. Waits up to `max_wait` for one.
-    async fn forward_frames(&mut self, max_wait: Duration, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+    /// Shows and emits the frames that have arrived over TCP.
+    async fn forward_frames(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         let Some(listener) = &mut self.listener else { return Ok(()) };
         listener.report_refusals(cx);
-        for frame in listener.next(max_wait).await {
+        for frame in listener.take_frames() {
             self.show(frame.topic, vec![frame.item.clone()]).await;
             out.emit(FRAMES_PORT, vec![frame.item]).await?;
         }
@@ -76,23 +74,27 @@ impl Stage for RunningGateway {
     ) -> Result<()> {
         self.show(self.streams[port].clone(), items).await;
         // Busy inputs leave no time for a wake-up.
-        self.forward_frames(Duration::ZERO, cx, out).await
+        self.forward_frames(cx, out).await
     }
 
     fn keeps_state(&self) -> bool {
         false
     }
 
-    fn next_wake(&mut self, _: &Context) -> Option<Duration> {
-        self.listener.as_ref().map(|_| FRAME_POLL_INTERVAL)
+    fn next_wake(&mut self, cx: &Context) -> Option<Duration> {
+        (self.listener.is_some() && cx.flow_start().is_none()).then_some(FRAME_POLL_INTERVAL)
+    }
+
+    fn wake_signal(&mut self) -> Option<BoxFuture<'static, ()>> {
+        self.listener.as_ref().map(FrameListener::news)
     }
 
     async fn wake(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
-        self.forward_frames(Duration::ZERO, cx, out).await
+        self.forward_frames(cx, out).await
     }
 
     async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {
-        self.forward_frames(Duration::ZERO, cx, out).await?;
+        self.forward_frames(cx, out).await?;
         Ok(self.close(cx).await)
     }
 }
@@ -100,7 +102,10 @@ impl Stage for RunningGateway {
 #[async_trait]
 impl Source for RunningGateway {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
-        self.forward_frames(MAX_PULL_WAIT, cx, out).await?;
+        if let Some(listener) = &self.listener {
+            within_pull(out, listener.news()).await;
+        }
+        self.forward_frames(cx, out).await?;
         Ok(Progress::More)
     }
 

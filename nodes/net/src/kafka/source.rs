@@ -3,11 +3,12 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::OptionFuture};
 use kailash_core::{
     Error, ErrorKind, Result, Value,
     node::{Context, Emit, Item, Outputs, Progress, Source},
 };
+use kailash_nodes_kit::pull::within_pull;
 use rdkafka::{
     Message, Offset, TopicPartitionList,
     consumer::{CommitMode, Consumer},
@@ -23,8 +24,8 @@ use super::{
 
 /// The maximum number of messages in a batch.
 const MAX_BATCH_MESSAGES: usize = 256;
-/// How long a pull waits for messages before it returns.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a member that has a `duration_s` looks whether it has joined, because that time counts from then on.
+const JOIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads messages as a member of a group. Dropping it leaves the group on a separate thread, because that blocks.
 pub(super) struct KafkaSource {
@@ -86,7 +87,7 @@ impl KafkaSource {
         let mut messages = Vec::new();
         while !self.is_finished() && self.invalid.is_empty() && Instant::now() < end {
             cx.check()?;
-            messages.extend(self.batch(end, MAX_BATCH_MESSAGES, cx).await?);
+            messages.extend(self.batch(sleep_until(end), MAX_BATCH_MESSAGES, cx).await?);
         }
         if let Some(session) = self.session.as_ref().filter(|session| !session.callbacks.joined()) {
             return Err(join_error(&session.callbacks));
@@ -113,8 +114,8 @@ impl KafkaSource {
             || end.is_some_and(|end| Instant::now() >= end)
     }
 
-    /// Returns up to `limit` messages, or none if none arrives before `deadline`.
-    async fn batch(&mut self, deadline: Instant, limit: usize, cx: &Context) -> Result<Vec<Value>> {
+    /// Returns up to `limit` messages, or none if none arrives before `give_up` ends.
+    async fn batch(&mut self, give_up: impl Future, limit: usize, cx: &Context) -> Result<Vec<Value>> {
         let Some(session) = &mut self.session else {
             return Err(Error::internal("a consumer was used before it was opened"));
         };
@@ -122,8 +123,10 @@ impl KafkaSource {
         if session.end.is_none() && session.callbacks.joined() {
             session.end = self.request.duration.map(|duration| Instant::now() + duration);
         }
-        let until = if session.callbacks.joined() { session.end } else { Some(session.join_deadline) };
-        let deadline = until.map_or(deadline, |until| until.min(deadline));
+        let until = match session.callbacks.joined() {
+            true => session.end,
+            false => Some(session.join_deadline.min(Instant::now() + JOIN_POLL_INTERVAL)),
+        };
         let remaining = self.request.max_messages.map_or(u64::MAX, |max| max - self.count);
         let max_batch = usize::try_from(remaining).unwrap_or(usize::MAX).min(limit);
         let mut batch = Vec::new();
@@ -131,7 +134,8 @@ impl KafkaSource {
         let polled = tokio::select! {
             biased;
             polled = member.poll() => Some(polled?),
-            () = sleep_until(deadline) => None,
+            Some(()) = OptionFuture::from(until.map(sleep_until)) => None,
+            _ = give_up => None,
         };
         let first = match polled {
             Some(PollEvent::Message(message)) => Some(message),
@@ -268,8 +272,8 @@ impl Source for KafkaSource {
         if self.is_finished() {
             return Ok(Progress::End);
         }
-        let batch =
-            self.batch(Instant::now() + POLL_INTERVAL, MAX_BATCH_MESSAGES.min(out.room()), cx).await?;
+        let limit = MAX_BATCH_MESSAGES.min(out.room());
+        let batch = self.batch(within_pull(out, std::future::pending::<()>()), limit, cx).await?;
         let invalid = self.invalid.clone();
         if let Some(session) = self.session.as_ref().filter(|_| !batch.is_empty() || !invalid.is_empty()) {
             let delivery = async {

@@ -314,7 +314,7 @@ impl Source for MqttSource {
         if !items.is_empty() {
             out.emit(0, items).await?;
         }
-        if !batch.is_empty() {
+        if batch.iter().any(|pending| pending.inbound.message.qos != QoS::AtMostOnce) {
             out.flush().await?;
         }
         self.acknowledge(&batch);

@@ -8,6 +8,7 @@ use kailash_core::{
     exec::RetryDelays,
     node::{Context, Emit, Item, Outputs, Progress, Source, StageState},
 };
+use kailash_nodes_kit::pull::within_pull;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{
@@ -15,8 +16,6 @@ use super::{
     keeper::{ProcessKeeper, hung},
 };
 
-/// The maximum time that one pull waits, so that the flow can stop.
-const MAX_PULL_WAIT: Duration = Duration::from_millis(200);
 const FAILURE_DELAYS: RetryDelays = RetryDelays::from_millis(100, 30_000);
 /// The time after which a failure counts as the first again. Items prove nothing: a generator that restarts repeats them.
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
@@ -46,11 +45,12 @@ impl ProcessSource {
         }
     }
 
-    /// Sends a request unless one is open, and returns its answer if that comes soon.
-    async fn exchange(&mut self, cx: &Context) -> Result<Option<Answer>, Fault> {
+    /// Sends a request unless one is open, and returns its answer if that comes within this pull.
+    async fn exchange(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Option<Answer>, Fault> {
         let limit = self.keeper.node.timeout;
         let may_wait = self.keeper.node.may_wait;
         let has_hung = || Fault::Lost(hung("produce an item", limit));
+        let until_reload = self.keeper.until_reload();
         let was_busy = std::mem::replace(&mut self.keeper.is_busy, true);
         let process = self.keeper.process(cx).await.map_err(Fault::Lost)?;
         if !was_busy {
@@ -59,7 +59,11 @@ impl ProcessSource {
             let request = Request { input: "", items: &[], keys: &keys, states: &self.states };
             timeout(limit, process.send(request, cx)).await.map_err(|_| has_hung())??;
         }
-        if timeout(MAX_PULL_WAIT, process.wait_for_answer()).await.is_err() {
+
+        let until_hung =
+            if may_wait { Duration::MAX } else { limit.saturating_sub(self.requested_at.elapsed()) };
+        let wait = until_reload.unwrap_or(Duration::MAX).min(until_hung);
+        if !matches!(within_pull(out, timeout(wait, process.wait_for_answer())).await, Some(Ok(_))) {
             return if may_wait || self.requested_at.elapsed() < limit { Ok(None) } else { Err(has_hung()) };
         }
         timeout(limit, process.receive()).await.map_err(|_| has_hung())?.map(Some)
@@ -95,10 +99,11 @@ impl Source for ProcessSource {
         self.keeper.reload(cx).await?;
         let now = Instant::now();
         if self.due > now {
-            sleep_until(self.due.min(now + MAX_PULL_WAIT)).await;
+            let next_reload = self.keeper.until_reload().map_or(self.due, |wait| now + wait);
+            within_pull(out, sleep_until(self.due.min(next_reload))).await;
             return Ok(Progress::More);
         }
-        let Some(answer) = self.exchange(cx).await.transpose() else { return Ok(Progress::More) };
+        let Some(answer) = self.exchange(cx, out).await.transpose() else { return Ok(Progress::More) };
         self.keeper.is_busy = false;
         self.schedule_next();
         let answer = match answer {

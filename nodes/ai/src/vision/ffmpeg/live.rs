@@ -14,7 +14,7 @@ use kailash_core::{
     Error, ErrorKind, Result,
     node::{Backpressure, BoxFuture, Context, Emit, Item, Outputs, Progress, Source},
 };
-use kailash_nodes_kit::{policy::NodePolicy, secret::SecretRef};
+use kailash_nodes_kit::{policy::NodePolicy, pull::within_pull, secret::SecretRef};
 use kailash_nodes_net::http::error::redacted_url;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Url;
@@ -26,8 +26,6 @@ use super::{
 };
 
 const RTSP_PORT: u16 = 554;
-/// The maximum time that one pull waits, once frames have arrived.
-const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
 /// ffmpeg cuts a longer `user:password` off.
 const MAX_LOGIN_BYTES: usize = 127;
 const ESCAPED_IN_LOGIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
@@ -225,10 +223,10 @@ impl Source for LiveSource {
         let camera = &self.camera;
         let frame = if let Some(connection) = &mut self.connection {
             let remaining = camera.idle_timeout.saturating_sub(self.last_frame_at.elapsed());
-            match timeout(remaining.min(MAX_PULL_WAIT), camera.next_frame(connection)).await {
-                Ok(frame) => frame?,
-                Err(_) if remaining > MAX_PULL_WAIT => return Ok(Progress::More),
-                Err(_) => return Err(camera.silence()),
+            match within_pull(out, timeout(remaining, camera.next_frame(connection))).await {
+                Some(Ok(frame)) => frame?,
+                Some(Err(_)) => return Err(camera.silence()),
+                None => return Ok(Progress::More),
             }
         } else {
             // A flow takes a pull that succeeds as a recovery, so the first one ends with a frame or an error.

@@ -9,12 +9,16 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use kailash_core::{Error, Result, Text, locks::MutexExt, node::Context};
+use kailash_core::{
+    Error, Result, Text,
+    locks::MutexExt,
+    node::{BoxFuture, Context},
+};
 use kailash_nodes_kit::{seconds::seconds, server::ACCEPT_RETRY_DELAY};
 use tokio::{
     io::{AsyncReadExt, BufReader},
     net::{TcpListener, TcpStream},
-    sync::mpsc,
+    sync::{Notify, mpsc},
     time::{sleep, timeout},
 };
 
@@ -46,6 +50,8 @@ struct FrameReader {
     /// For each code, the number of refusals and the first of them.
     unreported: Mutex<BTreeMap<Text, (u64, Error)>>,
     queue: mpsc::Sender<TopicFrame>,
+    /// Notified after each frame and each refusal.
+    has_news: Notify,
 }
 
 impl FrameListener {
@@ -64,18 +70,21 @@ impl FrameListener {
             topics: Mutex::default(),
             unreported: Mutex::default(),
             queue: sender,
+            has_news: Notify::new(),
         });
         let task = OwnedTask::spawn(Arc::clone(&reader).accept(listener));
         Ok(Self { queue, reader, refused: 0, task })
     }
 
-    /// Returns the frames that have arrived, and waits up to `max_wait` for the first.
-    pub(in crate::gateway) async fn next(&mut self, max_wait: Duration) -> Vec<TopicFrame> {
-        let mut frames = Vec::new();
-        if !max_wait.is_zero() || !self.queue.is_empty() {
-            timeout(max_wait, self.queue.recv_many(&mut frames, QUEUE_CAPACITY)).await.ok();
-        }
-        frames
+    /// Returns a future that ends when a frame or a refusal has come since the last such future ended.
+    pub(in crate::gateway) fn news(&self) -> BoxFuture<'static, ()> {
+        let reader = Arc::clone(&self.reader);
+        Box::pin(async move { reader.has_news.notified().await })
+    }
+
+    /// Returns the frames that have arrived.
+    pub(in crate::gateway) fn take_frames(&mut self) -> Vec<TopicFrame> {
+        std::iter::from_fn(|| self.queue.try_recv().ok()).take(QUEUE_CAPACITY).collect()
     }
 
     /// Warns of the frames and connections that were refused since the last call, and returns the number of all.
@@ -130,7 +139,10 @@ impl FrameReader {
             };
             // The length was sound, so the frames after a refused one can still be read.
             match TopicFrame::parse(bytes).and_then(|frame| self.admit_topic(frame)) {
-                Ok(frame) => drop(self.queue.send(frame).await),
+                Ok(frame) => {
+                    drop(self.queue.send(frame).await);
+                    self.has_news.notify_one();
+                }
                 Err(error) => self.refuse(peer, error),
             }
         }
@@ -166,6 +178,7 @@ impl FrameReader {
     fn refuse(&self, peer: SocketAddr, error: Error) {
         let error = error.at(format!("sender {peer}"));
         self.unreported.locked().entry(error.code().into()).or_insert((0, error)).0 += 1;
+        self.has_news.notify_one();
     }
 }
 
