@@ -33,11 +33,11 @@ pub mod config {
     pub use kailash_host_base::config::JournalPlace;
     pub use kailash_host_base::config::{
         ArtifactsSection, AuditSection, ClusterSection, ClusterTlsSection, Config, DataSection, DeviceKey,
-        DevicesSection, DiscoverySection, DistributedSection, EdgeSection, Endpoint, FailedRunStatus,
-        FlowsSection, FunctionsSection, HostSection, HttpSection, IdentitySection, JournalSection,
-        JournalStorage, Layers, LlmSection, LogFormat, ModelCacheSection, ModelsSection, MonitorSection,
-        OutboxPolicy, PlacementSection, ResourcesSection, RunsSection, RuntimeName, ScheduleSection,
-        StaticHostSection, TelemetrySection, TlsSection, WorkflowsSection,
+        DevicesSection, DiscoverySection, DiskSection, DistributedSection, EdgeSection, Endpoint,
+        FailedRunStatus, FlowsSection, FunctionsSection, HostSection, HttpSection, IdentitySection,
+        JournalSection, JournalStorage, Layers, LlmSection, LogFormat, ModelCacheSection, ModelsSection,
+        MonitorSection, OutboxPolicy, PlacementSection, ResourcesSection, RunsSection, RuntimeName,
+        ScheduleSection, StaticHostSection, TelemetrySection, TlsSection, WorkflowsSection,
     };
 }
 

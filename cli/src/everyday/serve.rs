@@ -179,6 +179,12 @@ fn serve_commands(host: &Arc<Host>, stop: &CancellationToken) -> Option<JoinHand
 
 async fn serve(mut config: Config, telemetry: &TelemetryGuard) -> Result<ExitCode> {
     default_to_own_program(&mut config)?;
+    // After a power loss during a trial, the former program starts, and it may not read a commit log.
+    if trial::is_on_trial() {
+        config.disk.commit_log = false;
+        config.disk.sync_interval_s = 0.0;
+    }
+
     let format = config.telemetry.log_format;
     let mut signals = StopSignals::new()?;
     // Runs resume as soon as the host starts, so first do everything that can refuse the start.

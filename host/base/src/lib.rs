@@ -11,6 +11,7 @@ pub mod caller_params;
 pub mod clock;
 pub mod cluster_token;
 pub mod config;
+pub mod disk_wear;
 pub mod event_bus;
 pub mod files;
 pub mod finding;

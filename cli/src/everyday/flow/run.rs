@@ -40,6 +40,7 @@ use crate::{
         refusal::{Refusal, source::SourceText},
         signals,
         term::{TermPainter, err, one_line, out, width},
+        time_argument,
     },
 };
 
@@ -71,6 +72,9 @@ pub(super) struct Args {
     /// Run each node in its own process, which is restarted if it dies
     #[arg(long, value_enum, value_name = "MODE")]
     isolate: Option<IsolationMode>,
+    /// Sync the disk at most once in this time, such as `1s`; side effects and acknowledgements wait for the next sync
+    #[arg(long, value_name = "DURATION", value_parser = sync_interval, conflicts_with = "isolate")]
+    sync_interval: Option<Duration>,
     /// Reload the code of `Python` and `Program` nodes whenever it changes; their state stays
     #[arg(long)]
     watch: bool,
@@ -83,6 +87,14 @@ pub(super) struct Args {
     /// Do not show progress on stderr
     #[arg(short, long)]
     quiet: bool,
+}
+
+fn sync_interval(text: &str) -> Result<Duration, String> {
+    let interval = time_argument::duration(text)?;
+    if interval > FlowRuntime::MAX_SYNC_INTERVAL {
+        return Err(format!("expected at most {} s", FlowRuntime::MAX_SYNC_INTERVAL.as_secs()));
+    }
+    Ok(interval)
 }
 
 /// Runs the command.
@@ -224,7 +236,7 @@ fn plan_start(
     if args.keep.is_none() && !args.dry_run {
         renaming::take_over(workflow.document(), former_dir.as_deref(), state_dir)?;
     }
-    Ok((runtime_in(state_dir), FlowPlan::from(&change)))
+    Ok((runtime_in(state_dir).syncing_every(args.sync_interval.unwrap_or_default()), FlowPlan::from(&change)))
 }
 
 /// Acknowledges the end of a flow whose results were `printed`, and exits with `status`. Returns only errors.

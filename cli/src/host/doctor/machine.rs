@@ -1,6 +1,7 @@
 //! The checks of the machine: rights, disk, clock and ports.
 
 use std::{
+    cmp::Reverse,
     fs, io,
     net::{SocketAddr, TcpListener},
     os::unix::fs::MetadataExt,
@@ -9,11 +10,15 @@ use std::{
 };
 
 use kailash_core::exec::{Clock, SystemClock};
-use kailash_host_base::{clock::is_set, config::Config};
+use kailash_host_base::{
+    clock::is_set,
+    config::Config,
+    disk_wear::{DailyWrites, WearingDisk},
+};
 use rustix::fs::{Access, access, statvfs};
 
 use super::Check;
-use crate::host::container::first_key::has_no_key;
+use crate::{host::container::first_key::has_no_key, terminal::term::format_bytes};
 
 /// Less free space than one of these is a problem.
 const MIN_FREE_BYTES: u64 = 100_000_000;
@@ -100,6 +105,25 @@ fn judge_disk(free: u64, size: u64, lacks_inodes: bool) -> Check {
         true => Check::problem("disk", message, repair),
         false => Check::ok("disk", message),
     }
+}
+
+/// Lists what each flow writes, the largest first, if the host has measured that.
+pub(super) fn check_wear(config: &Config) -> Vec<Check> {
+    let writes = DailyWrites::load(&config.host.data).unwrap_or_default();
+    let mut flows = Vec::from_iter(&writes.flows);
+    flows.sort_by_key(|(_, bytes)| Reverse(**bytes));
+
+    let mut checks = Vec::new();
+    for (name, bytes) in flows {
+        checks.push(Check::ok(
+            "disk",
+            format!("the flow `{name}` writes {} a day", format_bytes(*bytes as f64)),
+        ));
+    }
+    if let Some(warning) = WearingDisk::of(config).and_then(|disk| disk.warning(&writes)) {
+        checks.push(Check::problem("disk", warning.message, warning.repair));
+    }
+    checks
 }
 
 pub(super) fn check_clock(config: &Config) -> Check {

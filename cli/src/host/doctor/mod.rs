@@ -109,6 +109,7 @@ fn check_host(config: &Config) -> Result<Vec<Check>> {
     }
     checks.extend(machine::check_rights(config));
     checks.push(machine::check_disk(config));
+    checks.extend(machine::check_wear(config));
     checks.push(machine::check_clock(config));
     checks.extend(machine::check_ports(config));
     checks.extend(servers::check(config, registry.ok().as_ref())?);

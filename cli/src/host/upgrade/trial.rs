@@ -82,7 +82,7 @@ async fn stop(child: &mut Child) -> Result<()> {
     }
 }
 
-pub(super) fn is_on_trial() -> bool {
+pub(crate) fn is_on_trial() -> bool {
     std::env::var_os(VARIABLE).is_some()
 }
 

@@ -179,6 +179,9 @@ struct FlowReport {
     stateful: Vec<Text>,
     /// What a deployment has done with the items of links that it has closed.
     outcome: Vec<String>,
+    /// What it writes a day, and the warning for a disk that wears out. Only the response for one flow has them.
+    daily_bytes: Option<u64>,
+    wear: Option<String>,
 }
 
 impl FlowReport {
@@ -193,6 +196,8 @@ impl FlowReport {
             videos: Vec::new(),
             stateful: Vec::new(),
             outcome: Vec::new(),
+            daily_bytes: None,
+            wear: None,
         }
     }
 
@@ -242,6 +247,13 @@ async fn get(
         false => FlowReport::local(host, host.flows.get(&name)?).await,
     };
     report.videos = video::names(host, &name);
+
+    let writes = host.flows.daily_writes();
+    report.daily_bytes = writes.flows.get(name.as_str()).copied();
+    if let Some(warning) = host.flows.wear_warning(&writes).filter(|_| report.daily_bytes.is_some()) {
+        report.wear = Some(format!("{}; {}", warning.message, warning.repair));
+    }
+
     for stats in &report.flow.nodes {
         let control = tap::control_of(host, &name, &stats.node);
         if control.is_ok_and(|control| control.lists_keys(&stats.node)) {

@@ -143,6 +143,13 @@ pub struct FlowResponse {
     /// After a change: a sentence for each node that could not take the items of a link that went away.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outcome: Vec<String>,
+    /// About how many bytes its durable links and its state make the disk write a day, at the average rate since its start.
+    /// Only `GET` states it, for a flow that has run in the host's process for ten seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    bytes_written_a_day: Option<u64>,
+    /// A warning with its repair, if the flows of the host would wear out its disk within five years.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    wear: Option<String>,
 }
 
 impl FlowResponse {
@@ -158,6 +165,8 @@ impl FlowResponse {
             videos: report.videos.clone(),
             stateful: report.stateful.clone(),
             outcome: report.outcome.clone(),
+            bytes_written_a_day: report.daily_bytes,
+            wear: report.wear.clone(),
         }
     }
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ArtifactsSection, AuditSection, ClusterSection, Config, DataSection, DevicesSection, DiscoverySection,
-    DistributedSection, EdgeSection, FlowsSection, FunctionsSection, HostSection, HttpSection,
+    DiskSection, DistributedSection, EdgeSection, FlowsSection, FunctionsSection, HostSection, HttpSection,
     IdentitySection, JournalSection, LlmSection, MissedPolicy, ModelCacheSection, ModelsSection,
     MonitorSection, OverlapPolicy, PlacementSection, ResourcesSection, RunsSection, SchedulePolicies,
     ScheduleSection, TelemetrySection, WorkflowsSection, schedules::utc,
@@ -82,6 +82,7 @@ config_file! {
     nodes: Option<PolicySettings>,
     distributed: DistributedSection,
     flows: FlowsSection,
+    disk: DiskSection,
     workflows: WorkflowsSection,
     identity: IdentitySection,
     cluster: ClusterSection,

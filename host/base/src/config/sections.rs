@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ArtifactsSection, AuditSection, ClusterSection, DataSection, DevicesSection, DiscoverySection,
-    DistributedSection, EdgeSection, FailedRunStatus, FunctionsSection, LlmSection, ModelCacheSection,
-    ModelsSection, MonitorSection, PlacementSection, SchedulePolicies, ScheduleSection, TelemetrySection,
-    file::ConfigFile, profile,
+    DiskSection, DistributedSection, EdgeSection, FailedRunStatus, FunctionsSection, LlmSection,
+    ModelCacheSection, ModelsSection, MonitorSection, PlacementSection, SchedulePolicies, ScheduleSection,
+    TelemetrySection, file::ConfigFile, profile,
 };
 
 /// The complete config of a host.
@@ -37,6 +37,8 @@ pub struct Config {
     pub distributed: DistributedSection,
     /// The execution of flows.
     pub flows: FlowsSection,
+    /// The syncs of flows, and the wear of the disk.
+    pub disk: DiskSection,
     /// The workflows that are registered at startup.
     pub workflows: WorkflowsSection,
     /// The id, the credentials and the description of the host.

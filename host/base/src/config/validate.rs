@@ -51,6 +51,7 @@ impl Config {
         self.distributed.validate(self.runs.runtime)?;
         self.cluster.validate(&self.identity)?;
         self.identity.validate_profile()?;
+        self.disk.validate()?;
         self.placement.validate()?;
         self.data.validate()?;
         self.models.validate()?;

@@ -9,6 +9,7 @@
 mod changes;
 #[doc(hidden)]
 mod deprecated;
+mod disk_writes;
 mod launcher;
 mod metrics;
 mod peers;
@@ -29,14 +30,15 @@ mod switch;
 
 use std::{
     collections::BTreeMap,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use kailash_core::{Error, Result, Services, SyncBox, Text, locks::MutexExt, nearest};
 use kailash_host_base::{
-    config::{Config, DistributedSection},
+    config::{Config, DiskSection, DistributedSection},
+    disk_wear::WearingDisk,
     unusable_files::UnusableFiles,
 };
 use kailash_runtime::{DeadLetters, FlowChange, FlowControl, NodeHealth, task};
@@ -82,6 +84,9 @@ struct Inner {
     workflows: Workflows,
     services: Services,
     store: Arc<FlowStore>,
+    data: PathBuf,
+    disk: DiskSection,
+    wearing_disk: Option<WearingDisk>,
     /// Whether the host listens for the peers of a cluster.
     has_peers: bool,
     /// The Redis for links to hosts that are not directly reachable.
@@ -110,6 +115,9 @@ impl Flows {
             workflows,
             services,
             store,
+            data: config.host.data.clone(),
+            disk: config.disk.clone(),
+            wearing_disk: WearingDisk::of(config),
             has_peers: config.cluster.listen.is_some(),
             redis,
             isolation,

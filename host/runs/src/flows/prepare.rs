@@ -69,8 +69,15 @@ impl Flows {
         version: &Version,
         deployment: &Deployment,
     ) -> Result<LauncherWithPeers> {
-        let runtime =
-            FlowRuntime::new(self.0.services.clone()).in_folder(self.0.store.links(name)).retain_ledgers();
+        let mut runtime = FlowRuntime::new(self.0.services.clone())
+            .in_folder(self.0.store.links(name))
+            .sharing_commits(self.0.store.folder())
+            .syncing_every(self.0.disk.sync_interval())
+            .retain_ledgers();
+        if !self.0.disk.commit_log {
+            runtime = runtime.without_commit_log();
+        }
+
         match (deployment.is_multi_host(), deployment.isolate) {
             (false, None) => return Ok((FlowLauncher::in_process(runtime), None)),
             (false, Some(Isolate::Process)) => {

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kailash_host_base::{
+    disk_wear::DailyWrites,
     metrics::Metrics,
     service::{HostPurpose, HostService, Startup},
+    supervisor::FailurePolicy,
 };
 
 use super::{Flows, metrics::FlowMetrics};
@@ -19,6 +21,12 @@ impl HostService for Flows {
     async fn start(&self, startup: &mut Startup<'_>) {
         if startup.purpose == HostPurpose::Serve {
             self.start_stored(startup.unusable);
+
+            DailyWrites::forget(&startup.config.host.data);
+            let flows = self.clone();
+            startup.tasks.start("disk writes", FailurePolicy::Restart, move |stop| {
+                flows.clone().report_disk_writes(stop)
+            });
         }
     }
 

@@ -1,4 +1,6 @@
 //! Stores flows on disk: the deployment in `NAME/flow.json`, and the durable links and dead letters in `NAME/links/`.
+//!
+//! The commit log that the flows share is beside their folders.
 
 use std::{
     fs, io,
@@ -10,6 +12,7 @@ use kailash_host_base::{
     files::{private_folder, write_atomically},
     unusable_files::UnusableFiles,
 };
+use kailash_runtime::COMMITS_FOLDER;
 use serde::{Deserialize, Serialize};
 
 use super::peers::RemoteNodes;
@@ -143,7 +146,8 @@ impl FlowStore {
                 unusable.report(&self.0, "the flows in it are skipped", Error::io(&self.0, error));
             }
         });
-        let folders = entries.into_iter().flatten().flatten().filter(|entry| !entry.path().is_file());
+        let is_flow = |entry: &fs::DirEntry| !entry.path().is_file() && entry.file_name() != COMMITS_FOLDER;
+        let folders = entries.into_iter().flatten().flatten().filter(is_flow);
         let mut deployments = Vec::new();
         for name in folders.filter_map(|entry| entry.file_name().into_string().ok()) {
             match self.load(&name) {
@@ -229,6 +233,11 @@ impl FlowStore {
         let folder = self.0.join(name);
         fs::remove_file(&file).map_err(|error| Error::io(&file, error))?;
         fs::remove_dir_all(&folder).map_err(|error| Error::io(&folder, error))
+    }
+
+    /// Returns the folder that holds all flows.
+    pub(super) fn folder(&self) -> &Path {
+        &self.0
     }
 
     /// Returns the folder of a flow's durable links.

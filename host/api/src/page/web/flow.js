@@ -11,7 +11,7 @@ import { lettersView } from "./letters.js";
 import { placementView } from "./placement.js";
 import { lastHour } from "./plot.js";
 import { videoView } from "./video.js";
-import { actions, polledPage, redraw } from "./view.js";
+import { actions, polledPage, redraw, size } from "./view.js";
 import { untilShown, whileShown } from "./visibility.js";
 
 const TAPPED_ITEMS = 8;
@@ -54,8 +54,14 @@ function flowView(main, name, signal, query) {
   let keys = null;
   let drawnVersion = null;
   const change = (action) => () => post(`${path}/${action}`).then(refresh);
-  const showHead = redraw(head, ({ status, isRunning, version, since }) => [
-    h("dl.facts", fact("Status", h("span#status", badge(status))), fact("Version", version), fact("Since", ago(since))),
+  const showHead = redraw(head, ({ status, isRunning, version, since, written }) => [
+    h(
+      "dl.facts",
+      fact("Status", h("span#status", badge(status))),
+      fact("Version", version),
+      fact("Since", ago(since)),
+      written && fact("Written a day", written),
+    ),
     h(
       "p.actions.end",
       isRunning && button("Stop", name, change("stop"), `Stop the flow ${name}? Its durable links keep their items.`),
@@ -82,8 +88,9 @@ function flowView(main, name, signal, query) {
       isRunning: flow.status === "running",
       version: flow.version,
       since: flow.since,
+      written: flow.bytes_written_a_day > 0 && size(Number(Number(flow.bytes_written_a_day).toPrecision(2))),
     });
-    showTrouble(flow.failure ?? (flow.status === "failed" ? flow.note : null));
+    showTrouble(flow.failure ?? (flow.status === "failed" ? flow.note : flow.wear));
     graph.showStates(new Map(nodes.map((node) => [node.node, stateOf(node, flow.status)])));
     video.show(flow);
     showSelected();

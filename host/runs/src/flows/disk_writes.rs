@@ -1,0 +1,91 @@
+//! Measures what the flows of a host write to its disk.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use kailash_core::{Result, Text, locks::MutexExt};
+use kailash_host_base::disk_wear::{DailyWrites, WearWarning};
+use kailash_runtime::{DiskWrites, task};
+use tokio_util::sync::CancellationToken;
+
+use super::Flows;
+
+/// Before that, the start itself would be most of the figure.
+const MIN_PERIOD: Duration = Duration::from_secs(10);
+
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// What the flows must have written since the last report for another one. An idle host thus writes none.
+const FIRST_REPORT_BYTES: u64 = 256 << 10;
+const NEXT_REPORT_BYTES: u64 = 16 << 20;
+
+impl Flows {
+    /// Returns what each flow that runs with a commit log writes a day.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn daily_writes(&self) -> DailyWrites {
+        daily(&self.disk_writes())
+    }
+
+    /// Returns a warning if `writes` wear out the disk within five years.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wear_warning(&self, writes: &DailyWrites) -> Option<WearWarning> {
+        self.0.wearing_disk.as_ref()?.warning(writes)
+    }
+
+    fn disk_writes(&self) -> BTreeMap<Text, DiskWrites> {
+        let mut writes = BTreeMap::new();
+        for (name, flow) in self.0.flows.locked().iter() {
+            if let Some(written) = flow.links().ok().and_then(|control| control.disk_writes())
+                && written.period >= MIN_PERIOD
+            {
+                writes.insert(name.clone(), written);
+            }
+        }
+        writes
+    }
+
+    /// Keeps the figures for `kailash doctor` up to date, until `stop`.
+    pub(super) async fn report_disk_writes(self, stop: CancellationToken) -> Result<()> {
+        let mut reported: Option<BTreeMap<Text, DiskWrites>> = None;
+        while stop.run_until_cancelled(task::next_tick(REPORT_INTERVAL)).await.is_some() {
+            let writes = self.disk_writes();
+            let is_due = match &reported {
+                None => total_bytes(&writes) >= FIRST_REPORT_BYTES,
+                Some(last) => {
+                    !last.keys().eq(writes.keys())
+                        || total_bytes(&writes).abs_diff(total_bytes(last)) >= NEXT_REPORT_BYTES
+                }
+            };
+            if !is_due {
+                continue;
+            }
+
+            let report = daily(&writes);
+            if reported.is_none()
+                && let Some(WearWarning { message, repair }) = self.wear_warning(&report)
+            {
+                tracing::warn!(target: "kailash::host::flows", "{message}; {repair}");
+            }
+            let data = self.0.data.clone();
+            // A disk that is full has its own reports.
+            drop(task::blocking(move || report.save(&data)).await);
+            reported = Some(writes);
+        }
+        Ok(())
+    }
+}
+
+fn total_bytes(writes: &BTreeMap<Text, DiskWrites>) -> u64 {
+    writes.values().map(|written| written.bytes).sum()
+}
+
+fn daily(writes: &BTreeMap<Text, DiskWrites>) -> DailyWrites {
+    let mut flows = BTreeMap::new();
+    for (name, written) in writes {
+        let bytes =
+            u128::from(written.bytes) * Duration::from_hours(24).as_millis() / written.period.as_millis();
+        flows.insert(name.clone(), u64::try_from(bytes).unwrap_or(u64::MAX));
+    }
+    DailyWrites { flows }
+}
