@@ -10,12 +10,13 @@ import sys
 import traceback
 from collections.abc import Callable
 
-from . import distance, idle, mqtt, page, scale, serving, tables, workers
+from . import distance, idle, mqtt, page, scale, serving, tables, workers, writes
 from .compiled import compiled
 from .table import Table
 
 BENCHES: dict[str, Callable[[Table], None]] = {
     "mqtt": mqtt.measure,
+    "writes": writes.measure,
     "idle": idle.measure,
     "http": serving.measure,
     "distance": distance.measure,

@@ -39,3 +39,17 @@ fn port_of_the_running_host_is_no_problem() {
     let report = site.kailash(&format!("doctor --listen {}", site.url.trim_start_matches("http://"))).out;
     assert!(report.contains("is in use, and the host is running") && !report.contains("✗ ports"), "{report}");
 }
+
+#[test]
+fn doctor_lists_what_each_flow_writes_and_names_the_setting_that_spares_the_disk() {
+    let folder = Folder::new();
+    std::fs::create_dir(folder.path("kailash-data")).unwrap();
+    folder.write("kailash-data/disk-writes.json", r#"{"flows": {"doors": 2000000, "meters": 4000000000}}"#);
+
+    let output = folder.command(&["doctor", "--set", "disk.endurance_tb=3.2"]).output().unwrap();
+
+    let report = String::from_utf8(output.stdout).unwrap();
+    assert!(report.contains("the flow `doors` writes 2"), "{report}");
+    assert!(report.contains("4.0 GB a day, which wears out the"), "{report}");
+    assert!(report.contains("`disk.sync_interval_s = 1`"), "{report}");
+}

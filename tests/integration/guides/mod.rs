@@ -220,6 +220,7 @@ guides! {
         inputs_works_as_written: "inputs.md";
         installing_works_as_written: "installing.md";
         item_keys_works_as_written: "item-keys.md";
+        disk_writes_works_as_written: "disk-writes.md";
         keys_works_as_written: "keys.md";
         kubernetes_works_as_written: "kubernetes.md";
         language_models_works_as_written: "language-models.md";

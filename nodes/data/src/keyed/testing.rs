@@ -202,6 +202,17 @@ impl DrivenStage {
         self.checkpoint();
     }
 
+    /// Takes the stage through a version of its flow without a ledger, to one whose ledger is new.
+    pub(crate) fn get_new_ledger(&mut self) {
+        self.stage.keys().unwrap().take_over(false, &self.cx).unwrap();
+        self.stage.state().unwrap().forget_changes();
+        self.saved.clear();
+
+        self.stage.keys().unwrap().take_over(true, &self.cx).unwrap();
+        self.stage.state().unwrap().mark_all_changed();
+        self.checkpoint();
+    }
+
     /// Returns the values that it has written.
     pub(crate) fn checkpoint(&mut self) -> Vec<Value> {
         let changes = self.stage.state().map(|state| state.take_changes()).unwrap_or_default();

@@ -160,6 +160,8 @@ def killed_flow(root, flow, is_halfway):
     finally:
         child.kill()
         child.wait()
+    # Earlier releases open these sets too. They refuse a commit log, which this command moves into the ledgers.
+    kailash(PROGRAM, "flow", "run", "flow.json", "--keep", "../links", "--dry-run", cwd=work)
 
 
 def readers(root):

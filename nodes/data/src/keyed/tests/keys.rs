@@ -91,3 +91,17 @@ async fn an_item_without_a_key_is_reported_unless_it_is_a_tick() {
     driven.process(0, &[value!({"k": null, "t": NOW})]).await;
     assert_eq!(driven.warnings("state.key"), Vec::<String>::new());
 }
+
+#[tokio::test]
+async fn a_new_ledger_gets_the_keys_and_clocks_that_an_earlier_one_had() {
+    for (type_name, config) in types_with_event_time() {
+        let mut driven = DrivenStage::start(type_name, &config).await;
+        driven.process(0, &[item("a", NOW, 90), item("b", NOW, 95)]).await;
+        driven.checkpoint();
+        let names = driven.saved_names("").join(" ");
+
+        driven.get_new_ledger();
+
+        assert_eq!(driven.saved_names("").join(" "), names, "{type_name} {config}");
+    }
+}
