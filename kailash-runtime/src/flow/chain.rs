@@ -85,13 +85,10 @@ pub(super) async fn run_chained(flow: RunId, future: NodeFuture) -> Result<Outpu
 
 /// Unparks `thread` when the present chain has ended, or at once outside of one.
 pub(super) fn unpark_after_chain(thread: &Thread) {
-    // A chain has nodes of one flow, so it is always the same thread.
     let defer = |chain: &RefCell<RunningChain>| {
         let mut chain = chain.borrow_mut();
-        if chain.flow.is_some() {
-            chain.to_unpark.get_or_insert_with(|| thread.clone());
-        }
-        chain.flow.is_some()
+        // Only a node that stops another flow wakes a second thread.
+        chain.flow.is_some() && chain.to_unpark.get_or_insert_with(|| thread.clone()).id() == thread.id()
     };
     if !CHAIN.try_with(defer).unwrap_or(false) {
         thread.unpark();

@@ -11,7 +11,6 @@
 //! new version, `remote/` carries links between processes, `standby/` copies ledgers to other hosts, and `isolated/`
 //! runs each node in its own process. `upstream/` tells a stage whether items wait before it.
 
-mod ack_pace;
 mod adapted_body;
 mod advice;
 mod batch_sizer;
@@ -24,6 +23,7 @@ mod cycle_termination;
 mod dead_letters;
 mod dedup;
 mod delay_loop;
+mod delivery;
 mod durable;
 mod error_handling;
 mod handle;

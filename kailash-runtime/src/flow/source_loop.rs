@@ -18,7 +18,6 @@ use tokio::{
 };
 
 use super::{
-    ack_pace::AckPace,
     change::{ParkedBody, SourceScope},
     durable::CheckpointWriter,
     error_handling::ErrorHandler,
@@ -34,6 +33,10 @@ use crate::plan::FlowMember;
 /// How long an open source waits for the other nodes of a new version, and how often it looks. Its buffer fills meanwhile.
 const START_PATIENCE: Duration = Duration::from_secs(2);
 const START_POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The number of items at which a flush does not wait for the sync interval. A broker sends only a few messages that are not
+/// acknowledged, Mosquitto 20, and discards those that queue up behind them.
+const MAX_UNACKNOWLEDGED: u64 = 16;
 
 /// Why the pull loop exited.
 enum PullExit {
@@ -173,8 +176,7 @@ impl NodeTask {
     async fn pull_until_exit(&mut self, source: &mut dyn Source, attempt: &mut u32) -> Result<PullExit> {
         let mut is_idle = false;
         let mut is_first = true;
-        let mut ack_pace =
-            AckPace::new(self.checkpoints.as_ref().map(CheckpointWriter::sync_interval).unwrap_or_default());
+        let mut flushed_items = self.errors.counters.emitted();
         while self.should_continue() {
             if let Some((port, items)) = self.next_resent().await? {
                 self.outbox.emit(port, items).await?;
@@ -194,7 +196,7 @@ impl NodeTask {
                 clock: &*self.flow.clock,
                 outbox: &mut self.outbox,
                 checkpoints: self.checkpoints.as_mut(),
-                ack_pace: &mut ack_pace,
+                flushed_items: &mut flushed_items,
                 errors: &self.errors,
                 idle: is_idle.then(|| (Arc::clone(&self.flow), Arc::clone(&self.inbox.reload))),
                 letter_poll,
@@ -247,7 +249,8 @@ struct SourceEmitter<'m> {
     clock: &'m dyn Clock,
     outbox: &'m mut Outbox,
     checkpoints: Option<&'m mut CheckpointWriter>,
-    ack_pace: &'m mut AckPace,
+    /// The number of items that the source had emitted when its last flush ended.
+    flushed_items: &'m mut u64,
     errors: &'m ErrorHandler,
     /// Set after a pull without items. That one has reported the source as healthy, so this one may take long.
     idle: Option<(Arc<FlowScope>, Arc<NodeReload>)>,
@@ -297,8 +300,12 @@ impl Emit for SourceEmitter<'_> {
         checkpoints.commit(std::iter::empty(), self.outbox.take_uncommitted(), None, reject)?;
 
         self.progress.begin_handover(self.clock);
-        checkpoints.commit_within(self.ack_pace.next_interval(self.errors.counters.emitted()));
+        let emitted = self.errors.counters.emitted();
+        if emitted - *self.flushed_items >= MAX_UNACKNOWLEDGED {
+            checkpoints.commit_within(Duration::ZERO);
+        }
         let result = checkpoints.wait_for_disk().await;
+        *self.flushed_items = emitted;
         self.progress.end_handover(self.clock);
         result
     }

@@ -15,6 +15,7 @@ use super::{
     cycle_termination::{CycleMember, CycleTermination},
     dead_letters::DeadLetterWriter,
     dedup::Deduplicator,
+    delivery::delivery_to,
     durable::{
         CheckpointStore, CheckpointWriter, Delivery, ItemFilter, LedgerReplica, LedgerSource,
         LedgerSubscription, RecoveredCheckpoint,
@@ -217,6 +218,10 @@ impl FlowWiring {
                 checkpoints.as_ref().filter(|_| inbox.has_durable_links() || is_durable_source).and_then(
                     |checkpoints| DeadLetterWriter::new(flow, index, replica, &errors.counters, checkpoints),
                 );
+            if let Some(letters) = &mut outbox.dead_letters {
+                letters.early_sources =
+                    inbox.durable_links().filter_map(|link| link.early_source()).collect();
+            }
             outbox.split_outputs.clone_from(&plan.split_outputs);
             outbox.observer.clone_from(&flow.observer);
             if flow.replay.is_some() {
@@ -334,6 +339,8 @@ impl FlowWiring {
     ) -> Result<()> {
         let output = link.output;
         let capacity = link.link.holds();
+        let delivery =
+            if flow.commits.is_some() { delivery_to(&flow.plan, link.to) } else { Delivery::Stored };
         for (upstream, feed) in layout.feeds.iter().enumerate() {
             let ledger = endpoints[link.from].replicas[upstream]
                 .checkpoints
@@ -375,7 +382,7 @@ impl FlowWiring {
                         (filter, capacity),
                         number,
                     );
-                    subscription.deliver(delivery_to(&flow.plan, link.to));
+                    subscription.deliver(delivery);
                     subscription.is_drained =
                         flow.drain.as_ref().is_some_and(|drain| drain.reads(&layout.to, &feed.id));
                     subscription
@@ -470,20 +477,6 @@ fn link_number(link: u32, upstream: usize, downstream: usize) -> u32 {
 
 fn to_u32(index: usize) -> u32 {
     u32::try_from(index).unwrap_or(u32::MAX)
-}
-
-/// Returns when the node at `index` gets the items of its durable links.
-fn delivery_to(plan: &FlowPlan, index: usize) -> Delivery {
-    let member = &plan.members[index];
-    if member.call_limits().is_some() {
-        return Delivery::StoredAtOnce;
-    }
-
-    // Whatever is behind a link in memory cannot wait for the disk, and the last node exists for some effect.
-    let mut outgoing = plan.links.iter().filter(|link| link.from == index).peekable();
-    let has_only_durable_outputs =
-        outgoing.peek().is_some() && outgoing.all(|link| link.link.qos == Qos::Durable);
-    if has_only_durable_outputs && !member.has_effects { Delivery::Early } else { Delivery::Stored }
 }
 
 /// Returns which outputs of the node at `index` have durable links.

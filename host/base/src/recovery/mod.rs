@@ -57,8 +57,8 @@ pub async fn backup(data: &Path, target: &Path) -> Result<u64> {
 pub fn restore(backup: &Path, data: &Path) -> Result<u64> {
     begin_copy(backup, data)?;
     let bytes = copy_folder(backup, data, &[])?;
-    for folder in replicated_folders(data).chain(subfolders(data, REPLICAS)).chain(subfolders(data, "flows"))
-    {
+    let flows = subfolders(data, "flows").filter(|folder| !folder.ends_with(kailash_runtime::COMMITS_FOLDER));
+    for folder in replicated_folders(data).chain(subfolders(data, REPLICAS)).chain(flows) {
         // The content tells a backup from a copy that may be current.
         write_atomically(&folder.join(RESTORED_MARK), b"backup")?;
     }

@@ -23,7 +23,7 @@ use super::{FORMAT, RESEND_FOLDER, StoredLetter, entries, letter_files};
 use crate::{
     flow::{
         codec,
-        durable::{CheckpointWriter, hash_of},
+        durable::{CheckpointWriter, LedgerIndex, hash_of},
         node_task::{NodeTask, deferred},
         scope::{FlowPhase, FlowScope},
         stats::NodeCounters,
@@ -56,6 +56,8 @@ pub(in crate::flow) struct DeadLetterWriter {
     folder: PathBuf,
     /// The input of the current batch, if its link is durable or it is a test item.
     pub(in crate::flow) input: Option<usize>,
+    /// The ledgers whose items the node gets before they are on disk.
+    pub(in crate::flow) early_sources: Vec<Arc<LedgerIndex>>,
     /// The entries for the next checkpoint.
     pub(in crate::flow) state: StageState,
     bytes: u64,
@@ -88,6 +90,7 @@ impl DeadLetterWriter {
             counters: Arc::clone(counters),
             // Items that a stage has kept in its state can fail before the first batch.
             input: flow.plan.members[node_index].ports.first().copied(),
+            early_sources: Vec::new(),
             state: saved.collect(),
             bytes: 0,
             counted_at: None,
@@ -121,6 +124,8 @@ impl DeadLetterWriter {
             (None, None) if is_source && !item.value.is_null() => (Some(Text::default()), item.value.clone()),
             (None, None) => return Ok(()),
         };
+        self.wait_for_input().await?;
+
         let (origin, meta) = codec::metadata(item);
         let letter = Arc::new(StoredLetter {
             format: FORMAT,
@@ -160,6 +165,16 @@ impl DeadLetterWriter {
         };
         self.counters.is_blocked.store(false, Relaxed);
         stored
+    }
+
+    /// Waits until the failed item is on disk. After a crash, another item could otherwise replace its letter.
+    async fn wait_for_input(&self) -> Result<()> {
+        let Some(commits) = &self.flow.commits else { return Ok(()) };
+        for source in &self.early_sources {
+            commits.commit_within(Duration::ZERO);
+            source.flush().await?;
+        }
+        Ok(())
     }
 
     /// Returns how often a node that waits for items must look at its letters.

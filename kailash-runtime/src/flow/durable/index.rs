@@ -304,18 +304,19 @@ impl LedgerIndex {
         self.state.locked().unflushed_records > 0
     }
 
-    /// Waits until all records are on disk.
+    /// Waits until all records so far are on disk.
     ///
     /// # Errors
     /// The error that failed the ledger.
-    pub(super) async fn flush(&self) -> Result<()> {
+    pub(in crate::flow) async fn flush(&self) -> Result<()> {
+        let end = self.end_of_appends();
         loop {
             let progress = self.progress.notified();
             {
                 let state = self.state.locked();
                 match &state.error {
                     Some(error) => return Err(error.clone()),
-                    None if state.unflushed_bytes == 0 => return Ok(()),
+                    None if state.next_record >= end => return Ok(()),
                     None => {}
                 }
             }

@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 
 use super::{
     batch_cache::{CacheMiss, LedgerBatch},
-    index::Delivery,
+    index::{Delivery, LedgerIndex},
     item_filter::ItemFilter,
     ledger_source::LedgerSource,
     record::{DurableLinkId, LedgerOffset},
@@ -98,6 +98,14 @@ impl LedgerSubscription {
 
     pub(super) fn is_early(&self) -> bool {
         self.is_early
+    }
+
+    /// Returns the index of the producer's ledger, if the node gets its items before they are on disk.
+    pub(in crate::flow) fn early_source(&self) -> Option<Arc<LedgerIndex>> {
+        match &self.source {
+            LedgerSource::Local(ledger, _) if self.is_early => Some(Arc::clone(ledger.index())),
+            LedgerSource::Local(..) | LedgerSource::Remote(_) => None,
+        }
     }
 
     /// Returns the number of this link among the durable inputs of the consumer, from 1.

@@ -120,18 +120,20 @@ impl LedgerTail {
 
         let first_needed = first_needed().min(first + records.len() as u64 - 1);
         let unneeded = usize::try_from(first_needed.saturating_sub(first)).unwrap_or(0);
-        // An earlier attempt may have removed the files before it failed.
-        let skips = log.next() != first || total_bytes(&records[..unneeded]) >= MIN_SKIPPED_BYTES;
-        let needed = if skips { &records[unneeded..] } else { &records[..] };
-        if skips {
-            let next = first + unneeded as u64;
-            pollster::block_on(log.restart(next)?)?;
+        // A restart that has failed may have left an empty file, which only one at the same index replaces.
+        let is_restarting = log.next() != first;
+        let skipped =
+            if is_restarting || total_bytes(&records[..unneeded]) < MIN_SKIPPED_BYTES { 0 } else { unneeded };
+        if is_restarting || skipped > 0 {
+            let next = first + skipped as u64;
             self.committed.locked().advance_to(next);
+            pollster::block_on(log.restart(next)?)?;
             self.commits.count_written(3 * disk_bytes(0));
         } else {
             self.purge(log, first_needed)?;
         }
 
+        let needed = &records[skipped..];
         let appended = append_all(log, needed);
         self.committed.locked().advance_to(log.next());
         self.purgeable_from.store(second_segment(log), Relaxed);

@@ -53,6 +53,8 @@ struct InboxState {
     qos_0_bytes: usize,
     dropped: u64,
     connection: u64,
+    /// Whether that connection has been lost.
+    is_lost: bool,
     /// The number of the connection on which the broker's session started.
     session_start: u64,
 }
@@ -96,6 +98,7 @@ impl SubscriptionInbox {
     pub(super) fn on_connected(&self, session_present: bool) {
         let mut state = self.state.locked();
         state.connection += 1;
+        state.is_lost = false;
         if session_present {
             state.queue.retain(|inbound| inbound.message.qos == QoS::AtMostOnce);
         }
@@ -168,9 +171,10 @@ impl SubscriptionInbox {
         self.state.locked().queue.len() >= BACKLOG_THRESHOLD
     }
 
-    /// Returns the number of the current connection.
-    pub(super) fn connection(&self) -> u64 {
-        self.state.locked().connection
+    /// Returns the number of the connection, unless it has been lost. The next one would refuse its acknowledgements.
+    pub(super) fn open_connection(&self) -> Option<u64> {
+        let state = self.state.locked();
+        (!state.is_lost).then_some(state.connection)
     }
 
     /// Returns the earlier connections of the broker's session. The broker redelivers their unacknowledged messages.
@@ -188,7 +192,10 @@ impl SubscriptionInbox {
     pub(super) fn report(&self, status: &ConnectionStatus) {
         match status {
             ConnectionStatus::Ready(_) => self.cx.report_connection(Ok(())),
-            ConnectionStatus::Connecting(Some(error)) => self.cx.report_connection(Err(error)),
+            ConnectionStatus::Connecting(Some(error)) => {
+                self.state.locked().is_lost = true;
+                self.cx.report_connection(Err(error));
+            }
             ConnectionStatus::Connecting(None) | ConnectionStatus::Failed(_) => {}
         }
     }

@@ -245,9 +245,9 @@ impl MqttSource {
     /// redelivers them.
     fn acknowledge(&self, batch: &[PendingMessage]) {
         let Some(subscription) = &self.subscription else { return };
-        let current = subscription.inbox.connection();
+        let current = subscription.inbox.open_connection();
         let inbound = batch.iter().map(|pending| &pending.inbound);
-        for inbound in inbound.filter(|inbound| inbound.connection == current) {
+        for inbound in inbound.filter(|inbound| Some(inbound.connection) == current) {
             if subscription.connection.client.try_ack(&inbound.message).is_err() {
                 tracing::debug!(
                     target: "kailash_nodes::mqtt::source",
@@ -294,6 +294,16 @@ fn describe(inbound: &InboundMessage, payload: Value) -> Value {
     map.into()
 }
 
+async fn emit_batch(batch: &mut [PendingMessage], out: &mut dyn Emit) -> Result<()> {
+    // A flow reports it and continues. It must be acknowledged then, or it is redelivered and blocks later messages.
+    for (message, error) in batch.iter_mut().filter_map(|pending| pending.invalid.take()) {
+        out.leave_out(message.into(), error).await?;
+    }
+
+    let items: Vec<Item> = batch.iter_mut().filter_map(PendingMessage::take_item).collect();
+    if items.is_empty() { Ok(()) } else { out.emit(0, items).await }
+}
+
 #[async_trait]
 impl Source for MqttSource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
@@ -305,17 +315,22 @@ impl Source for MqttSource {
         }
         let next = self.batch(None, MAX_BATCH_MESSAGES.min(out.room()), cx);
         let mut batch = within_pull(out, next).await.transpose()?.unwrap_or_default();
-        // A flow reports it and continues. It must be acknowledged then, or it is redelivered and blocks later
-        // messages.
-        for (message, error) in batch.iter_mut().filter_map(|pending| pending.invalid.take()) {
-            out.leave_out(message.into(), error).await?;
-        }
-        let items: Vec<Item> = batch.iter_mut().filter_map(PendingMessage::take_item).collect();
-        if !items.is_empty() {
-            out.emit(0, items).await?;
-        }
-        if batch.iter().any(|pending| pending.inbound.message.qos != QoS::AtMostOnce) {
-            out.flush().await?;
+        emit_batch(&mut batch, out).await?;
+
+        // The flush may wait for a sync interval. The flow ends that wait when it has many messages, so it must get them.
+        while batch.iter().any(|pending| pending.inbound.message.qos != QoS::AtMostOnce) {
+            let takes_more = batch.len() < MAX_BATCH_MESSAGES && out.room() > 1 && !self.is_finished();
+            let limit = MAX_BATCH_MESSAGES.min(out.room());
+            let mut more = tokio::select! {
+                            biased;
+                            flushed = out.flush() => {
+             flushed?;
+             break;
+            }
+                            more = self.batch(None, limit, cx), if takes_more => more?,
+                        };
+            emit_batch(&mut more, out).await?;
+            batch.append(&mut more);
         }
         self.acknowledge(&batch);
         Ok(if self.is_finished() { Progress::End } else { Progress::More })

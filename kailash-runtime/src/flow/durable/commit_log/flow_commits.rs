@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use kailash_core::{Error, Result, folders::rename_durably, locks::MutexExt};
+use kailash_core::{Error, Result, locks::MutexExt};
 
 use super::{
     CommitMark,
@@ -194,8 +194,7 @@ impl FlowCommits {
 
         // The lock keeps the log from being cut until it knows whether this flow still needs it.
         let mut ledgers = self.ledgers.locked();
-        let unmarked = CommitMark::strip(&self.folder);
-        let completed = spill(&ledgers).and_then(|()| rename_durably(&self.folder, &unmarked));
+        let completed = spill(&ledgers).and_then(|()| CommitMark::remove_from(&self.folder));
         self.shared.count_ledgers(-i64::try_from(ledgers.len()).unwrap_or(0));
         ledgers.clear();
         self.shared.remove_flow(self.mark.start, completed.is_ok());
@@ -207,7 +206,7 @@ impl FlowCommits {
                 tracing::warn!(%error, "the newest checkpoints of a flow stay in the commit log until its next start");
                 self.folder.clone()
             }
-            _ => unmarked,
+            _ => CommitMark::strip(&self.folder),
         }
     }
 }

@@ -19,6 +19,7 @@ const COMPRESSED: u8 = 1;
 const COMPRESSED_AFTER_PREVIOUS: u8 = 2;
 
 /// In a larger commit, compression would cost more time than the disk saves.
+#[cfg(feature = "compression")]
 const MAX_COMPRESSED_BYTES: usize = 64 << 10;
 const DICTIONARY_BYTES: usize = 2 << 10;
 
@@ -60,17 +61,17 @@ impl CommitEncoder {
         for entry in entries {
             entry.encode(&mut plain);
         }
-        if length > MAX_COMPRESSED_BYTES {
-            self.forget();
-            return EncodedCommit { bytes: plain.into(), is_independent: true };
-        }
 
         if self.series == MAX_SERIES {
             self.forget();
         }
-        let is_independent = self.dictionary.is_empty();
         let body = &plain[HEADER_BYTES..];
-        let compressed = lz4_flex::block::compress_with_dict(body, &self.dictionary);
+        let Some(compressed) = compress(body, &self.dictionary) else {
+            self.forget();
+            return EncodedCommit { bytes: plain.into(), is_independent: true };
+        };
+
+        let is_independent = self.dictionary.is_empty();
         let packing = if is_independent { COMPRESSED } else { COMPRESSED_AFTER_PREVIOUS };
         let mut bytes = header(packing, length, compressed.len());
         bytes.extend_from_slice(&compressed);
@@ -173,6 +174,12 @@ fn dictionary_of(plain: &[u8]) -> &[u8] {
     &plain[plain.len().saturating_sub(DICTIONARY_BYTES)..]
 }
 
+#[cfg(feature = "compression")]
+fn compress(body: &[u8], dictionary: &[u8]) -> Option<Vec<u8>> {
+    (body.len() <= MAX_COMPRESSED_BYTES).then(|| lz4_flex::block::compress_with_dict(body, dictionary))
+}
+
+#[cfg(feature = "compression")]
 fn decompress(body: &[u8], length: usize, dictionary: &[u8]) -> Result<Bytes> {
     if length > MAX_COMPRESSED_BYTES {
         return Err(malformed());
@@ -180,11 +187,24 @@ fn decompress(body: &[u8], length: usize, dictionary: &[u8]) -> Result<Bytes> {
     lz4_flex::block::decompress_with_dict(body, length, dictionary).map(Bytes::from).map_err(|_| malformed())
 }
 
+#[cfg(not(feature = "compression"))]
+fn compress(_: &[u8], _: &[u8]) -> Option<Vec<u8>> {
+    None
+}
+
+#[cfg(not(feature = "compression"))]
+fn decompress(_: &[u8], _: usize, _: &[u8]) -> Result<Bytes> {
+    let error =
+        Error::invalid("flow.folder", "the commit log is compressed, and this program cannot read that");
+    Err(error.with_hint("build it with the feature `compression` of `kailash-runtime`"))
+}
+
 fn malformed() -> Error {
     Error::new(ErrorKind::Internal, "log.damaged", "a commit is malformed").with_retry(Retry::Never)
 }
 
 #[cfg(test)]
+#[cfg(feature = "compression")]
 mod tests {
     use proptest::prelude::*;
 

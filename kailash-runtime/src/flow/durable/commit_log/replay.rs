@@ -2,14 +2,15 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    fs, io,
+    fs::{self, File},
+    io,
     path::{Path, PathBuf},
 };
 
 use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId,
-    folders::{list_paths, readable_paths, rename_durably},
+    folders::{list_paths, readable_paths},
     log::SegmentLog,
 };
 
@@ -25,6 +26,12 @@ pub(super) struct FlowTree {
     pub(super) root: PathBuf,
     /// The number of folders between the root and a ledger folder.
     depth: usize,
+}
+
+pub(super) struct MarkedFolders {
+    pub(super) folders: Vec<(CommitMark, PathBuf)>,
+    /// Whether every folder that may contain one could be read.
+    is_complete: bool,
 }
 
 /// The records that a log has of one ledger, which are consecutive.
@@ -66,26 +73,26 @@ impl FlowTree {
     }
 
     /// Returns the ledger folders that need the log `id`.
-    ///
-    /// # Errors
-    /// A folder that may contain one cannot be read.
-    pub(super) fn marked_folders(&self, id: RunId) -> Result<Vec<(CommitMark, PathBuf)>> {
+    pub(super) fn marked_folders(&self, id: RunId) -> MarkedFolders {
+        let mut is_complete = true;
         let mut paths = vec![self.root.clone()];
         for _ in 0..=self.depth {
             let mut children = Vec::new();
-            for path in paths.iter().filter(|path| path.is_dir() && !path.ends_with("lost+found")) {
+            for path in paths.iter().filter(|path| !path.is_file() && !path.ends_with("lost+found")) {
                 match list_paths(path) {
                     Ok(listed) => children.extend(listed),
-                    // A flow has been removed meanwhile.
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    Err(error) => return Err(folder_error(&error, path)),
+                    // A flow may have been removed meanwhile, but a link may lead to a disk that is not mounted yet.
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                        is_complete &= !path.is_symlink()
+                    }
+                    Err(error) => is_complete &= error.kind() == io::ErrorKind::NotADirectory,
                 }
             }
             paths = children;
         }
 
         let marked = paths.into_iter().filter_map(|path| Some((CommitMark::of(&path)?, path)));
-        Ok(marked.filter(|(mark, _)| mark.log == id).collect())
+        MarkedFolders { folders: marked.filter(|(mark, _)| mark.log == id).collect(), is_complete }
     }
 }
 
@@ -100,16 +107,25 @@ fn absolute(path: &Path) -> Result<PathBuf> {
 /// Code `log.locked` while another process has the log open; `log.damaged`; storage errors.
 pub(super) fn replay_and_remove(tree: &FlowTree, id: RunId) -> Result<Vec<(u32, Error)>> {
     let folder = tree.log_folder(id);
-    let log = match open_without_thread(&folder, SEGMENT_BYTES) {
-        Err(error) if error.code() == "log.damaged" && tree.marked_folders(id)?.is_empty() => {
+    let opened = open_without_thread(&folder, SEGMENT_BYTES).and_then(|log| {
+        // A log has a segment before any folder has its mark.
+        if log.segments().is_empty() {
+            Err(damaged("the commit log has no files".to_owned()))
+        } else {
+            Ok(log)
+        }
+    });
+    let marked = tree.marked_folders(id);
+    let log = match opened {
+        Err(error) if error.code() == "log.damaged" && marked.is_complete && marked.folders.is_empty() => {
             remove_log(&folder);
             return Ok(Vec::new());
         }
         opened => opened.map_err(|error| with_way_out(error, &folder))?,
     };
 
-    let failures = replay(&log, &tree.marked_folders(id)?).map_err(|error| with_way_out(error, &folder))?;
-    if failures.is_empty() {
+    let failures = replay(&log, &marked.folders).map_err(|error| with_way_out(error, &folder))?;
+    if failures.is_empty() && marked.is_complete {
         remove_log(&folder);
     }
     Ok(failures)
@@ -152,7 +168,11 @@ pub(super) fn replay(log: &SegmentLog, marked: &[(CommitMark, PathBuf)]) -> Resu
 
     let mut failures = Vec::new();
     for (mark, folder) in marked {
-        if let Err(error) = complete_flow(folder, &by_start[&mark.start]) {
+        // A flow that is removed meanwhile needs nothing.
+        if folder.exists()
+            && let Err(error) = complete_flow(folder, &by_start[&mark.start])
+            && folder.exists()
+        {
             failures.push((mark.start, error));
         }
     }
@@ -164,7 +184,7 @@ fn complete_flow(folder: &Path, ledgers: &BTreeMap<Bytes, LoggedRecords>) -> Res
         let ledger = folder.join(&*String::from_utf8_lossy(name));
         complete_ledger(&ledger, logged).map_err(|error| error.at(ledger.display().to_string()))?;
     }
-    rename_durably(folder, &CommitMark::strip(folder))
+    CommitMark::remove_from(folder)
 }
 
 fn complete_ledger(folder: &Path, LoggedRecords { first, records }: &LoggedRecords) -> Result<()> {
@@ -176,6 +196,11 @@ fn complete_ledger(folder: &Path, LoggedRecords { first, records }: &LoggedRecor
             return Err(damaged(format!("the records {} to {first} of a ledger are missing", log.next())));
         }
         pollster::block_on(log.restart(*first)?)?;
+    }
+
+    // A process that was killed may have written records without syncing them.
+    for file in readable_paths(folder) {
+        File::open(&file).and_then(|file| file.sync_data()).map_err(|error| folder_error(&error, folder))?;
     }
 
     let stored = usize::try_from(log.next() - first).unwrap_or(usize::MAX);
@@ -202,13 +227,17 @@ pub(super) fn continue_without_log(folder: &Path) -> Result<()> {
     if !folder.exists() {
         return Ok(());
     }
-    if !readable_paths(folder).any(|path| path.is_dir()) {
-        return rename_durably(folder, &CommitMark::strip(folder));
+    if has_no_ledger(folder) {
+        return CommitMark::remove_from(folder);
     }
 
     let message =
         format!("the newest checkpoints are in a commit log, and no folder `{COMMITS_FOLDER}` above has it");
     Err(with_way_out(damaged(message), folder))
+}
+
+pub(super) fn has_no_ledger(folder: &Path) -> bool {
+    list_paths(folder).is_ok_and(|paths| !paths.iter().any(|path| path.is_dir()))
 }
 
 fn damaged(message: String) -> Error {
@@ -222,6 +251,6 @@ fn with_way_out(error: Error, folder: &Path) -> Error {
     }
     error.at(folder.display().to_string()).with_hint(format!(
         "restore the flow and `{COMMITS_FOLDER}` from one backup; or remove the last dot and what follows it from the name \
-         of its ledger folder, which may lose or repeat its newest items"
+         of the folder that ends with `+` and a number, which loses the newest checkpoints"
     ))
 }

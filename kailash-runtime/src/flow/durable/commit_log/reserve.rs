@@ -54,18 +54,14 @@ pub(super) fn free_bytes(folder: &Path) -> u64 {
         return free;
     }
 
-    match rustix::fs::statvfs(folder) {
-        Ok(disk) if disk.f_blocks > 0 => disk.f_bavail.saturating_mul(disk.f_frsize),
-        _ => u64::MAX,
-    }
+    system::free_bytes(folder).unwrap_or(u64::MAX)
 }
 
 fn allocate(path: &Path) -> io::Result<File> {
     let file = File::create(path)?;
     fs::remove_file(path)?;
 
-    let flags = rustix::fs::FallocateFlags::empty();
-    match rustix::fs::fallocate(&file, flags, 0, RESERVE_BYTES).map_err(io::Error::from) {
+    match system::allocate(&file) {
         Err(error) if is_full(&error) => Err(error),
         // A file system that cannot allocate works without a reserve, because zeros would wear its disk.
         _ => Ok(file),
@@ -74,4 +70,34 @@ fn allocate(path: &Path) -> io::Result<File> {
 
 fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+#[cfg(feature = "compression")]
+mod system {
+    use std::{fs::File, io, path::Path};
+
+    use rustix::fs::{FallocateFlags, fallocate, statvfs};
+
+    pub(super) fn free_bytes(folder: &Path) -> Option<u64> {
+        let disk = statvfs(folder).ok().filter(|disk| disk.f_blocks > 0)?;
+        Some(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
+    pub(super) fn allocate(file: &File) -> io::Result<()> {
+        Ok(fallocate(file, FallocateFlags::empty(), 0, super::RESERVE_BYTES)?)
+    }
+}
+
+/// The smallest build of this crate has no access to these system calls.
+#[cfg(not(feature = "compression"))]
+mod system {
+    use std::{fs::File, io, path::Path};
+
+    pub(super) fn free_bytes(_: &Path) -> Option<u64> {
+        None
+    }
+
+    pub(super) fn allocate(_: &File) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }

@@ -114,7 +114,12 @@ pub(in crate::flow::durable) fn recover(folder: &Path, mark: CommitMark) -> Resu
     let failures = match open {
         Some(open) if open.shared.runs(mark.start) => return Err(running_error(folder)),
         Some(open) => open.shared.replay_stopped_flows(&open.log)?,
-        None => replay::replay_and_remove(&tree, mark.log)?,
+        None => match replay::replay_and_remove(&tree, mark.log) {
+            Err(error) if error.code() == "log.damaged" && replay::has_no_ledger(folder) => {
+                return CommitMark::remove_from(folder);
+            }
+            replayed => replayed?,
+        },
     };
     match failures.into_iter().find(|(start, _)| *start == mark.start) {
         Some((_, error)) => Err(error),
@@ -149,6 +154,8 @@ impl OpenCommitLog {
         created.and_then(|()| sync_folder(&tree.root)).map_err(|error| folder_error(&error, &folder))?;
 
         let log = Arc::new(open_without_thread(&folder, SEGMENT_BYTES)?);
+        pollster::block_on(log.restart(0)?)?;
+
         let spill = SpillProgress { interval_bytes: SPILL_INTERVAL_BYTES, ..SpillProgress::default() };
         let shared = Arc::new(SharedCommitLog {
             id,
@@ -275,7 +282,7 @@ impl SharedCommitLog {
 
     fn replay_stopped_flows(&self, log: &SegmentLog) -> Result<Vec<(u32, Error)>> {
         let _replaying = self.replaying.locked();
-        let mut marked = self.tree.marked_folders(self.id)?;
+        let mut marked = self.tree.marked_folders(self.id).folders;
         marked.retain(|(mark, _)| !self.runs(mark.start));
 
         let failures = replay::replay(log, &marked)?;

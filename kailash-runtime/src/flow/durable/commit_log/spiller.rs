@@ -10,6 +10,9 @@ use crate::flow::durable::storage::is_disk_full;
 /// How often the ledgers are tried again on a full disk.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// The failed rounds in a row after which the log gives up. One may only have met the removal of a stopped flow.
+const MAX_FAILURES: u32 = 3;
+
 /// What the committer and the spiller know of each other. Bytes are counted before their compression.
 #[derive(Clone, Copy, Default)]
 pub(super) struct SpillProgress {
@@ -26,6 +29,7 @@ pub(super) struct SpillProgress {
 }
 
 pub(super) fn run(shared: &SharedCommitLog, log: &SegmentLog) {
+    let mut failures = 0;
     loop {
         let progress = *shared.spill.locked();
         if progress.is_closed {
@@ -36,7 +40,8 @@ pub(super) fn run(shared: &SharedCommitLog, log: &SegmentLog) {
             flow.purge_ledgers();
         }
         let is_due = progress.committed_bytes - progress.spilled_bytes >= progress.interval_bytes;
-        if !is_due && !progress.is_requested && !progress.lacks_room || shared.queue.has_failed() {
+        let is_retry = progress.lacks_room || failures > 0;
+        if !is_due && !progress.is_requested && !is_retry || shared.queue.has_failed() {
             thread::park();
             continue;
         }
@@ -46,6 +51,7 @@ pub(super) fn run(shared: &SharedCommitLog, log: &SegmentLog) {
         shared.spill.locked().lacks_room = spilled.as_ref().is_err_and(is_disk_full);
         match spilled {
             Ok(()) => {
+                failures = 0;
                 let was_behind = shared.is_spill_behind();
                 shared.spill.locked().spilled_bytes = progress.committed_bytes;
                 if was_behind {
@@ -53,6 +59,10 @@ pub(super) fn run(shared: &SharedCommitLog, log: &SegmentLog) {
                 }
             }
             Err(error) if is_disk_full(&error) => thread::park_timeout(RETRY_DELAY),
+            Err(_) if failures + 1 < MAX_FAILURES => {
+                failures += 1;
+                thread::park_timeout(RETRY_DELAY);
+            }
             // The log could never be cut again. Its flows restart with a new one, and only the cause keeps failing.
             Err(error) => shared.queue.fail(&error),
         }

@@ -12,7 +12,7 @@ use std::{
 use kailash_core::{
     folders::readable_paths,
     locks::MutexExt,
-    log::Disk,
+    log::{Disk, Folder},
     node::{Body, BoxFuture, CallLimits, Context, Inputs, Outcome, RunAsync},
     workflow::{Link, Params, Qos},
 };
@@ -130,18 +130,19 @@ async fn flows_with_a_sync_interval_share_the_commit_that_one_of_them_needs() {
         flows.push(plant.start_with(&runtime.syncing_every(FlowRuntime::MAX_SYNC_INTERVAL)));
     }
     wait_until("the flows start", || flows.iter().all(|flow| flow.control().has_started())).await;
+    let commits = machine.commits();
 
     plants.iter().for_each(|plant| plant.offer(20));
     wait_until("the sums are computed", || flows.iter().all(|flow| flow.control().stats()[1].given == 20))
         .await;
-    assert_eq!(machine.commits(), 0);
+    assert_eq!(machine.commits(), commits);
     assert!(plants[0].seen.locked().readings.is_empty());
 
     flows[0].control().scope.commits.as_ref().unwrap().commit_within(Duration::ZERO);
     for plant in &plants {
         plant.wait_for_sums(20).await;
     }
-    assert_eq!(machine.commits(), 1);
+    assert_eq!(machine.commits(), commits + 1);
 }
 
 #[tokio::test]
@@ -216,6 +217,83 @@ async fn flow_without_its_commit_log_is_refused() {
     fs::remove_dir_all(machine.root().join(COMMITS_FOLDER)).unwrap();
 
     assert_eq!(plant.refusal(machine.root(), "a"), "log.damaged");
+}
+
+#[tokio::test]
+async fn commit_log_stays_for_a_flow_whose_disk_is_not_mounted_yet() {
+    let (plant, machine) = after_power_loss().await;
+    let at = |name| machine.root().join(name);
+    fs::create_dir_all(at("disks/unmounted")).unwrap();
+    fs::rename(at("a"), at("disks/unmounted/a")).unwrap();
+    std::os::unix::fs::symlink(at("disks/mounted/a"), at("a")).unwrap();
+
+    Plant::new(0, 0).start(machine.root(), "other").wait().await.unwrap();
+    fs::rename(at("disks/unmounted"), at("disks/mounted")).unwrap();
+    plant.start(machine.root(), "a").wait().await.unwrap();
+
+    plant.assert_complete(1);
+}
+
+#[tokio::test]
+async fn ledger_opens_after_the_disk_was_full_at_its_first_spill() {
+    let machine = TestMachine::new();
+    let plant = Plant::new(9, 40_000);
+    let flow = plant.start(machine.root(), "a");
+    let commits = flow.control().scope.commits.clone().unwrap();
+    for (count, condition) in [(4, DiskCondition::Full), (8, DiskCondition::Healthy)] {
+        plant.offer(count);
+        plant.wait_for_sums(count).await;
+        wait_until("the positions are stored", || commits.is_idle()).await;
+
+        machine.set_condition(condition);
+        assert_eq!(commits.spill_ledgers().is_ok(), condition == DiskCondition::Healthy);
+        machine.set_condition(DiskCondition::Healthy);
+    }
+    flow.control().stop();
+    flow.wait().await.unwrap();
+
+    plant.offer(9);
+    plant.start(machine.root(), "a").wait().await.unwrap();
+
+    plant.assert_complete(0);
+}
+
+#[tokio::test]
+async fn folder_that_a_reader_has_created_under_the_former_name_is_removed() {
+    let root = tempfile::tempdir().unwrap();
+    let plant = Plant::new(1, 0);
+    let flow = plant.start(root.path(), "a");
+    let marked = marked_folder(&root.path().join("a")).unwrap();
+    drop(Folder::open(CommitMark::strip(&marked).join("ledger")).unwrap());
+
+    plant.offer(1);
+    flow.wait().await.unwrap();
+
+    assert_eq!(marked_folder(&root.path().join("a")), None);
+}
+
+#[tokio::test]
+async fn dead_letter_is_written_only_when_its_item_is_on_disk() {
+    let machine = TestMachine::new();
+    let mut plant = Plant::new(2, 0);
+    plant.acknowledges = false;
+    let mut flow = plant.workflow();
+    flow.node("fail", TestNode::fail("test.bad")).node("pass", TestNode::pass());
+    for (from, to) in [("meter.out", "fail.x"), ("fail.out", "pass.x")] {
+        flow.builder.connect(from, to).link(Link { qos: Qos::Durable, capacity: None });
+    }
+    let runtime = FlowRuntime::new(flow.services()).in_folder(machine.root());
+    let flow = runtime
+        .syncing_every(FlowRuntime::MAX_SYNC_INTERVAL)
+        .start(&flow.workflow(), &Params::new())
+        .unwrap();
+    wait_until("the flow starts", || flow.control().has_started()).await;
+    let commits = machine.commits();
+
+    plant.offer(1);
+    wait_until("the item fails", || flow.control().health()[4].dead_letters == 1).await;
+
+    assert!(machine.commits() > commits);
 }
 
 #[tokio::test]

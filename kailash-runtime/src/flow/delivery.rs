@@ -1,0 +1,38 @@
+//! Decides whether a node must wait for the disk before it gets the items of its durable links.
+
+use kailash_core::workflow::Qos;
+
+use super::durable::Delivery;
+use crate::plan::FlowPlan;
+
+/// Returns when the node at `index` gets its items.
+pub(super) fn delivery_to(plan: &FlowPlan, index: usize) -> Delivery {
+    // Whatever is behind a link in memory cannot wait for the disk, and the last node exists for some effect.
+    let mut outgoing = plan.links.iter().filter(|link| link.from == index).peekable();
+    let has_only_durable_outputs =
+        outgoing.peek().is_some() && outgoing.all(|link| link.link.qos == Qos::Durable);
+
+    let member = &plan.members[index];
+    if has_only_durable_outputs && !member.has_effects && member.call_limits().is_none() {
+        Delivery::Early
+    } else if leads_to_machine(plan, index) {
+        Delivery::StoredAtOnce
+    } else {
+        Delivery::Stored
+    }
+}
+
+/// Returns whether the node at `index`, or one behind it, writes to a machine.
+fn leads_to_machine(plan: &FlowPlan, index: usize) -> bool {
+    let mut is_reached = vec![false; plan.members.len()];
+    let mut pending = vec![index];
+    while let Some(node) = pending.pop() {
+        if plan.members[node].call_limits().is_some() {
+            return true;
+        }
+        if !std::mem::replace(&mut is_reached[node], true) {
+            pending.extend(plan.links.iter().filter(|link| link.from == node).map(|link| link.to));
+        }
+    }
+    false
+}
