@@ -57,7 +57,7 @@ impl AdaptedBody<'_> {
                 let timed = self.cost.as_ref().map(|cost| (cost, Instant::now()));
                 let outcome = call_body(&**body, inputs, cx);
                 if let Some((cost, started)) = timed {
-                    cost.record(started.elapsed()).await;
+                    cost.record(started).await;
                 }
                 outcome?
             }

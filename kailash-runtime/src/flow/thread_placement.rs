@@ -10,15 +10,16 @@
 use std::{
     future::poll_fn,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     task::Poll,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use kailash_core::{
     Error, ErrorKind, Result, Text,
+    locks::MutexExt,
     node::{BoxFuture, Outputs},
 };
 use tokio::{
@@ -31,6 +32,8 @@ use super::node_task::NodeTask;
 
 /// The average time that a call may take on the executor: about the cost of the context switches.
 const CALL_BUDGET_US: u64 = 20;
+/// A call after a pause may take a tenth of that pause, up to this. It is slow only because the processor's caches are cold.
+const MAX_BUDGET_AFTER_PAUSE_US: u64 = 1000;
 /// The accumulated time over budget that moves a node to a thread. It is longer than a preemption by the kernel.
 const MAX_EXCESS_US: u64 = 5000;
 /// The cap on the accumulated excess: 50,000 quick calls offset it.
@@ -43,12 +46,16 @@ type NodeFuture = BoxFuture<'static, Result<Outputs>>;
 pub(super) struct CallCost {
     excess_us: AtomicU64,
     is_slow: AtomicBool,
+    last_end: Mutex<Option<Instant>>,
 }
 
 impl CallCost {
-    /// Records a call, and lets [`run_bounded`] move the node if necessary.
-    pub(super) async fn record(&self, elapsed: Duration) {
-        if self.add(elapsed) {
+    /// Records a call that has just ended, and lets [`run_bounded`] move the node if necessary.
+    pub(super) async fn record(&self, started: Instant) {
+        let ended = Instant::now();
+        let pause =
+            started.saturating_duration_since(self.last_end.locked().replace(ended).unwrap_or(started));
+        if self.add(ended.saturating_duration_since(started), pause) {
             yield_now().await;
         } else {
             consume_budget().await;
@@ -56,9 +63,10 @@ impl CallCost {
     }
 
     /// Returns whether the node has to move.
-    fn add(&self, elapsed: Duration) -> bool {
-        let elapsed = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
-        let excess = self.excess_us.load(Relaxed).saturating_add(elapsed).saturating_sub(CALL_BUDGET_US);
+    fn add(&self, elapsed: Duration, pause: Duration) -> bool {
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        let budget = (micros(pause) / 10).clamp(CALL_BUDGET_US, MAX_BUDGET_AFTER_PAUSE_US);
+        let excess = self.excess_us.load(Relaxed).saturating_add(micros(elapsed)).saturating_sub(budget);
         self.excess_us.store(excess.min(EXCESS_CAP_US), Relaxed);
         let was_slow = self.is_slow.load(Relaxed);
         let is_slow = excess > if was_slow { 0 } else { MAX_EXCESS_US };
@@ -138,13 +146,24 @@ mod tests {
     #[test]
     fn a_node_moves_when_its_calls_are_slow_on_average() {
         let cost = CallCost::default();
-        let calls_until_move = |micros| (1..100_000).find(|_| cost.add(Duration::from_micros(micros)));
+        let calls_until_move =
+            |micros| (1..100_000).find(|_| cost.add(Duration::from_micros(micros), Duration::ZERO));
         assert_eq!(calls_until_move(CALL_BUDGET_US), None);
-        assert!(!cost.add(Duration::from_millis(4)), "one preemption");
+        assert!(!cost.add(Duration::from_millis(4), Duration::ZERO), "one preemption");
         assert_eq!(calls_until_move(0), None);
         assert_eq!(calls_until_move(CALL_BUDGET_US + 100), Some(51));
         assert_eq!(calls_until_move(CALL_BUDGET_US - 10), Some(510));
-        assert!(cost.add(Duration::from_secs(3600)));
+        assert!(cost.add(Duration::from_secs(3600), Duration::ZERO));
         assert_eq!(calls_until_move(0), Some(50_000));
+    }
+
+    #[test]
+    fn rare_calls_move_a_node_only_if_they_would_hold_up_the_executor() {
+        let cost = CallCost::default();
+        let pause = Duration::from_millis(100);
+        let calls_until_move = |micros| (1..100_000).find(|_| cost.add(Duration::from_micros(micros), pause));
+
+        assert_eq!(calls_until_move(200), None);
+        assert_eq!(calls_until_move(2000), Some(6));
     }
 }

@@ -83,7 +83,7 @@ impl FlowTree {
                     Ok(listed) => children.extend(listed),
                     // A flow may have been removed meanwhile, but a link may lead to a disk that is not mounted yet.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                        is_complete &= !path.is_symlink()
+                        is_complete &= !path.is_symlink();
                     }
                     Err(error) => is_complete &= error.kind() == io::ErrorKind::NotADirectory,
                 }
