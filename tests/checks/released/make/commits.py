@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Makes the data set of a host whose flows have their checkpoints only in its commit log. Usage: commits.py PROGRAM FOLDER"""
+"""Makes the data set of a host whose checkpoints are only in its commit log. Usage: commits.py PROGRAM FOLDER"""
 
 import json
 import shutil
