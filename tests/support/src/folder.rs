@@ -52,6 +52,8 @@ impl WorkFolder {
     pub fn logged(&self, name: &str) -> Vec<Value> {
         let files = std::fs::read_dir(self.path(name)).into_iter().flatten();
         let mut files: Vec<_> = files.map(|file| file.unwrap().path()).collect();
+        // After a crash, a file `*.cut` holds lines until they come again.
+        files.retain(|file| file.extension().is_none_or(|extension| extension != "cut"));
         files.sort();
         let text: String = files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect();
         let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));

@@ -190,6 +190,9 @@ fn run_history(seed: u64) {
     let flow = history.start();
     let has_all = || (history.numbers_of("log").len() as u64 >= history.sent).then_some(());
     Wait::new("the log has all items").logs(|| flow.log()).blocking(has_all);
+
+    // A side writer may still be replacing the lines after its last checkpoint.
+    drop(flow);
     history.check_log();
     for writer in &history.side_writers {
         history.check_side_writer(writer);
