@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use kailash_core::{Error, Result, node::Context};
+use kailash_core::{
+    Error, Result,
+    node::{BoxFuture, Context},
+};
 use kailash_nodes_kit::{policy::FileAccess, secret::SecretRef};
 use redis::{
     AsyncConnectionConfig, FromRedisValue, Pipeline, RedisConnectionInfo, RedisError,
@@ -110,6 +113,15 @@ pub(super) struct RedisConnection {
 impl RedisConnection {
     pub(super) async fn query<T: FromRedisValue>(&mut self, commands: &Pipeline) -> Result<T> {
         commands.query_async(&mut self.connection).await.map_err(|error| convert_error(&self.access, &error))
+    }
+
+    /// Like [`Self::query`], for a caller that keeps the future while it does something else.
+    pub(super) fn start_query<T: FromRedisValue>(&self, commands: Pipeline) -> BoxFuture<'static, Result<T>> {
+        let mut connection = self.connection.clone();
+        let access = self.access.clone();
+        Box::pin(async move {
+            commands.query_async(&mut connection).await.map_err(|error| convert_error(&access, &error))
+        })
     }
 }
 

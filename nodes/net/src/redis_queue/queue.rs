@@ -2,13 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use kailash_core::Result;
+use kailash_core::{Result, node::BoxFuture};
 use redis::{Pipeline, pipe};
 
 use super::{QueueKind, connection::RedisConnection};
 
-/// The longest wait for an entry, so that the flow can stop.
+/// The longest wait for an entry that a stop of the flow cannot interrupt.
 const BLOCK_TIME: Duration = Duration::from_millis(500);
+
+/// The longest wait of an idle consumer. The empty answer after it shows that the server is still there.
+const SLEEP_TIME: Duration = Duration::from_secs(5);
 
 /// The names and values of a stream entry, in turn; `None` if the entry was trimmed after its delivery.
 pub(super) type EntryFields = Option<Vec<Vec<u8>>>;
@@ -34,6 +37,14 @@ impl QueueEntry {
             }
         }
     }
+}
+
+/// How the sleep of a consumer has ended.
+pub(super) enum SleepEnd {
+    /// It has taken these entries, or none if its time is over.
+    Entries(Vec<QueueEntry>),
+    /// A list has an element, which is not taken yet.
+    ElementWaits,
 }
 
 /// A consumer of one key.
@@ -84,20 +95,59 @@ impl QueueConsumer {
         }
     }
 
+    /// Returns whether only a new entry can give it work.
+    pub(super) fn may_sleep(&self) -> bool {
+        !self.has_backlog && (self.kind == QueueKind::List || !self.is_claim_due())
+    }
+
+    /// Waits until an entry arrives, or a few seconds have passed. Dropping the future with its connection loses nothing.
+    pub(super) fn sleep(
+        &self,
+        redis: &RedisConnection,
+        limit: usize,
+    ) -> BoxFuture<'static, Result<SleepEnd>> {
+        if self.kind == QueueKind::Stream {
+            // An entry that Redis delivers too late stays pending, and the next claim finds it.
+            let wait = (self.claim_after / 2).clamp(BLOCK_TIME, SLEEP_TIME);
+            let reply = redis.start_query(self.read_group(limit, wait));
+            return Box::pin(async move { Ok(SleepEnd::Entries(entries_of(reply.await?))) });
+        }
+
+        // Moving the first element to its own place waits for one without taking it. An element that Redis took for a
+        // consumer which has left would be acknowledged by the next one, because lists have no ids.
+        let mut peek = pipe();
+        peek.cmd("BLMOVE").arg(&[&*self.key, &self.key, "LEFT", "LEFT"]).arg(SLEEP_TIME.as_secs_f64());
+        let reply = redis.start_query::<(Option<Vec<u8>>,)>(peek);
+        Box::pin(async move {
+            match reply.await? {
+                (Some(_),) => Ok(SleepEnd::ElementWaits),
+                (None,) => Ok(SleepEnd::Entries(Vec::new())),
+            }
+        })
+    }
+
+    fn is_claim_due(&self) -> bool {
+        self.claimed_at.is_none_or(|at| at.elapsed() > self.claim_after / 2)
+    }
+
+    /// Returns the command that takes up to `limit` entries of a stream, and waits up to `wait` for the first.
+    fn read_group(&self, limit: usize, wait: Duration) -> Pipeline {
+        let mut commands = pipe();
+        commands.cmd("XREADGROUP").arg(&["GROUP", &self.group, &self.name]).arg("COUNT").arg(limit);
+        commands.arg("BLOCK").arg(wait.as_millis() as u64);
+        commands.arg(&["STREAMS", &self.key, if self.has_backlog { "0" } else { ">" }]);
+        commands
+    }
+
     async fn take_entries(&mut self, redis: &mut RedisConnection, limit: usize) -> Result<Vec<QueueEntry>> {
-        if self.claimed_at.is_none_or(|at| at.elapsed() > self.claim_after / 2) {
+        if self.is_claim_due() {
             let trimmed = self.claim(redis).await?;
             if !trimmed.is_empty() {
                 return Ok(trimmed.into_iter().map(|id| QueueEntry::Stream { id, fields: None }).collect());
             }
         }
-        let mut commands = pipe();
-        commands.cmd("XREADGROUP").arg(&["GROUP", &self.group, &self.name]).arg("COUNT").arg(limit);
-        commands.arg("BLOCK").arg(BLOCK_TIME.as_millis() as u64);
-        commands.arg(&["STREAMS", &self.key, if self.has_backlog { "0" } else { ">" }]);
-        let (streams,): (StreamReply,) = redis.query(&commands).await?;
-        let entries = streams.into_iter().flatten().flat_map(|(_, entries)| entries);
-        let entries: Vec<_> = entries.map(|(id, fields)| QueueEntry::Stream { id, fields }).collect();
+
+        let entries = entries_of(redis.query(&self.read_group(limit, BLOCK_TIME)).await?);
         self.has_backlog &= !entries.is_empty();
         Ok(entries)
     }
@@ -159,4 +209,9 @@ impl QueueConsumer {
         };
         commands
     }
+}
+
+fn entries_of((streams,): (StreamReply,)) -> Vec<QueueEntry> {
+    let entries = streams.into_iter().flatten().flat_map(|(_, entries)| entries);
+    entries.map(|(id, fields)| QueueEntry::Stream { id, fields }).collect()
 }

@@ -8,13 +8,14 @@ use bytes::Bytes;
 use kailash_core::{
     Error, Kind, Map, Result, Value,
     node::{
-        Backpressure, Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Output, Progress,
-        Setup, Source, Spec, StageState,
+        Backpressure, Body, BoxFuture, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Output,
+        Progress, Setup, Source, Spec, StageState,
     },
     value,
 };
 use kailash_nodes_kit::{
     policy::FileAccess,
+    pull::within_pull,
     seconds::{SECOND, Seconds},
 };
 use redis::pipe;
@@ -23,7 +24,7 @@ use super::{
     DATA_FIELD, FRAME_ID_FIELD, QueueKind,
     connection::{RedisConnections, RedisServers},
     frame_key,
-    queue::{QueueConsumer, QueueEntry},
+    queue::{QueueConsumer, QueueEntry, SleepEnd},
     redis_config,
 };
 use crate::{
@@ -100,6 +101,7 @@ impl NodeType for RedisReader {
                 servers: servers.clone(),
                 connections: None,
                 consumer: consumer.clone(),
+                sleep: None,
                 format,
                 remaining,
                 unacknowledged: 0,
@@ -113,6 +115,8 @@ struct QueueSource {
     servers: RedisServers,
     connections: Option<RedisConnections>,
     consumer: QueueConsumer,
+    /// The wait of an idle consumer. It outlasts a pull that is interrupted, because Redis cannot cancel it.
+    sleep: Option<BoxFuture<'static, Result<SleepEnd>>>,
     /// `None` for frames of EdgeFlow.
     format: Option<PayloadFormat>,
     remaining: u64,
@@ -148,7 +152,22 @@ impl Source for QueueSource {
         }
         let max = if self.format.is_some() { MAX_ENTRIES } else { MAX_FRAMES };
         let limit = out.room().min(max).min(self.remaining.try_into().unwrap_or(usize::MAX));
-        let entries = self.consumer.take(&mut redis.queue, limit).await?;
+
+        if self.sleep.is_none() && self.consumer.may_sleep() && out.interruption().is_some() {
+            self.sleep = Some(self.consumer.sleep(&redis.queue, limit));
+        }
+        let entries = match &mut self.sleep {
+            None => self.consumer.take(&mut redis.queue, limit).await?,
+            Some(sleep) => {
+                let Some(end) = within_pull(out, sleep).await else { return Ok(Progress::More) };
+                self.sleep = None;
+                match end? {
+                    SleepEnd::Entries(entries) => entries,
+                    SleepEnd::ElementWaits => self.consumer.take(&mut redis.queue, limit).await?,
+                }
+            }
+        };
+
         let mut items = Vec::with_capacity(entries.len());
         for entry in &entries {
             let item = match self.format {

@@ -1,15 +1,18 @@
 //! Tests both nodes against Redis, with restarts of either side.
 
 mod needs_redis {
+    use std::future::{pending, ready};
+
+    use async_trait::async_trait;
     use base64::{Engine, prelude::BASE64_STANDARD};
     use kailash_core::{
-        Map, Registry, Services, Value,
-        node::{Source, StageState},
+        Map, Registry, Result, Services, Value,
+        node::{BoxFuture, Emit, Item, Source, StageState},
         testing::NodeTest,
         value,
     };
     use kailash_nodes_kit::testing::{FlowOutput, flow_context};
-    use kailash_test_support::redis::RedisServer;
+    use kailash_test_support::{redis::RedisServer, wait::Wait};
 
     fn node(type_name: &str, redis: &RedisServer, config: &Value) -> NodeTest {
         let mut registry = Registry::new();
@@ -106,6 +109,52 @@ mod needs_redis {
         let as_stream = node("RedisWriter", &redis, &value!({}));
         redis.query::<u64>("RPUSH camera e");
         assert_eq!(as_stream.run(value!({"data": [1]})).await.unwrap_err().code(), "redis.kind");
+    }
+
+    /// The output of a flow whose last pull had no items.
+    struct IdleOutput {
+        out: FlowOutput,
+        is_interrupted: bool,
+    }
+
+    #[async_trait]
+    impl Emit for IdleOutput {
+        async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
+            self.out.emit(port, items).await
+        }
+
+        fn interruption(&self) -> Option<BoxFuture<'static, ()>> {
+            Some(if self.is_interrupted { Box::pin(ready(())) } else { Box::pin(pending()) })
+        }
+    }
+
+    /// Returns a reader of a `kind` of key whose pull was interrupted while it slept.
+    async fn sleeping_reader(redis: &RedisServer, kind: &str) -> Box<dyn Source> {
+        let mut source = open(&node("RedisReader", redis, &value!({"kind": kind})), &StageState::default());
+        let mut out = IdleOutput { out: FlowOutput::default(), is_interrupted: true };
+        for _ in 0..3 {
+            source.pull(&flow_context(), &mut out).await.unwrap();
+        }
+
+        let is_blocked = async || redis.query::<String>("INFO clients").contains("blocked_clients:1");
+        Wait::new("the reader waits at the server").until(is_blocked).await;
+        source
+    }
+
+    #[tokio::test]
+    async fn entry_that_ends_an_interrupted_sleep_reaches_the_same_reader_or_the_next() {
+        for (kind, restarts) in [("stream", false), ("stream", true), ("list", false), ("list", true)] {
+            let redis = RedisServer::on_tcp("");
+            let config = value!({"kind": kind});
+            let mut source = sleeping_reader(&redis, kind).await;
+
+            node("RedisWriter", &redis, &config).run(value!({"data": ["a"]})).await.unwrap();
+            if restarts {
+                source = open(&node("RedisReader", &redis, &config), &StageState::default());
+            }
+
+            assert_eq!(pull(&mut *source, 1).await.items.len(), 1, "{kind}, {restarts}");
+        }
     }
 
     #[tokio::test]
