@@ -34,6 +34,14 @@ pub trait Run: Send + Sync {
         None
     }
 
+    /// Returns the first output of a body that is adapted [per batch](StreamAdapter::PerBatch), as [`Run::run`] would for
+    /// a list of one `item`. A flow thus saves a copy of the inputs and two lists for each item. After `None`, it calls
+    /// [`Run::run`]. Not a stable interface.
+    #[doc(hidden)]
+    fn run_item(&self, _item: &Value, _inputs: &Inputs, _cx: &Context) -> Option<Result<Vec<Value>>> {
+        None
+    }
+
     /// Returns the hook that restores the body's changes to in-process state, if it makes any.
     fn restore(&self) -> Option<&dyn Restore> {
         None
@@ -51,6 +59,10 @@ struct BoundedRun(Arc<dyn Run>);
 impl Run for BoundedRun {
     fn run(&self, inputs: Inputs, cx: &Context) -> Result<Outcome> {
         self.0.run(inputs, cx)
+    }
+
+    fn run_item(&self, item: &Value, inputs: &Inputs, cx: &Context) -> Option<Result<Vec<Value>>> {
+        self.0.run_item(item, inputs, cx)
     }
 
     fn run_columns(&self, columns: &Columns, inputs: Inputs, cx: &Context) -> Option<Columns> {

@@ -111,6 +111,10 @@ impl Comparison {
 ///
 /// This order is not transitive, so sorting cannot use it: `"10" < "1a" < "9"`, but `"9" < "10"`.
 pub(crate) fn text_order(a: &str, b: &str) -> Ordering {
+    if is_word(a) && is_word(b) {
+        return a.cmp(b);
+    }
+
     let is_period = |text: &str| matches!(text.as_bytes(), [b'1' | b'2', _, _, _] | [_, _, _, _, b'-', _, _]);
     if compare_by_day(a, b) || (starts_with_date(a) && is_period(b)) || (is_period(a) && starts_with_date(b))
     {
@@ -127,6 +131,14 @@ pub(crate) fn text_order(a: &str, b: &str) -> Ordering {
         [OrderClass::Time(a, _), OrderClass::Time(b, _)] => a.instant.cmp(&b.instant),
         _ => a.cmp(b),
     }
+}
+
+/// Returns whether `text` is plainly neither a number nor a time, which would need the four digits of a year.
+fn is_word(text: &str) -> bool {
+    const MAX_SEARCHED_BYTES: usize = 64;
+    text.len() <= MAX_SEARCHED_BYTES
+        && text.starts_with(|first: char| first.is_ascii_alphabetic())
+        && text.bytes().filter(u8::is_ascii_digit).count() < 4
 }
 
 /// A sort key for a value. The order is total for all values.

@@ -2,7 +2,13 @@
 //!
 //! Its outputs inherit the item's id, time and metadata.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Instant,
+};
 
 use kailash_core::{
     Error, Result, Value,
@@ -12,7 +18,7 @@ use kailash_core::{
 use super::thread_placement::CallCost;
 use crate::{
     plan::FlowMember,
-    run::{call_body, cannot_suspend_error, catch_panic, timeout_error},
+    run::{call_body, call_body_with_item, cannot_suspend_error, catch_panic, timeout_error},
     schedule::too_many_outputs_error,
 };
 
@@ -23,11 +29,22 @@ pub(super) struct AdaptedBody<'p> {
     pub(super) adapter: StreamAdapter,
     pub(super) port: usize,
     pub(super) cost: Option<Arc<CallCost>>,
+    /// Whether the body is adapted per batch, and has not declined to be called without a list.
+    pub(super) takes_single_items: AtomicBool,
 }
 
 impl AdaptedBody<'_> {
     pub(super) fn call_limits(&self) -> Option<CallLimits> {
         self.plan.call_limits()
+    }
+
+    /// Makes a `call` of a synchronous body. If that is slow, the node may continue on another thread.
+    async fn timed<T>(&self, call: impl FnOnce() -> T) -> T {
+        let Some(cost) = &self.cost else { return call() };
+        let started = Instant::now();
+        let result = call();
+        cost.record(started).await;
+        result
     }
 
     /// Calls the body with `item` and appends its outputs to `emitted`, by output port. Returns the wake condition if
@@ -43,6 +60,17 @@ impl AdaptedBody<'_> {
         cx: &Context,
         emitted: &mut [Vec<Item>],
     ) -> Result<Option<Wake>> {
+        if let (None, Whole::Inline(body) | Whole::Compute(body)) = (joined, self.body)
+            && self.takes_single_items.load(Relaxed)
+        {
+            let call = || call_body_with_item(&**body, &item.value, &self.plan.inputs, cx);
+            if let Some(values) = self.timed(call).await {
+                emitted[0].extend(values?.into_iter().map(|value| item.with_value(value)));
+                return Ok(None);
+            }
+            self.takes_single_items.store(false, Relaxed);
+        }
+
         let mut inputs = self.plan.inputs.clone();
         if is_due {
             inputs.set_woken(Woken::Time);
@@ -54,12 +82,7 @@ impl AdaptedBody<'_> {
         }
         let outcome = match self.body {
             Whole::Inline(body) | Whole::Compute(body) => {
-                let timed = self.cost.as_ref().map(|cost| (cost, Instant::now()));
-                let outcome = call_body(&**body, inputs, cx);
-                if let Some((cost, started)) = timed {
-                    cost.record(started).await;
-                }
-                outcome?
+                self.timed(|| call_body(&**body, inputs, cx)).await?
             }
             Whole::Future(body) => {
                 let future = catch_panic(|| Ok(body.run(inputs, cx.clone())))?;

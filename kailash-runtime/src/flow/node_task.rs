@@ -20,7 +20,7 @@ use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result,
     locks::MutexExt,
-    node::{Context, Emit, Outputs, Streaming},
+    node::{Context, Emit, Outputs, StreamAdapter, Streaming},
 };
 use tokio::task::coop::consume_budget;
 
@@ -229,8 +229,14 @@ impl NodeTask {
                 }
                 Some(StreamForm::Native(Streaming::Stage(factory))) => self.run_stage(plan, &**factory).await,
                 Some(StreamForm::Adapted { body, adapter, port }) => {
-                    let adapted =
-                        AdaptedBody { plan, body, adapter: *adapter, port: *port, cost: self.cost.clone() };
+                    let adapted = AdaptedBody {
+                        plan,
+                        body,
+                        adapter: *adapter,
+                        port: *port,
+                        cost: self.cost.clone(),
+                        takes_single_items: (*adapter == StreamAdapter::PerBatch).into(),
+                    };
                     if plan.suspends {
                         self.run_suspending(&adapted).await
                     } else {

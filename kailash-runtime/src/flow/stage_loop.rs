@@ -364,7 +364,9 @@ impl NodeTask {
         };
         guard.into_iter().for_each(|guard| self.end_attempts(guard));
         // Emit now, because the next item may be slow.
-        self.outbox.emit_call(outputs).await?;
+        if outputs.iter().any(|items| !items.is_empty()) {
+            self.outbox.emit_call(outputs).await?;
+        }
         Ok(wake)
     }
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use kailash_core::{
-    Error, Result,
+    Error, Result, Value,
     expr::EvaluationTime,
     node::{BoxFuture, Context, Inputs, Outcome, Run, UnitKey},
 };
@@ -24,6 +24,17 @@ pub(crate) fn catch_panic<T>(body: impl FnOnce() -> Result<T>) -> Result<T> {
 pub(crate) fn call_body(body: &dyn Run, inputs: Inputs, cx: &Context) -> Result<Outcome> {
     let _now = EvaluationTime::set(cx.logical_time());
     catch_panic(|| body.run(inputs, cx))
+}
+
+/// Like [`call_body`], through [`Run::run_item`].
+pub(crate) fn call_body_with_item(
+    body: &dyn Run,
+    item: &Value,
+    inputs: &Inputs,
+    cx: &Context,
+) -> Option<Result<Vec<Value>>> {
+    let _now = EvaluationTime::set(cx.logical_time());
+    catch_panic(|| body.run_item(item, inputs, cx).transpose()).transpose()
 }
 
 /// The error for a body that suspends although its inputs are not retained for the wakeup.

@@ -105,24 +105,41 @@ struct FilterBody {
     optional: bool,
 }
 
+impl FilterBody {
+    /// Like [`select`], and fails if the items lack the compared field.
+    fn check_and_select(
+        &self,
+        items: &[Value],
+        predicate: &FilterPredicate<'_>,
+        cx: &Context,
+    ) -> Result<Vec<Value>> {
+        if let Some(field) = predicate.field.as_ref().filter(|_| !self.optional && !predicate.is_null_check())
+        {
+            field.check_present(items, cx)?;
+        }
+        select(items, predicate, cx)
+    }
+}
+
 impl Run for FilterBody {
     fn run(&self, mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
         let data = inputs.value(DATA)?;
-        let predicate = FilterPredicate::new(&mut inputs, self.condition.as_ref(), self.compare)?;
-        let required = predicate.field.as_ref().filter(|_| !self.optional && !predicate.is_null_check());
-        if let (Some(field), Some(items)) = (required, data.as_list()) {
-            field.check_present(items, cx)?;
-        }
-        let selected = comparing(predicate.only_field(), cx, || match data {
-            Value::List(items) => filter_list(&items, &predicate, cx),
-            other => filter_list(&Inputs::from_iter([Some(other)]).list(0)?, &predicate, cx),
-        })?;
-        total_rows::warn(selected.iter(), cx);
+        let predicate = FilterPredicate::new(&inputs, self.condition.as_ref(), self.compare)?;
+
+        let selected = match data {
+            Value::List(items) => self.check_and_select(&items, &predicate, cx)?,
+            other => select(&Inputs::from_iter([Some(other)]).list(0)?, &predicate, cx)?,
+        };
         Ok(Outcome::Done(Outputs::one(selected)))
     }
 
-    fn run_columns(&self, columns: &Columns, mut inputs: Inputs, cx: &Context) -> Option<Columns> {
-        let predicate = FilterPredicate::new(&mut inputs, self.condition.as_ref(), self.compare).ok()?;
+    fn run_item(&self, item: &Value, inputs: &Inputs, cx: &Context) -> Option<Result<Vec<Value>>> {
+        let predicate = FilterPredicate::new(inputs, self.condition.as_ref(), self.compare).ok()?;
+        Some(self.check_and_select(std::slice::from_ref(item), &predicate, cx))
+    }
+
+    fn run_columns(&self, columns: &Columns, inputs: Inputs, cx: &Context) -> Option<Columns> {
+        let predicate = FilterPredicate::new(&inputs, self.condition.as_ref(), self.compare).ok()?;
         let selected = comparing(predicate.only_field(), cx, || {
             predicate.matching_rows(columns, columns.all_rows(), cx)
         })?;
@@ -133,6 +150,12 @@ impl Run for FilterBody {
         record_columns(columns, cx);
         Some(columns.take(&selected))
     }
+}
+
+fn select(items: &[Value], predicate: &FilterPredicate<'_>, cx: &Context) -> Result<Vec<Value>> {
+    let selected = comparing(predicate.only_field(), cx, || filter_list(items, predicate, cx))?;
+    total_rows::warn(selected.iter(), cx);
+    Ok(selected)
 }
 
 fn filter_list(items: &[Value], predicate: &FilterPredicate<'_>, cx: &Context) -> Result<Vec<Value>> {
@@ -194,10 +217,14 @@ struct FilterPredicate<'a> {
 }
 
 impl<'a> FilterPredicate<'a> {
-    fn new(inputs: &mut Inputs, condition: Option<&'a ItemExpr>, compare: Comparison) -> Result<Self> {
+    fn new(inputs: &Inputs, condition: Option<&'a ItemExpr>, compare: Comparison) -> Result<Self> {
         let field = Field::from_input(inputs, FIELD);
-        let operator: Operator = inputs.text(OPERATOR)?.parse()?;
-        let value = inputs.take(VALUE);
+        let operator: Operator = match inputs.get(OPERATOR) {
+            Some(Value::Str(operator)) => operator.parse()?,
+            // This reports an input that is absent or no text.
+            _ => inputs.clone().text(OPERATOR)?.parse()?,
+        };
+        let value = inputs.get(VALUE).cloned();
         let compares = field.is_some() || value.is_some() || operator != Operator::default();
         let condition_only = condition.is_some() && !compares;
         let comparison = (!condition_only).then(|| (operator, value.unwrap_or_default()));
