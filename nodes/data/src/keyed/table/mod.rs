@@ -2,8 +2,6 @@
 
 mod saved;
 
-use std::collections::HashSet;
-
 use indexmap::IndexMap;
 use kailash_core::{Error, ErrorKind, Result, Retry, node::Timers};
 
@@ -22,6 +20,8 @@ struct KeyEntry<S> {
     seen: Micros,
     /// The key's one timer, as a position on the timeline. It may be too early, because moving it for each item would be slow.
     timer: Micros,
+    /// Whether [`KeyTable::changed`] has the key.
+    is_changed: bool,
 }
 
 /// The states of a keyed node.
@@ -34,8 +34,8 @@ pub(super) struct KeyTable<L: KeyedLogic> {
     pub(super) timers: Timers<Key>,
     expire: Option<Micros>,
     max_keys: usize,
-    /// The keys that have changed since the last save. `None` if nothing is saved.
-    changed: Option<HashSet<Key>>,
+    /// The keys that have changed since the last save, each with the index that it had then. `None` if nothing is saved.
+    changed: Option<Vec<(usize, Key)>>,
     /// The keys that were removed since then, in the spellings that name their entries.
     removed: Vec<Key>,
 }
@@ -62,7 +62,7 @@ impl<L: KeyedLogic> KeyTable<L> {
     fn insert_at(&mut self, key: &Key, state: L::State, seen: Micros, offset: KeyOffset) {
         let entry = self.entries.entry(key.clone());
         let index = entry.index();
-        entry.or_insert(KeyEntry { state: Some(state), seen, timer: NEVER });
+        entry.or_insert(KeyEntry { state: Some(state), seen, timer: NEVER, is_changed: false });
         self.settle(index, offset);
     }
 
@@ -129,20 +129,18 @@ impl<L: KeyedLogic> KeyTable<L> {
 
     /// Returns the index of the `key` of the next item. Among many keys, a lookup by hash misses the processor's cache.
     fn index_of_next(&mut self, key: &Key) -> Option<usize> {
-        let index = match self.entries.get_index(self.next_index) {
-            Some((expected, _)) if expected == key => self.next_index,
-            _ => self.entries.get_index_of(key)?,
-        };
+        let index = find(&self.entries, key, self.next_index)?;
         self.next_index = index + 1;
         Some(index)
     }
 
     /// Records a change of the key at `index`, and removes the key if it has no state.
     fn settle(&mut self, index: usize, offset: KeyOffset) {
-        let Some((key, entry)) = self.entries.get_index(index) else { return };
+        let Some((key, entry)) = self.entries.get_index_mut(index) else { return };
         if entry.state.is_some() {
-            if let Some(changed) = &mut self.changed {
-                changed.insert(key.clone());
+            if let Some(changed) = self.changed.as_mut().filter(|_| !entry.is_changed) {
+                entry.is_changed = true;
+                changed.push((index, key.clone()));
             }
             self.schedule(index, offset);
             return;
@@ -242,5 +240,13 @@ impl<L: KeyedLogic> KeyTable<L> {
         let sorted =
             entries.sorted_unstable_by(|a, first, b, second| (first.timer, a).cmp(&(second.timer, b)));
         sorted.filter_map(|(key, entry)| Some((key, entry.state?)))
+    }
+}
+
+/// Returns the index of `key`, which is probably `expected`.
+fn find<S>(entries: &IndexMap<Key, KeyEntry<S>>, key: &Key, expected: usize) -> Option<usize> {
+    match entries.get_index(expected) {
+        Some((found, _)) if found == key => Some(expected),
+        _ => entries.get_index_of(key),
     }
 }

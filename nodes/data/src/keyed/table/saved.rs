@@ -1,10 +1,8 @@
 //! The states of all keys as entries of the `StageState`.
 
-use std::collections::HashSet;
-
 use kailash_core::{Error, Result, Text, Value, data_warnings, node::StageState};
 
-use super::{KeyEntry, KeyTable};
+use super::{KeyEntry, KeyTable, find};
 use crate::keyed::{Key, KeyedLogic, Micros, StateConverter, logic::short_text, timeline::Timeline};
 
 /// The prefixes of the state keys. The JSON of a key follows them.
@@ -42,17 +40,18 @@ impl<L: KeyedLogic> KeyTable<L> {
             write(state, entry_name(&mut name, KEY_PREFIX, &key)?.into(), None);
             state.remove(entry_name(&mut name, SNAPSHOT_PREFIX, &key)?);
         }
-        for key in changed.drain() {
-            let Some((_, key, KeyEntry { state: Some(own), seen, .. })) = self.entries.get_full_mut(&key)
-            else {
-                continue;
-            };
+        for (index, key) in changed.iter() {
+            let found = find(&self.entries, key, *index).and_then(|index| self.entries.get_index_mut(index));
+            let Some((key, KeyEntry { state: Some(own), seen, is_changed, .. })) = found else { continue };
+            *is_changed = false;
+
             if let Some(snapshot) = self.logic.take_snapshot(own)? {
                 state.set(entry_name(&mut name, SNAPSHOT_PREFIX, key)?, snapshot);
             }
             let entry = Value::list(vec![(*seen).into(), self.logic.encode(own)?]);
             write(state, entry_name(&mut name, KEY_PREFIX, key)?.into(), Some(entry));
         }
+        changed.clear();
         Ok(has_changes)
     }
 
@@ -76,7 +75,10 @@ impl<L: KeyedLogic> KeyTable<L> {
 
     /// Records changes from now on, and counts all keys as changed, because none is saved yet.
     pub(in crate::keyed) fn start_saving(&mut self) {
-        self.changed = Some(self.entries.keys().cloned().collect());
+        for entry in self.entries.values_mut() {
+            entry.is_changed = true;
+        }
+        self.changed = Some(self.entries.keys().cloned().enumerate().collect());
     }
 
     /// Reads the keys in `state`, and records changes from now on.
@@ -98,7 +100,7 @@ impl<L: KeyedLogic> KeyTable<L> {
             }
         }
 
-        self.changed = Some(HashSet::new());
+        self.changed = Some(Vec::new());
         for stored in spellings {
             let StoredKey { key, json, seen, state: own } = self.unite(stored, state)?;
             // The next save writes the state itself under the usual name, but its snapshot only if that has changed.
@@ -130,7 +132,7 @@ impl<L: KeyedLogic> KeyTable<L> {
     /// Takes another spelling of the `stored` key out of the table, such as 1 for "1", and returns one state for both. If the
     /// logic cannot merge them, the newer one continues, and the entries of the other stay in `state` under other names.
     fn unite(&mut self, stored: StoredKey<L::State>, state: &mut StageState) -> Result<StoredKey<L::State>> {
-        let Some((key, KeyEntry { state: Some(own), seen, timer })) =
+        let Some((key, KeyEntry { state: Some(own), seen, timer, .. })) =
             self.entries.swap_remove_entry(&stored.key)
         else {
             return Ok(stored);
