@@ -120,6 +120,12 @@ fn shown_status(flow: &FlowOverview) -> &str {
     if flow.status == "running" && flow.health == FlowHealth::Failing { "failing" } else { &flow.status }
 }
 
+/// Returns an indented line that says why a flow has failed, if it has.
+fn reason_line(flow: &FlowOverview) -> Option<String> {
+    let note = flow.note.as_deref().filter(|_| flow.status == "failed")?;
+    Some(format!("  {note}"))
+}
+
 /// Returns indented lines about the failing node and the dead letters of a flow, if it has any.
 fn health_lines(flow: &FlowOverview) -> impl Iterator<Item = String> + use<> {
     let letters = (flow.dead_letters > 0).then(|| {
@@ -216,6 +222,7 @@ pub(super) fn top(TopArgs { flow: args, json }: &TopArgs, is_live: bool) -> Resu
             let mut heading = vec![format!("{}: {}", sanitize(&args.name), statuses.join(", "))];
             // Every member of a cluster reports the same parts.
             let hosts = flows.iter().flatten().take(1).flat_map(|flow| parts::lines(&flow.overview));
+            let reasons = flows.iter().flatten().filter_map(|flow| reason_line(&flow.overview));
             let health =
                 flows.iter().flatten().flat_map(|flow| health_lines(&flow.overview).chain(node_lines(flow)));
             let links = flows.iter().flatten().flat_map(|flow| &flow.links);
@@ -225,7 +232,7 @@ pub(super) fn top(TopArgs { flow: args, json }: &TopArgs, is_live: bool) -> Resu
             let fit = |line: String| {
                 if live.is_some() { one_line(&line, width()) } else { sanitize(&line).into_owned() }
             };
-            heading.extend(health.chain(hosts).chain(links).map(fit));
+            heading.extend(reasons.chain(health).chain(hosts).chain(links).map(fit));
             let heading = heading.join("\n");
             let nodes: Vec<_> =
                 flows.into_iter().flatten().flat_map(|flow| flow.nodes).map(NodeStats::from).collect();
