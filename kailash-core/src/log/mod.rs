@@ -20,6 +20,7 @@ mod runner;
 mod salvage;
 mod segment;
 mod segment_log;
+mod write_meter;
 mod writer;
 
 #[cfg(test)]
@@ -32,6 +33,8 @@ pub use run_log::SegmentRunLog;
 pub use runner::{Runner, Work};
 pub use salvage::{Damage, FoundRun, Salvage, Uncertainty, salvage_records};
 pub use segment_log::{Appended, LogSettings, SegmentLog};
+#[doc(hidden)]
+pub use write_meter::WriteMeter;
 
 #[doc(hidden)]
 pub use crate::deprecated::log::*;

@@ -93,7 +93,8 @@ impl JobQueue {
         }
         state.bytes += bytes;
         state.jobs.push_back(job);
-        let should_wake = state.jobs.len() >= state.wake_threshold;
+        // A log without a thread never sets a threshold, and would pay a system call for nothing.
+        let should_wake = state.wake_threshold > 0 && state.jobs.len() >= state.wake_threshold;
         drop(state);
         if should_wake {
             self.job_added.notify_one();

@@ -21,6 +21,7 @@ use super::{
     recovery::recover,
     runner::ScheduledWriter,
     segment::{RecordSpan, Segment},
+    write_meter::WriteMeter,
     writer::LogWriter,
 };
 use crate::{Error, Result, locks::MutexExt};
@@ -81,6 +82,7 @@ pub(super) struct SharedLog {
     pub(super) disk: Box<dyn Disk>,
     pub(super) settings: LogSettings,
     pub(super) queue: JobQueue,
+    pub(super) meter: WriteMeter,
     state: Mutex<LogState>,
 }
 
@@ -125,8 +127,13 @@ impl SegmentLog {
             is_blocked: false,
         });
         let runner = disk.runner();
-        let shared =
-            Arc::new(SharedLog { disk: Box::new(disk), settings, queue: JobQueue::default(), state });
+        let shared = Arc::new(SharedLog {
+            disk: Box::new(disk),
+            settings,
+            queue: JobQueue::default(),
+            meter: WriteMeter::new(),
+            state,
+        });
         let writer = LogWriter::new(Arc::clone(&shared));
         if let Some(runner) = runner {
             return Ok(Self {
@@ -137,6 +144,13 @@ impl SegmentLog {
         let thread = thread::Builder::new().name("kailash-log".into()).spawn(move || writer.run());
         let handle = thread.map_err(|error| disk_error(&error, "spawning the log's writer thread"))?;
         Ok(Self { shared, writer: WriterHandle::Thread(Some(handle)) })
+    }
+
+    /// Returns the count of what the disk writes for this log. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn write_meter(&self) -> &WriteMeter {
+        &self.shared.meter
     }
 
     /// Appends `records` consecutively. The future resolves to the index of the first record when all are durable.

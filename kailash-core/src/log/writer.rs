@@ -251,6 +251,14 @@ impl LogWriter {
                 return Err(error);
             }
         };
+
+        if file_len > target.file_len {
+            self.shared.meter.count_sync(target.size..file_len);
+            self.shared.meter.count_metadata();
+        } else {
+            self.shared.meter.count_sync(target.size..end);
+        }
+
         let mut state = self.shared.lock();
         if target.is_new {
             state.segments.push_back(Segment::new(write, target.salt, target.file, Vec::new()));
@@ -330,6 +338,7 @@ impl LogWriter {
         self.shared.disk.remove(&segment_name(next)).map_err(io_error)?;
         let file: Arc<dyn DiskFile> = self.shared.disk.create(&segment_name(next)).map_err(io_error)?.into();
         file.write(0, &header).and_then(|()| file.sync()).map_err(io_error)?;
+        self.shared.meter.count_metadata();
         state.base = next;
         state.is_blocked = false;
         state.segments.push_back(Segment::new(next, salt, file, Vec::new()));

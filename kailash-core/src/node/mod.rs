@@ -32,6 +32,8 @@ pub use scope::{Feed, OnItemError, Repeat, Scope, Tap};
 pub use spec::{Effect, Input, Output, Ports, Requirement, Spec};
 pub use state::StageState;
 #[doc(hidden)]
+pub use state::{EntryEncoder, HandedEntries, HandedValue};
+#[doc(hidden)]
 pub use state_spec::is_runtime_entry;
 pub use state_spec::{StateSetting, StateSpec};
 pub use stream::{Backpressure, Emit, Progress, Source, SourceFactory, Stage, StageFactory};

@@ -1,8 +1,35 @@
 //! The state of a source or stage, which a flow can checkpoint and restore.
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    ops::Range,
+};
 
-use crate::{Text, Value};
+use crate::{Result, Text, Value};
+
+/// Appends the stored form of an entry to a buffer. Not a stable interface.
+#[doc(hidden)]
+pub type EntryEncoder = fn(&mut Vec<u8>, &Text, &Value) -> Result<()>;
+
+/// The entries that a stage has [handed over](StageState::hand_over), in their order. Not a stable interface.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct HandedEntries {
+    /// Each key with what it is set to.
+    pub entries: Vec<(Text, HandedValue)>,
+    /// The stored forms of the encoded entries.
+    pub bytes: Vec<u8>,
+}
+
+/// The content of one such entry. Not a stable interface.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub enum HandedValue {
+    /// The entry is at this place in [`HandedEntries::bytes`].
+    Encoded(Range<usize>),
+    /// A value that was not encoded, or the removal of the entry.
+    Plain(Option<Value>),
+}
 
 /// A key-value store for the state of a source or stage. A flow with durable links checkpoints its changes together
 /// with the node's position, and restores it after a crash. Each item therefore affects the state exactly once.
@@ -10,8 +37,10 @@ use crate::{Text, Value};
 pub struct StageState {
     entries: HashMap<Text, Value>,
     changed: HashSet<Text>,
-    /// The entries that were handed over since the last checkpoint, in their order. None of them is in `entries`.
-    handed_over: Vec<(Text, Option<Value>)>,
+    /// The entries that were handed over since the last checkpoint, before any change in `changed`.
+    handed_over: HandedEntries,
+    /// Set by a flow that saves the state.
+    encoder: Option<EntryEncoder>,
 }
 
 impl StageState {
@@ -44,12 +73,24 @@ impl StageState {
         if !self.changed.is_empty() {
             self.changed.remove(&key);
         }
-        self.handed_over.push((key, value));
+
+        // Freeing each value at once is much cheaper than freeing a batch of them later.
+        let HandedEntries { entries, bytes } = &mut self.handed_over;
+        if let (Some(encode), Some(value)) = (self.encoder, &value) {
+            let start = bytes.len();
+            if encode(bytes, &key, value).is_ok() {
+                entries.push((key, HandedValue::Encoded(start..bytes.len())));
+                return;
+            }
+        }
+        entries.push((key, HandedValue::Plain(value)));
     }
 
-    /// Returns the entries that were [handed over](Self::hand_over) since the last call. They precede all other changes.
+    /// Returns the entries that were [handed over](Self::hand_over) since the last call, which precede all other changes.
+    /// Later ones are encoded with `encoder`, and only this function returns those.
     #[doc(hidden)]
-    pub fn take_handed_over(&mut self) -> Vec<(Text, Option<Value>)> {
+    pub fn take_handed_over(&mut self, encoder: EntryEncoder) -> HandedEntries {
+        self.encoder = Some(encoder);
         std::mem::take(&mut self.handed_over)
     }
 
@@ -83,7 +124,7 @@ impl StageState {
     #[doc(hidden)]
     pub fn forget_changes(&mut self) {
         self.changed.clear();
-        self.handed_over.clear();
+        self.handed_over = HandedEntries::default();
     }
 
     /// Counts every entry as changed, for a flow that starts to save them.
@@ -94,7 +135,13 @@ impl StageState {
 
     /// Returns the entries that changed since the last call. Removed entries have the value `None`.
     pub fn take_changes(&mut self) -> Vec<(Text, Option<Value>)> {
-        let mut changes = self.take_handed_over();
+        let mut changes = Vec::new();
+        for (key, handed) in std::mem::take(&mut self.handed_over).entries {
+            if let HandedValue::Plain(value) = handed {
+                changes.push((key, value));
+            }
+        }
+
         for key in self.changed.drain() {
             let value = self.entries.get(&key).cloned();
             changes.push((key, value));

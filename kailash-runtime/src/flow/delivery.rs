@@ -5,8 +5,8 @@ use kailash_core::workflow::Qos;
 use super::durable::Delivery;
 use crate::plan::FlowPlan;
 
-/// Returns when the node at `index` gets its items.
-pub(super) fn delivery_to(plan: &FlowPlan, index: usize) -> Delivery {
+/// Returns when the node at `index` gets its items. `is_local` says for each node whether it runs in this process.
+pub(super) fn delivery_to(plan: &FlowPlan, is_local: &[bool], index: usize) -> Delivery {
     // Whatever is behind a link in memory cannot wait for the disk, and the last node exists for some effect.
     let mut outgoing = plan.links.iter().filter(|link| link.from == index).peekable();
     let has_only_durable_outputs =
@@ -15,19 +15,19 @@ pub(super) fn delivery_to(plan: &FlowPlan, index: usize) -> Delivery {
     let member = &plan.members[index];
     if has_only_durable_outputs && !member.has_effects && member.call_limits().is_none() {
         Delivery::Early
-    } else if leads_to_machine(plan, index) {
+    } else if may_lead_to_machine(plan, is_local, index) {
         Delivery::StoredAtOnce
     } else {
         Delivery::Stored
     }
 }
 
-/// Returns whether the node at `index`, or one behind it, writes to a machine.
-fn leads_to_machine(plan: &FlowPlan, index: usize) -> bool {
+/// Returns whether the node at `index`, or one behind it, writes to a machine. Only its own process knows that of a node.
+fn may_lead_to_machine(plan: &FlowPlan, is_local: &[bool], index: usize) -> bool {
     let mut is_reached = vec![false; plan.members.len()];
     let mut pending = vec![index];
     while let Some(node) = pending.pop() {
-        if plan.members[node].call_limits().is_some() {
+        if !is_local[node] || plan.members[node].call_limits().is_some() {
             return true;
         }
         if !std::mem::replace(&mut is_reached[node], true) {

@@ -2,19 +2,21 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
+    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
 };
 
 use futures_util::future::join_all;
 use kailash_core::{
     Error, ErrorKind, Map, Result, Text, Value,
+    locks::MutexExt,
+    log::WriteMeter,
     node::{Outputs, RunScope},
 };
 use tokio::task::JoinSet;
 
 use super::{
     change::FlowChange,
+    disk_writes::DiskWrites,
     durable::LedgerStore,
     link_gauge::LinkGauge,
     node_task::cancelled,
@@ -30,7 +32,7 @@ pub struct Flow {
     pub(super) control: FlowControl,
     pub(super) tasks: JoinSet<(usize, Text, Result<Outputs>)>,
     /// The ledgers, and whether they stay on disk after the flow has ended.
-    pub(super) store: Option<LedgerStore>,
+    pub(super) store: Option<Arc<LedgerStore>>,
     pub(super) retains_ledgers: bool,
     /// The tasks that receive items from remote nodes, and those that watch the peers of nodes.
     pub(super) link_clients: JoinSet<Result<()>>,
@@ -81,7 +83,11 @@ impl Flow {
                 () = scope.wait_for_phase(FlowPhase::Cancelled) => return Err(cancelled()),
             }
         }
-        if let (Some(store), false, false) = (&mut self.store, self.retains_ledgers, is_resumable) {
+        // Only a flow that retains its ledgers shares them with its servers.
+        if let Some(store) = self.store.as_mut().and_then(Arc::get_mut)
+            && !self.retains_ledgers
+            && !is_resumable
+        {
             store.remove()?;
         }
         Ok(results)
@@ -141,25 +147,18 @@ impl Drop for Flow {
     }
 }
 
-/// What a flow has made its disk write since its start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct DiskWrites {
-    /// An estimate of the bytes for its durable links and its saved state, in which each sync counts a whole block. Flows
-    /// share the bytes of a sync that they share. Files that its nodes write do not count.
-    pub bytes: u64,
-    /// The time since its start.
-    pub period: Duration,
-}
-
 /// A cloneable handle that monitors and stops a running flow.
 #[derive(Clone)]
 pub struct FlowControl {
     pub(super) scope: Arc<FlowScope>,
     pub(super) gauges: Arc<[LinkGauge]>,
     pub(super) counters: Arc<[(usize, Arc<NodeCounters>)]>,
+    /// The meter of each local ledger, with the index of its node.
+    pub(super) write_meters: Arc<[(usize, WriteMeter)]>,
     /// The servers of the links to remote nodes, by link number.
     pub(super) servers: Arc<BTreeMap<u32, LinkServer>>,
+    /// Keeps the ledgers that those serve in their commit log after the nodes have ended, so that they are still purged.
+    pub(super) served_store: Arc<Mutex<Option<Arc<LedgerStore>>>>,
     /// One reloader for each local node.
     pub(super) reloaders: Arc<[NodeReloader]>,
 }
@@ -189,6 +188,9 @@ impl FlowControl {
     /// Stops serving links to other processes. The ledgers can then be reopened.
     pub async fn close(&self) {
         join_all(self.servers.values().map(LinkServer::close)).await;
+
+        let store = self.served_store.locked().take();
+        drop(store);
     }
 
     /// Whether all local nodes have finished, so that no work remains for another start.
@@ -224,11 +226,14 @@ impl FlowControl {
         self.counters.iter().map(stats_of).collect()
     }
 
-    /// Returns what the flow has written, if it uses a commit log.
+    /// Returns what each local node has made the disk write, in workflow order.
     #[must_use]
-    pub fn disk_writes(&self) -> Option<DiskWrites> {
-        let (bytes, period) = self.scope.commits.as_ref()?.written();
-        Some(DiskWrites { bytes, period })
+    pub fn disk_writes(&self) -> Vec<DiskWrites> {
+        let writes_of = |node: usize| {
+            let own = self.write_meters.iter().filter(|(index, _)| *index == node);
+            own.map(|(_, meter)| DiskWrites::of(meter)).sum()
+        };
+        self.counters.iter().map(|(index, _)| writes_of(*index)).collect()
     }
 
     /// Returns the ages of the items that each local node has received, in workflow order.

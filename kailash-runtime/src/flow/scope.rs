@@ -5,7 +5,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, Mutex, Weak,
-        atomic::{AtomicBool, AtomicI64},
+        atomic::{AtomicBool, AtomicI64, Ordering::SeqCst},
     },
 };
 
@@ -91,6 +91,8 @@ pub(super) struct FlowScope {
     pub(super) finished_setup_steps: watch::Sender<usize>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) phase: watch::Sender<FlowPhase>,
+    /// Whether the phase is `Cancelled`. Each item asks that several times, which the lock of `phase` would make slow.
+    pub(super) is_cancelled: AtomicBool,
     /// Whether any node has work left for the next start.
     pub(super) is_resumable: AtomicBool,
     /// The origin, in microseconds, up to which items have no age: that of the youngest dead letter that was sent again, or
@@ -145,6 +147,7 @@ impl FlowScope {
 
     /// Advances to `phase`, unless the flow is already in a later phase.
     pub(super) fn advance_to(&self, phase: FlowPhase) {
+        self.is_cancelled.fetch_or(phase == FlowPhase::Cancelled, SeqCst);
         self.phase.send_if_modified(|current| {
             let is_later = *current < phase;
             *current = phase.max(*current);
@@ -201,7 +204,7 @@ impl RunScope for FlowScope {
     }
 
     fn is_cancelled(&self) -> bool {
-        *self.phase.borrow() == FlowPhase::Cancelled
+        self.is_cancelled.load(SeqCst)
     }
 
     fn clock(&self) -> &dyn Clock {

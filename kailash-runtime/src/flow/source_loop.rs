@@ -13,11 +13,12 @@ use kailash_core::{
     node::{Backpressure, BoxFuture, Context, Emit, Item, Outputs, Progress, Source, SourceFactory},
 };
 use tokio::{
-    task::coop::consume_budget,
+    task::{coop::consume_budget, yield_now},
     time::{sleep, timeout},
 };
 
 use super::{
+    batch_sizer::MAX_BATCH_ITEMS,
     change::{ParkedBody, SourceScope},
     durable::CheckpointWriter,
     error_handling::ErrorHandler,
@@ -222,7 +223,15 @@ impl NodeTask {
             }
             // A write that is still in flight may fail, which only the next checkpoint reports.
             is_idle = self.errors.counters.emitted() == emitted_before && self.is_on_disk()?;
-            consume_budget().await;
+
+            // Items that a consumer on the same thread takes at once are still in the processor's cache, and need not be
+            // decoded from the ledger.
+            let has_filled_batch = self.errors.counters.emitted() - emitted_before >= MAX_BATCH_ITEMS as u64;
+            if has_filled_batch && self.checkpoints.is_some() && source.pressure() == Backpressure::Pausable {
+                yield_now().await;
+            } else {
+                consume_budget().await;
+            }
         }
         Ok(PullExit::Stopped)
     }

@@ -339,8 +339,11 @@ impl FlowWiring {
     ) -> Result<()> {
         let output = link.output;
         let capacity = link.link.holds();
-        let delivery =
-            if flow.commits.is_some() { delivery_to(&flow.plan, link.to) } else { Delivery::Stored };
+        let delivery = if flow.commits.is_some() {
+            delivery_to(&flow.plan, &flow.is_local, link.to)
+        } else {
+            Delivery::Stored
+        };
         for (upstream, feed) in layout.feeds.iter().enumerate() {
             let ledger = endpoints[link.from].replicas[upstream]
                 .checkpoints

@@ -4,7 +4,7 @@
 
 use std::{
     io,
-    path::Path,
+    path::{Path, PathBuf},
     pin::Pin,
     sync::{
         Arc,
@@ -17,6 +17,7 @@ use std::{
 use async_trait::async_trait;
 use kailash_core::{
     Value,
+    folders::readable_paths,
     workflow::{Link, Params, Qos},
 };
 use kailash_runtime::{
@@ -252,6 +253,62 @@ async fn standalone_parts_process_each_durable_item_exactly_once_across_restarts
     let sums = Value::from(sums.expect("it ends without an error"));
     assert!(steps_control.has_ended() && sums_control.has_ended());
     assert_eq!(sums.get("sums").and_then(|sums| sums.get("out")), Some(&expected_sums(20_000)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sync_interval_of_standalone_parts_does_not_hold_up_their_link() {
+    let mut flow = TestWorkflow::new();
+    flow.node("steps", steps(2000)).node("sums", sums(-1));
+    flow.builder.connect("steps.out", "sums.items").link(Link { qos: Qos::Durable, capacity: Some(100) });
+    let folder = tempfile::tempdir().expect("a folder");
+
+    let [steps, sums] = ["steps", "sums"].map(|node| {
+        let runtime = FlowRuntime::new(flow.services())
+            .in_folder(folder.path().join(format!("links of {node}")))
+            .syncing_every(FlowRuntime::MAX_SYNC_INTERVAL)
+            .only([node.into()], Arc::new(SocketFolder::new(folder.path())));
+        start_and_serve(&flow, node, folder.path(), &runtime.standalone())
+    });
+    assert!(folder.path().join("links of sums/_commits").is_dir());
+
+    let both = async { tokio::try_join!(steps.wait(), sums.wait()) };
+    let ended = tokio::time::timeout(FlowRuntime::MAX_SYNC_INTERVAL / 2, both).await;
+    let (_, sums) = ended.expect("no commit waits for the interval").expect("they end without an error");
+
+    assert_eq!(sums.get("sums").and_then(|sums| sums.get("out")), Some(&expected_sums(2000)));
+}
+
+/// Returns the size of the ledgers below `folder`.
+fn ledger_bytes(folder: &Path) -> u64 {
+    let size = |path: PathBuf| match path.metadata() {
+        Ok(file) if file.is_file() => file.len(),
+        _ => ledger_bytes(&path),
+    };
+    readable_paths(folder).filter(|path| !path.ends_with("_commits")).map(size).sum()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn part_that_has_ended_frees_its_backlog_once_that_is_delivered() {
+    const MEBIBYTE: usize = 1 << 20;
+    let mut flow = TestWorkflow::new();
+    let large = TestNode::inline(|_, _| one(Value::bytes(vec![0_u8; MEBIBYTE])));
+    flow.node("count", count(24, Duration::ZERO)).node("large", large.required(&["x"]));
+    flow.node("end", TestNode::inline(|_, _| one(0)).required(&["x"]));
+    flow.builder.connect("count.out", "large.x").link(Link { qos: Qos::Reliable, capacity: Some(1) });
+    flow.builder.connect("large.out", "end.x").link(Qos::Durable);
+    let folder = tempfile::tempdir().expect("a folder");
+    let producer = folder.path().join("links of large");
+
+    let parts = ["count", "large"].map(|node| start_standalone(&flow, node, folder.path()));
+    let control = parts[1].control();
+    futures_util::future::try_join_all(parts.map(RunningFlow::wait)).await.expect("both parts end");
+    assert!(ledger_bytes(&producer) > 16 * MEBIBYTE as u64);
+
+    start_standalone(&flow, "end", folder.path()).wait().await.expect("it ends");
+
+    Wait::new("the backlog is purged").until(async || ledger_bytes(&producer) < 12 * MEBIBYTE as u64).await;
+    control.close().await;
+    assert!(!producer.join("_commits").exists());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

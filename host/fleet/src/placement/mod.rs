@@ -114,6 +114,10 @@ impl Placement {
             host.flows.include_stats(move || {
                 weak.upgrade().map(|agent| agent.parts.flow_stats()).unwrap_or_default()
             });
+            let weak = Arc::downgrade(agent);
+            host.flows.include_writes(move || {
+                weak.upgrade().map(|agent| agent.parts.disk_writes()).unwrap_or_default()
+            });
         }
         let service = Arc::new(PlacementService { profile, probe, discovery, agent: SyncBox::new(agent) });
         if let Some(orchestration) = host.services.get::<Orchestration>() {

@@ -9,17 +9,23 @@ use tokio_util::sync::CancellationToken;
 
 use super::Flows;
 
-/// Before that, the start itself would be most of the figure.
-const MIN_PERIOD: Duration = Duration::from_secs(10);
-
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What the flows must have written since the last report for another one. An idle host thus writes none.
 const FIRST_REPORT_BYTES: u64 = 256 << 10;
 const NEXT_REPORT_BYTES: u64 = 16 << 20;
 
+/// Returns what this host writes for each placed flow.
+pub(super) type PlacedWrites = dyn Fn() -> BTreeMap<Text, DiskWrites> + Send + Sync;
+
 impl Flows {
-    /// Returns what each flow that runs with a commit log writes a day.
+    /// Sets the source of the writes of placed flows, once.
+    #[doc(hidden)]
+    pub fn include_writes(&self, placed: impl Fn() -> BTreeMap<Text, DiskWrites> + Send + Sync + 'static) {
+        self.0.placed_writes.get_or_init(|| Box::new(placed));
+    }
+
+    /// Returns what each flow writes a day to the disk of this host.
     #[doc(hidden)]
     #[must_use]
     pub fn daily_writes(&self) -> DailyWrites {
@@ -34,14 +40,12 @@ impl Flows {
     }
 
     fn disk_writes(&self) -> BTreeMap<Text, DiskWrites> {
-        let mut writes = BTreeMap::new();
+        let mut writes = self.0.placed_writes.get().map(|placed| placed()).unwrap_or_default();
         for (name, flow) in self.0.flows.locked().iter() {
-            if let Some(written) = flow.links().ok().and_then(|control| control.disk_writes())
-                && written.period >= MIN_PERIOD
-            {
-                writes.insert(name.clone(), written);
-            }
+            writes.insert(name.clone(), flow.disk_writes());
         }
+
+        writes.retain(|_, written| written.daily_bytes > 0);
         writes
     }
 
@@ -81,11 +85,5 @@ fn total_bytes(writes: &BTreeMap<Text, DiskWrites>) -> u64 {
 }
 
 fn daily(writes: &BTreeMap<Text, DiskWrites>) -> DailyWrites {
-    let mut flows = BTreeMap::new();
-    for (name, written) in writes {
-        let bytes =
-            u128::from(written.bytes) * Duration::from_hours(24).as_millis() / written.period.as_millis();
-        flows.insert(name.clone(), u64::try_from(bytes).unwrap_or(u64::MAX));
-    }
-    DailyWrites { flows }
+    DailyWrites { flows: writes.iter().map(|(name, written)| (name.clone(), written.daily_bytes)).collect() }
 }

@@ -12,7 +12,8 @@ use kailash_core::{
 };
 use kailash_nodes_kit::{policy::NodePolicy, temporary::TemporaryFolder};
 use kailash_runtime::{
-    FlowChange, FlowControl, FlowRuntime, IsolatedControl, IsolatedRuntime, ItemAges, NodeHealth, NodeStats,
+    DiskWrites, FlowChange, FlowControl, FlowRuntime, IsolatedControl, IsolatedRuntime, ItemAges, NodeHealth,
+    NodeStats,
 };
 
 /// The settings for spawning node processes.
@@ -165,6 +166,13 @@ impl LaunchedFlow {
         match self {
             Self::InProcess(flow) => flow.health(),
             Self::Isolated(flow) => flow.health(),
+        }
+    }
+
+    pub(super) fn disk_writes(&self) -> DiskWrites {
+        match self {
+            Self::InProcess(flow) => flow.disk_writes().into_iter().sum(),
+            Self::Isolated(flow) => flow.disk_writes().into_iter().sum(),
         }
     }
 

@@ -98,6 +98,7 @@ struct Inner {
     is_shut_down: tokio::sync::Mutex<bool>,
     /// Returns the statistics of the placed nodes on this host.
     placed_stats: std::sync::OnceLock<Box<dyn Fn() -> Vec<FlowStats> + Send + Sync>>,
+    placed_writes: std::sync::OnceLock<Box<disk_writes::PlacedWrites>>,
 }
 
 impl Flows {
@@ -124,6 +125,7 @@ impl Flows {
             flows,
             is_shut_down,
             placed_stats: std::sync::OnceLock::new(),
+            placed_writes: std::sync::OnceLock::new(),
         })))
     }
 

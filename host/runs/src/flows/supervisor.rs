@@ -14,7 +14,7 @@ use kailash_core::{
     workflow::{ConnectionField, Edge, Params},
 };
 use kailash_host_base::supervisor::RestartBackoff;
-use kailash_runtime::{FlowChange, FlowControl, HealthLog, ItemAges, NodeHealth, task};
+use kailash_runtime::{DiskWrites, FlowChange, FlowControl, HealthLog, ItemAges, NodeHealth, task};
 use tokio::{sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -389,6 +389,11 @@ impl SupervisedFlow {
             Some(LaunchedFlow::InProcess(control)) => Ok(control.clone()),
             _ => Err(not_running()),
         }
+    }
+
+    /// Returns what the flow writes while it runs.
+    pub(super) fn disk_writes(&self) -> DiskWrites {
+        self.launched_if_running().iter().map(LaunchedFlow::disk_writes).sum()
     }
 
     pub(super) fn state(&self) -> FlowState {

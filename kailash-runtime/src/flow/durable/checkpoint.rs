@@ -4,13 +4,16 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use kailash_core::{
     Error, ErrorKind, Result, RunId, Text, Value,
-    node::{Item, Outputs, StageState, is_runtime_entry},
+    node::{HandedEntries, HandedValue, Item, Outputs, StageState, is_runtime_entry},
 };
 
 use super::{
     commit_log::{FlowCommits, Urgency},
     ledger::{EncodedCheckpoint, Ledger},
-    record::{DurableLinkId, EncodedRecord, LedgerOffset, RecordEncoder, decode_outputs, encode_outputs},
+    record::{
+        DurableLinkId, EncodedRecord, LedgerOffset, RecordEncoder, decode_outputs, encode_outputs,
+        encode_set_entry,
+    },
     recovery::RecoveredCheckpoint,
     state_copy::{StateCopy, UnwrittenChanges},
     store::{changed_error, hash_of},
@@ -236,16 +239,33 @@ impl CheckpointWriter {
     /// Collects the state changes of a successful batch, or of a successful part of one.
     pub(in crate::flow) fn record_changes(&mut self, state: Option<&mut StageState>) {
         let Some(state) = state else { return };
-        for (key, value) in state.take_handed_over() {
-            match value.as_ref().and_then(|value| self.changes.push_encoded(&key, value)) {
-                Some(bytes) => self.state.set_encoded(key, bytes),
-                // The checkpoint reports a value that cannot be encoded.
-                None => self.record_change(key, value),
+        let HandedEntries { entries, bytes } = state.take_handed_over(encode_set_entry);
+        for (key, handed) in entries {
+            match handed {
+                HandedValue::Encoded(range) => self.record_encoded(key, &bytes[range]),
+                HandedValue::Plain(value) => self.record_handed_over(key, value),
             }
         }
+
         for (key, value) in state.take_changes() {
             self.record_change(key, value);
         }
+    }
+
+    fn record_handed_over(&mut self, key: Text, value: Option<Value>) {
+        let mut bytes = Vec::new();
+        match value {
+            Some(value) if encode_set_entry(&mut bytes, &key, &value).is_ok() => {
+                self.record_encoded(key, &bytes);
+            }
+            // The checkpoint reports a value that cannot be encoded.
+            value => self.record_change(key, value),
+        }
+    }
+
+    fn record_encoded(&mut self, key: Text, entry: &[u8]) {
+        self.state.set_encoded(key.clone(), entry);
+        self.changes.push_encoded(key, entry);
     }
 
     fn record_change(&mut self, key: Text, value: Option<Value>) {
@@ -269,9 +289,11 @@ impl CheckpointWriter {
         let mut acks = Vec::new();
         let mut moved = false;
         let mut reads_early = false;
+        let mut is_awaited = false;
         for link in links {
             moved |= link.has_moved();
             reads_early |= link.is_early();
+            is_awaited |= link.is_offset_awaited();
             let (link_id, offset, ack) = link.checkpoint();
             offsets.push((link_id, offset));
             acks.push(ack);
@@ -286,6 +308,12 @@ impl CheckpointWriter {
         }
 
         let is_position = moved && items.is_empty() && final_outputs.is_none();
+        let urgency = match (is_awaited, is_position) {
+            (true, _) => Urgency::AtOnce,
+            (false, true) => Urgency::Position,
+            (false, false) => Urgency::Items,
+        };
+
         let final_outputs = final_outputs.map(|outputs| self.spill(outputs)).transpose()?;
         let mut encoder = self.encoder();
         let changes = std::mem::take(&mut self.changes);
@@ -326,7 +354,7 @@ impl CheckpointWriter {
             snapshot_record: self.snapshot_record,
             ended: final_outputs.is_some(),
             acks,
-            urgency: if is_position { Urgency::Position } else { Urgency::Items },
+            urgency,
             may_overtake: is_position && !reads_early,
         })
     }

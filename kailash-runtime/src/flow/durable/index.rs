@@ -54,6 +54,8 @@ struct IndexState {
     cache: BatchCache,
     /// The index after the last record that waits for a commit log.
     queued_end: u64,
+    /// The index after the last checkpoint that has items for a reader with [`Delivery::StoredAtOnce`].
+    awaited_end: u64,
     /// The index after the last record on disk.
     next_record: u64,
     /// The number of records that are being written.
@@ -97,9 +99,16 @@ impl LedgerIndex {
     }
 
     /// Returns the index after the last record that is on disk, or on its way there.
-    pub(in crate::flow) fn end_of_appends(&self) -> u64 {
+    fn end_of_appends(&self) -> u64 {
         let state = self.state.locked();
         state.next_record + state.unflushed_records
+    }
+
+    /// Returns the index up to which a reader in another process must read to have all items so far. Later records hold
+    /// none for it, and may wait for a sync interval.
+    pub(in crate::flow) fn end_for_remote(&self) -> u64 {
+        let state = self.state.locked();
+        state.next_record.max(state.awaited_end)
     }
 
     /// Returns the number of items that `output` has emitted.
@@ -156,6 +165,9 @@ impl LedgerIndex {
             if !state.readers.is_empty() {
                 state.cache.push(index, record);
             }
+        }
+        if is_awaited {
+            state.awaited_end = state.next_record + state.unflushed_records;
         }
         Ok(BegunAppend { first, first_needed: state.first_needed(), is_awaited })
     }

@@ -16,16 +16,16 @@ use std::{
 use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId,
-    log::{Folder, SegmentLog},
+    log::{Folder, SegmentLog, WriteMeter},
 };
 use tokio::sync::Notify;
 
 use super::{
     batch_cache::MAX_CACHED_BYTES,
-    commit_log::{FlowCommits, OnWritten, Urgency},
-    index::{AppendSummary, LedgerIndex},
+    commit_log::{CheckpointRecords, FlowCommits, OnWritten, Urgency},
+    index::{AppendSummary, Delivery, LedgerIndex},
     record::{self, EncodedRecord, LedgerOffset, RecordId},
-    recovery::{RecoveredCheckpoint, read_record, read_records},
+    recovery::{RecoveredCheckpoint, missing_record, read_records},
     storage::{LEDGER_SEGMENT_BYTES, open_log, open_without_thread},
     subscription::OffsetAck,
     tail::LedgerTail,
@@ -152,6 +152,10 @@ impl Ledger {
         Some(&self.tail()?.commits)
     }
 
+    pub(in crate::flow) fn write_meter(&self) -> &WriteMeter {
+        self.log.write_meter()
+    }
+
     pub(in crate::flow) fn index(&self) -> &Arc<LedgerIndex> {
         &self.index
     }
@@ -199,26 +203,61 @@ impl Ledger {
             let outdated = if offset.record < self.log.first() { "consumer" } else { "producer" };
             Err(state_lost(&format!("the {outdated} of a link has returned with an older state")))
         } else {
-            self.start_offset(output)
+            let start = self.start_offset(output)?;
+            if offset.flow == Some(self.flow)
+                && offset.record < start.record
+                && offset.consumed < start.consumed
+            {
+                let items = start.consumed - offset.consumed;
+                tracing::warn!(
+                    items,
+                    "the consumer of a link has returned with an older state, and misses items that it had before"
+                );
+            }
+            Ok(start)
         }
     }
 
     /// Returns whether this ledger has the record, or has purged the one at its index.
     fn has_written(&self, id: RecordId) -> Result<bool> {
         Ok(id.index < self.next_record()
-            && self.log.read(id.index)?.is_none_or(|bytes| record::checksum(&bytes) == id.checksum))
+            && self.find_record(id.index)?.is_none_or(|bytes| record::checksum(&bytes) == id.checksum))
     }
 
-    /// Returns the [start offset](Self::start_offset) for a remote reader that has not reported its offset yet, and may
-    /// have consumed all items.
-    pub(in crate::flow) fn start_offset_for_remote(&self, output: usize) -> LedgerOffset {
-        LedgerOffset {
+    /// Returns a record that is on disk, unless it was purged. Blocks.
+    fn find_record(&self, index: u64) -> Result<Option<Bytes>> {
+        // A record leaves the tail only after the log has it.
+        match self.tail().and_then(|tail| tail.get(index)) {
+            Some(record) => Ok(Some(record)),
+            None => self.log.read(index),
+        }
+    }
+
+    /// Registers a reader of `output` in another process. Returns its number.
+    pub(in crate::flow) fn add_remote_reader(
+        &self,
+        output: usize,
+        capacity: usize,
+        wakeup: &Arc<Notify>,
+    ) -> usize {
+        // Until it reports its offset, it may need every record, and may have consumed every item.
+        let consumed = self.index.emitted(output);
+        let offset = LedgerOffset {
             flow: Some(self.flow),
             record: self.log.first(),
             item: 0,
-            consumed: self.index.emitted(output),
+            consumed,
             checksum: None,
+        };
+        let reader = self.add_reader(output, capacity, offset, wakeup);
+
+        // It may write to a machine, which must not wait for a sync interval.
+        self.index.set_delivery(reader, Delivery::StoredAtOnce);
+        // It may be restored from a backup, and then gets the items again that are still here.
+        if let Some(tail) = self.tail() {
+            tail.keep_history();
         }
+        reader
     }
 
     /// Returns the offset before the oldest retained item of `output`.
@@ -231,7 +270,8 @@ impl Ledger {
         let consumed = if record == next_record {
             self.index.emitted(output)
         } else {
-            let header = record::decode_header(&read_record(&self.log, record)?)?.0;
+            let bytes = self.find_record(record)?.ok_or_else(|| missing_record(record))?;
+            let header = record::decode_header(&bytes)?.0;
             header.emitted_before.get(output).copied().unwrap_or(0)
         };
         Ok(LedgerOffset { flow: Some(self.flow), record, item: 0, consumed, checksum: None })
@@ -261,13 +301,17 @@ impl Ledger {
             WriteRoute::Committed(tail) => {
                 let urgency = if begun.is_awaited { Urgency::AtOnce } else { urgency };
                 let on_written = self.completion(summary, acks.clone());
-                let records = (begun.first, payloads);
-                tail.commits.append((self, &tail.name), records, (urgency, may_overtake), on_written).inspect(
-                    |()| {
-                        self.index.show_queued();
-                        acks.iter().for_each(OffsetAck::announce);
-                    },
-                )
+                let records = CheckpointRecords {
+                    ledger_name: tail.name.clone(),
+                    first: begun.first,
+                    records: payloads,
+                    urgency,
+                    may_overtake,
+                };
+                tail.commits.append(self, records, on_written).inspect(|()| {
+                    self.index.show_queued();
+                    acks.iter().for_each(OffsetAck::announce);
+                })
             }
         };
         // Fail the ledger, because no later checkpoint contains the changes of this one.
@@ -295,17 +339,22 @@ impl Ledger {
         }
     }
 
-    /// Records that a checkpoint of a reader with `offset` is on disk.
-    pub(in crate::flow) fn commit_reader(&self, reader: usize, offset: LedgerOffset) {
-        // A remote reader may still report an offset in a previous ledger.
-        if offset.flow != Some(self.flow) {
-            return;
-        }
-
+    /// Records that a checkpoint of a local reader with `offset` is on disk.
+    pub(super) fn commit_reader(&self, reader: usize, offset: LedgerOffset) {
+        // With a commit log, the reader has freed its room when it queued that checkpoint.
         if self.tail().is_none() {
             self.index.advance_reader(reader, offset);
         }
         self.purge(self.index.store_reader(reader, offset));
+    }
+
+    /// Records that a reader in another process has a checkpoint with `offset` on its disk.
+    pub(in crate::flow) fn commit_remote_reader(&self, reader: usize, offset: LedgerOffset) {
+        // It may still report an offset in a previous ledger.
+        if offset.flow == Some(self.flow) {
+            self.index.advance_reader(reader, offset);
+            self.purge(self.index.store_reader(reader, offset));
+        }
     }
 
     /// Starts to purge the records that are no longer needed.
@@ -327,7 +376,7 @@ impl Ledger {
     pub(super) fn keep_committed(&self, record: Bytes, cost: u64) {
         if let Some(tail) = self.tail() {
             tail.push(record);
-            tail.commits.count_written(cost);
+            self.write_meter().add(cost);
         }
     }
 

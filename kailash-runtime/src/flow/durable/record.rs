@@ -326,6 +326,11 @@ pub(super) fn encode_entry(bytes: &mut Vec<u8>, key: &Text, value: Option<&Value
     codec::encode(bytes, &(key, value.as_slice()))
 }
 
+/// Like [`encode_entry`], for an entry that has a value.
+pub(super) fn encode_set_entry(bytes: &mut Vec<u8>, key: &Text, value: &Value) -> Result<()> {
+    encode_entry(bytes, key, Some(value))
+}
+
 /// Decodes a state entry that has a value.
 pub(super) fn decode_entry(bytes: &[u8]) -> Result<(Text, Value)> {
     let (key, [value]) = codec::decoder::<(Text, [Value; 1])>(bytes)()?;

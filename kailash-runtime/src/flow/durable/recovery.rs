@@ -83,7 +83,7 @@ impl RecoveredCheckpoint {
         }
         log.scan(self.next_record, end, |_, bytes| self.apply(bytes))?;
         if self.next_record != end {
-            return Err(missing(self.next_record));
+            return Err(missing_record(self.next_record));
         }
         self.end_with(last);
         Ok(())
@@ -195,9 +195,9 @@ pub(in crate::flow) fn read_records(
 }
 
 pub(super) fn read_record(log: &SegmentLog, index: u64) -> Result<Bytes> {
-    log.read(index)?.ok_or_else(|| missing(index))
+    log.read(index)?.ok_or_else(|| missing_record(index))
 }
 
-fn missing(index: u64) -> Error {
+pub(super) fn missing_record(index: u64) -> Error {
     Error::internal(format!("record {index} of a ledger is missing"))
 }

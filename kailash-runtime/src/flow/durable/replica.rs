@@ -38,6 +38,8 @@ struct ReplicaState {
     /// The flow that owns the ledger, once it is known.
     flow: Option<RunId>,
     batches: VecDeque<Arc<LedgerBatch>>,
+    /// The size of their records.
+    bytes: usize,
     /// The first record that has not arrived.
     next_record: u64,
     /// The offset after a reset, until the consumer has picked it up.
@@ -53,6 +55,7 @@ impl LedgerReplica {
         let state = ReplicaState {
             flow: offset.flow,
             batches: VecDeque::new(),
+            bytes: 0,
             next_record: offset.record,
             reset_offset: None,
             ended: false,
@@ -88,6 +91,7 @@ impl LedgerReplica {
         state.next_record = offset.record;
         state.reset_offset = Some(offset);
         state.batches = VecDeque::new();
+        state.bytes = 0;
         state.ended = false;
         state.skipped = 0;
         self.committed.send_replace(offset);
@@ -121,12 +125,21 @@ impl LedgerReplica {
     /// Waits until the buffer has space for more records.
     pub(in crate::flow) async fn wait_for_capacity(&self) {
         let mut committed = self.committed.subscribe();
-        while self.state.locked().batches.iter().map(|batch| batch.bytes()).sum::<usize>()
-            > MAX_BUFFERED_BYTES
-        {
+        while self.buffered_bytes() > MAX_BUFFERED_BYTES {
             // This cannot fail, because `self` owns the sender.
             drop(committed.changed().await);
         }
+    }
+
+    fn buffered_bytes(&self) -> usize {
+        self.state.locked().bytes
+    }
+
+    /// Returns whether the producer will soon wait, unless a consumer that has reached `offset` on a link with `capacity`
+    /// commits that.
+    pub(super) fn is_half_full(&self, offset: LedgerOffset, capacity: u64) -> bool {
+        let uncommitted = offset.consumed.saturating_sub(self.committed_offset().consumed);
+        2 * uncommitted >= capacity || 2 * self.buffered_bytes() >= MAX_BUFFERED_BYTES
     }
 
     /// Appends the next records.
@@ -137,6 +150,7 @@ impl LedgerReplica {
         let mut state = self.state.locked();
         let batches = LedgerBatch::decode_all(state.next_record, records)?;
         state.next_record += batches.len() as u64;
+        state.bytes += records.iter().map(Bytes::len).sum::<usize>();
         state.batches.extend(batches);
         drop(state);
         self.wakeup.notify_waiters();
@@ -169,7 +183,9 @@ impl LedgerReplica {
         if offset.flow != state.flow {
             return;
         }
-        while state.batches.pop_front_if(|batch| batch.index() < offset.record).is_some() {}
+        while let Some(batch) = state.batches.pop_front_if(|batch| batch.index() < offset.record) {
+            state.bytes -= batch.bytes();
+        }
         self.committed.send_replace(offset);
     }
 

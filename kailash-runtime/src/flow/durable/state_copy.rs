@@ -1,10 +1,8 @@
 //! The state of a node after its last successful batch, for snapshots and for a stage that must be opened again.
 
-use std::{
-    collections::{HashMap, hash_map::Entry},
-    ops::Range,
-};
+use std::{collections::HashMap, ops::Range};
 
+use indexmap::IndexMap;
 use kailash_core::{Result, Text, Value};
 
 use super::record::{self, RecordEncoder, StateEntry};
@@ -14,7 +12,11 @@ use super::record::{self, RecordEncoder, StateEntry};
 #[derive(Default)]
 pub(super) struct StateCopy {
     values: HashMap<Text, Value>,
-    encoded: HashMap<Text, Box<[u8]>>,
+    /// Dense, so that keys which change in turn lie side by side.
+    encoded: IndexMap<Text, Box<[u8]>>,
+    /// The index after that of the last encoded entry that was set. Among many keys, a lookup by hash misses the
+    /// processor's cache.
+    next_index: usize,
 }
 
 impl StateCopy {
@@ -33,7 +35,7 @@ impl StateCopy {
 
     /// Sets or removes an entry.
     pub(super) fn set(&mut self, key: Text, value: Option<Value>) {
-        self.encoded.remove(&key);
+        self.encoded.swap_remove(&key);
         match value {
             Some(value) => self.values.insert(key, value),
             None => self.values.remove(&key),
@@ -42,22 +44,29 @@ impl StateCopy {
 
     /// Sets an entry by the result of [`record::encode_entry`].
     pub(super) fn set_encoded(&mut self, key: Text, bytes: &[u8]) {
-        match self.encoded.entry(key) {
-            Entry::Occupied(mut entry) if entry.get().len() == bytes.len() => {
-                entry.get_mut().copy_from_slice(bytes);
-            }
-            Entry::Occupied(mut entry) => *entry.get_mut() = bytes.into(),
-            Entry::Vacant(entry) => {
-                self.values.remove(entry.key());
-                entry.insert(bytes.into());
-            }
+        let index = match self.encoded.get_index(self.next_index) {
+            Some((expected, _)) if *expected == key => Some(self.next_index),
+            _ => self.encoded.get_index_of(&key),
+        };
+        let Some(index) = index else {
+            self.values.remove(&key);
+            self.encoded.insert(key, bytes.into());
+            return;
+        };
+
+        self.next_index = index + 1;
+        let stored = &mut self.encoded[index];
+        if stored.len() == bytes.len() {
+            stored.copy_from_slice(bytes);
+        } else {
+            *stored = bytes.into();
         }
     }
 
     /// Removes the entries whose keys `is_removed` selects, and returns those keys.
     pub(super) fn remove_if(&mut self, is_removed: impl Fn(&Text) -> bool) -> Vec<Text> {
         let values = self.values.extract_if(|key, _| is_removed(key)).map(|(key, _)| key);
-        values.chain(self.encoded.extract_if(|key, _| is_removed(key)).map(|(key, _)| key)).collect()
+        values.chain(self.encoded.extract_if(.., |key, _| is_removed(key)).map(|(key, _)| key)).collect()
     }
 
     /// Returns all entries.
@@ -109,12 +118,11 @@ impl UnwrittenChanges {
         self.changes.push(UnwrittenChange::Value(entry));
     }
 
-    /// Adds an entry in its stored form, and returns that. Returns `None`, and adds nothing, if it has none.
-    pub(super) fn push_encoded(&mut self, key: &Text, value: &Value) -> Option<&[u8]> {
+    /// Adds an `entry` in its stored form.
+    pub(super) fn push_encoded(&mut self, key: Text, entry: &[u8]) {
         let start = self.encoded.len();
-        record::encode_entry(&mut self.encoded, key, Some(value)).ok()?;
-        self.changes.push(UnwrittenChange::Encoded(key.clone(), start..self.encoded.len()));
-        Some(&self.encoded[start..])
+        self.encoded.extend_from_slice(entry);
+        self.changes.push(UnwrittenChange::Encoded(key, start..self.encoded.len()));
     }
 
     /// Adds the changes to a checkpoint.

@@ -10,8 +10,8 @@ use kailash_core::{
 
 pub(super) const LEDGER_SEGMENT_BYTES: u64 = 8 << 20;
 
-/// The size of one write, unless a single record is larger. The queue of a log refuses much more.
-const WRITE_BYTES: usize = 4 << 20;
+/// The size of one write, unless a single record is larger. Each log keeps a buffer of that size.
+const WRITE_BYTES: usize = 1 << 20;
 
 /// Opens the log of a ledger that writes and syncs each checkpoint itself, on a thread of its own.
 ///

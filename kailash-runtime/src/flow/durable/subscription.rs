@@ -218,6 +218,14 @@ impl LedgerSubscription {
         self.offset != self.checkpointed
     }
 
+    /// Returns whether a producer in another process needs the offset soon. It learns of it only once that is on disk.
+    pub(super) fn is_offset_awaited(&self) -> bool {
+        match &self.source {
+            LedgerSource::Local(..) => false,
+            LedgerSource::Remote(replica) => replica.is_half_full(self.offset, self.capacity),
+        }
+    }
+
     /// Returns the offset for a checkpoint, and the acknowledgement to send once that is on disk.
     pub(super) fn checkpoint(&mut self) -> (DurableLinkId, LedgerOffset, OffsetAck) {
         self.checkpointed = self.offset;

@@ -15,11 +15,7 @@ use std::{
 use bytes::Bytes;
 use kailash_core::{Result, locks::MutexExt, log::SegmentLog};
 
-use super::{
-    commit_log::{FlowCommits, disk_bytes},
-    recovery::read_records,
-    storage::append_all,
-};
+use super::{commit_log::FlowCommits, recovery::read_records, storage::append_all};
 
 /// Starting the files again costs three syncs, so fewer bytes are written although no reader needs them.
 const MIN_SKIPPED_BYTES: usize = 64 << 10;
@@ -33,6 +29,8 @@ pub(super) struct LedgerTail {
     purgeable_from: AtomicU64,
     /// Only a reader sets it, because a ledger that is being opened has none yet, and seems to need nothing.
     is_purge_requested: AtomicBool,
+    /// Whether it writes even the records that no reader needs.
+    keeps_history: AtomicBool,
 }
 
 struct CommittedRecords {
@@ -53,11 +51,28 @@ impl LedgerTail {
     pub(super) fn new(commits: Arc<FlowCommits>, name: Bytes, log: &SegmentLog) -> Self {
         let committed = Mutex::new(CommittedRecords { first: log.next(), records: VecDeque::new() });
         let purgeable_from = AtomicU64::new(second_segment(log));
-        Self { commits, name, committed, purgeable_from, is_purge_requested: AtomicBool::new(false) }
+        Self {
+            commits,
+            name,
+            committed,
+            purgeable_from,
+            is_purge_requested: AtomicBool::new(false),
+            keeps_history: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn keep_history(&self) {
+        self.keeps_history.store(true, Relaxed);
     }
 
     pub(super) fn push(&self, record: Bytes) {
         self.committed.locked().records.push_back(record);
+    }
+
+    pub(super) fn get(&self, index: u64) -> Option<Bytes> {
+        let committed = self.committed.locked();
+        let position = usize::try_from(index.checked_sub(committed.first)?).ok()?;
+        committed.records.get(position).cloned()
     }
 
     /// Reads the first records in `range`, until they have `max_bytes`. Blocks.
@@ -122,22 +137,21 @@ impl LedgerTail {
         let unneeded = usize::try_from(first_needed.saturating_sub(first)).unwrap_or(0);
         // A restart that has failed may have left an empty file, which only one at the same index replaces.
         let is_restarting = log.next() != first;
+        let may_skip = !is_restarting && !self.keeps_history.load(Relaxed);
         let skipped =
-            if is_restarting || total_bytes(&records[..unneeded]) < MIN_SKIPPED_BYTES { 0 } else { unneeded };
+            if may_skip && total_bytes(&records[..unneeded]) >= MIN_SKIPPED_BYTES { unneeded } else { 0 };
         if is_restarting || skipped > 0 {
             let next = first + skipped as u64;
             self.committed.locked().advance_to(next);
             pollster::block_on(log.restart(next)?)?;
-            self.commits.count_written(3 * disk_bytes(0));
         } else {
             self.purge(log, first_needed)?;
         }
 
-        let needed = &records[skipped..];
-        let appended = append_all(log, needed);
+        let appended = append_all(log, &records[skipped..]);
         self.committed.locked().advance_to(log.next());
         self.purgeable_from.store(second_segment(log), Relaxed);
-        appended.inspect(|()| self.commits.count_written(disk_bytes(total_bytes(needed))))
+        appended
     }
 }
 

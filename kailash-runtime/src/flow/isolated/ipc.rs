@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     flow::{
-        FlowControl, ItemAges, NodeHealth, NodeStats,
+        DiskWrites, FlowControl, ItemAges, NodeHealth, NodeStats,
         change::{DrainPlan, EncodedParams},
     },
     journal::StoredError,
@@ -77,15 +77,18 @@ pub(super) struct NodeReport {
     pub(super) ages: ItemAges,
     #[serde(default)]
     pub(super) health: NodeHealth,
+    #[serde(default)]
+    pub(super) writes: DiskWrites,
 }
 
 impl NodeReport {
     /// Returns a report for each local node of `flow`.
     pub(super) fn all(flow: &FlowControl) -> impl Iterator<Item = Self> + use<> {
-        flow.stats().into_iter().zip(flow.ages()).zip(flow.health()).map(|((stats, ages), health)| {
+        let nodes = flow.stats().into_iter().zip(flow.ages()).zip(flow.health()).zip(flow.disk_writes());
+        nodes.map(|(((stats, ages), health), writes)| {
             let NodeStats { node, taken, given, failed, missed, waiting, age, error, ended } = stats;
             let error = error.as_ref().map(StoredError::from);
-            Self { node, taken, given, failed, missed, waiting, age, error, ended, ages, health }
+            Self { node, taken, given, failed, missed, waiting, age, error, ended, ages, health, writes }
         })
     }
 

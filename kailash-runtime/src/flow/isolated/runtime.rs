@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     flow::{
-        FlowChange, FlowFolder, FlowRuntime, ItemAges, NodeHealth, NodeStats, SocketFolder,
+        DiskWrites, FlowChange, FlowFolder, FlowRuntime, ItemAges, NodeHealth, NodeStats, SocketFolder,
         change::{DrainGoal, DrainPlan, supervise_drain},
         node_task::cancelled,
     },
@@ -118,6 +118,7 @@ impl IsolatedRuntime {
             stats: NodeStats::new(node.id.clone()),
             ages: ItemAges::default(),
             health: NodeHealth { is_starting: true, holds_state: true, ..NodeHealth::default() },
+            writes: DiskWrites::default(),
             outcome: None,
         });
         let shared = Arc::new(SupervisorState {
@@ -177,6 +178,7 @@ struct IsolatedNodeState {
     stats: NodeStats,
     ages: ItemAges,
     health: NodeHealth,
+    writes: DiskWrites,
     /// Its final outputs, and whether it finished rather than paused.
     outcome: Option<(Map, bool)>,
 }
@@ -208,6 +210,7 @@ impl SupervisorState {
             node.stats = stats;
             node.ages = report.ages;
             node.health = report.health;
+            node.writes = report.writes;
         }
     }
 
@@ -314,6 +317,12 @@ impl IsolatedControl {
     #[must_use]
     pub fn health(&self) -> Vec<NodeHealth> {
         self.0.nodes.locked().iter().map(|node| node.health.clone()).collect()
+    }
+
+    /// Returns what each node has last reported of its writes to the disk, in workflow order.
+    #[must_use]
+    pub fn disk_writes(&self) -> Vec<DiskWrites> {
+        self.0.nodes.locked().iter().map(|node| node.writes).collect()
     }
 
     /// Returns the last reported ages of the items that each node has received, in workflow order.

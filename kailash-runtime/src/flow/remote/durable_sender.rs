@@ -74,8 +74,8 @@ impl DurableLinkSender {
         loop {
             // Register before checking, so that no notification is lost.
             let notified = wakeup.notified();
-            self.ledger.commit_reader(self.reader, *committed.borrow_and_update());
-            writer.beat(|| SendPosition { sent: next, end: self.ledger.index().end_of_appends() }).await?;
+            self.ledger.commit_remote_reader(self.reader, *committed.borrow_and_update());
+            writer.beat(|| SendPosition { sent: next, end: self.ledger.index().end_for_remote() }).await?;
 
             if next < self.ledger.next_record() {
                 self.close().await;

@@ -30,6 +30,7 @@ pub(in crate::flow) struct LinkServer {
     sender: Mutex<LinkSender>,
     /// Whether items in flight must be delivered and would be lost with this process.
     is_blocking: bool,
+    pub(in crate::flow) has_ledger: bool,
     /// Notified when there is something to send.
     wakeup: Arc<Notify>,
     /// The number of the newest connection. Older connections may not have noticed yet that they are broken.
@@ -47,7 +48,15 @@ enum LinkSender {
 
 impl LinkServer {
     fn new(sender: LinkSender, is_blocking: bool, wakeup: Arc<Notify>) -> Self {
-        Self { sender: Mutex::new(sender), is_blocking, wakeup, generation: watch::Sender::new(0), lag: None }
+        let has_ledger = matches!(sender, LinkSender::Ledger(_));
+        Self {
+            sender: Mutex::new(sender),
+            has_ledger,
+            is_blocking,
+            wakeup,
+            generation: watch::Sender::new(0),
+            lag: None,
+        }
     }
 
     /// Creates a server for an in-memory link that notifies `wakeup`.
@@ -60,7 +69,7 @@ impl LinkServer {
     pub(in crate::flow) fn for_ledger(ledger: &Arc<Ledger>, output: usize, capacity: usize) -> Self {
         let wakeup = Arc::default();
         // Until the client reports its offset, the ledger purges nothing and applies no backpressure for it.
-        let reader = ledger.add_reader(output, capacity, ledger.start_offset_for_remote(output), &wakeup);
+        let reader = ledger.add_remote_reader(output, capacity, &wakeup);
         Self::new(
             LinkSender::Ledger(DurableLinkSender {
                 ledger: Arc::clone(ledger),

@@ -35,7 +35,7 @@ impl FlowRuntime {
     /// the next sync, and a crash may repeat all side effects since the last one.
     ///
     /// The flow syncs earlier for a write to a machine, and when it would otherwise fall behind. The interval has no
-    /// effect on a flow that runs in several processes, or [without a commit log](Self::without_commit_log).
+    /// effect on processes that share a folder, on a part that can move, or [without a commit log](Self::without_commit_log).
     #[must_use]
     pub fn syncing_every(mut self, interval: Duration) -> Self {
         if let Some(settings) = &mut self.commit_settings {
@@ -54,9 +54,10 @@ impl FlowRuntime {
 
     /// Lets the ledgers in `store` write to a commit log, if this start can have one.
     pub(super) fn join_commit_log(&self, store: &mut LedgerStore) -> Option<Arc<FlowCommits>> {
-        // Other processes read the ledgers of a part, also after its nodes have ended. The first start after an upgrade must
-        // leave a way back, whatever becomes of it.
-        if self.part.is_some() || store.is_inherited || self.drain.is_some() || self.has_ended {
+        // Processes that share a folder cannot share a log, and the first start after an upgrade must leave a way back,
+        // whatever becomes of it.
+        let shares_folder = self.part.is_some() && !self.is_standalone();
+        if shares_folder || store.is_inherited || self.drain.is_some() || self.has_ended {
             return None;
         }
         store.commit_through(self.commit_settings.as_ref()?)

@@ -28,7 +28,10 @@ use tokio::{
 
 use super::fenced;
 use crate::{
-    flow::durable::{RecoveredCheckpoint, folder_error, hash_of, open_log},
+    flow::{
+        DiskWrites,
+        durable::{RecoveredCheckpoint, folder_error, hash_of, open_log},
+    },
     task::{self, blocking},
 };
 
@@ -163,6 +166,12 @@ impl PartCopy {
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.0.ledgers.iter().flat_map(|ledger| ledger.log.segments()).map(|(_, bytes)| bytes).sum()
+    }
+
+    /// Returns what the disk has written for this copy, as the original or as a standby.
+    #[must_use]
+    pub fn disk_writes(&self) -> DiskWrites {
+        self.0.ledgers.iter().map(|ledger| DiskWrites::of(ledger.log.write_meter())).sum()
     }
 
     /// Loads the state into memory, so that a takeover only has to read the records that follow.

@@ -1,7 +1,7 @@
-//! A cluster with a member of a release that cannot run placed flows.
+//! Placed flows in a cluster with a member of an earlier release.
 //!
-//! `KAILASH_PREVIOUS_PROGRAM` names the `kailash` of such a release. Without it, the test runs a bare cluster member,
-//! which publishes no profile either.
+//! `KAILASH_PREVIOUS_PROGRAM` names the `kailash` of a release that cannot run them. Without it, the test runs a bare cluster
+//! member, which publishes no profile either. `KAILASH_RELEASED_PROGRAM` names that of one which can.
 
 use std::sync::Arc;
 
@@ -22,9 +22,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     migrations::plan_request,
-    scenario::{FlowScenario, host_name, starts},
+    scenario::{FlowScenario, SETTINGS, host_name, spread_over_hosts, starts},
 };
-use crate::faults::harness::Launcher;
+use crate::faults::harness::{Launcher, TestCluster};
 
 /// The index of the old member.
 const OLD: usize = 3;
@@ -138,4 +138,46 @@ async fn target_of_the_previous_release_is_refused_and_stays_a_voter() {
     scenario.cluster.hosts[parts["count"].owner()].kill().await;
     assert_eq!(scenario.wait_for_failover().await["count"].owner(), parts["count"].standby());
     old.assert_takes_part(&scenario, 2).await;
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "it needs the program of the last release, which `tests/soak rollback` builds"]
+    async fn part_moves_and_fails_over_to_the_last_release_and_back() {
+        let mut cluster = TestCluster::with(1, |_| Launcher::default(), &SETTINGS).await;
+        for _ in 0..2 {
+            let released = cluster.prepare(Launcher::default(), &SETTINGS).await;
+            cluster.hosts[released].program = Some(std::env::var("KAILASH_RELEASED_PROGRAM").unwrap());
+            cluster.start(released);
+        }
+        cluster.converge().await;
+        let mut scenario = FlowScenario::new(cluster, 1).await;
+        scenario.deploy(&scenario.document(1, 50_000), &spread_over_hosts()).await;
+
+        // Only host 0 runs this release.
+        for target in [0, 2, 0] {
+            let owner = scenario.settle().await["count"].owner();
+            scenario.migrate("count", (owner, target)).await;
+        }
+
+        let parts = scenario.settle().await;
+        scenario.cluster.hosts[0].kill().await;
+        let heir = scenario.wait_for_failover().await["count"].owner();
+        assert_eq!(heir, parts["count"].standby());
+        scenario.cluster.start(0);
+
+        // The source of a migration becomes the standby.
+        scenario.settle().await;
+        scenario.migrate("count", (heir, 0)).await;
+        scenario.settle().await;
+        scenario.migrate("count", (0, heir)).await;
+        assert_eq!(scenario.settle().await["count"].standby(), 0);
+
+        scenario.cluster.hosts[heir].kill().await;
+        assert_eq!(scenario.wait_for_failover().await["count"].owner(), 0);
+        scenario.cluster.start(heir);
+        scenario.settle().await;
+    }
 }

@@ -13,7 +13,7 @@ use kailash_core::{
 };
 use kailash_edge::orchestration::{CopyState, PartId};
 use kailash_host_runs::flows::accumulate;
-use kailash_runtime::{FlowControl, NodeStats, standby::PartCopy};
+use kailash_runtime::{DiskWrites, FlowControl, NodeStats, standby::PartCopy};
 use tokio::{
     sync::{Notify, oneshot, watch},
     time::{Instant, timeout},
@@ -136,6 +136,10 @@ impl PartHandle {
     /// Returns the size of the copy.
     pub(in super::super) fn bytes(&self) -> u64 {
         self.snapshot.borrow().copy.iter().flatten().map(PartCopy::bytes).sum()
+    }
+
+    pub(super) fn disk_writes(&self) -> DiskWrites {
+        self.snapshot.borrow().copy.iter().flatten().map(PartCopy::disk_writes).sum()
     }
 
     /// Returns the statistics of the nodes, accumulated over the epochs on this host.

@@ -8,9 +8,10 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use kailash_core::{Error, ErrorKind, Result, SyncBox};
+use kailash_core::{Error, ErrorKind, Result, SyncBox, Text};
 use kailash_edge::orchestration::{ClusterView, PartId};
 use kailash_host_runs::flows::{FlowStats, unwell_nodes};
+use kailash_runtime::DiskWrites;
 use tokio::{sync::watch, time::timeout};
 
 use super::{
@@ -115,6 +116,17 @@ impl LocalParts {
             flow.nodes.extend(report.nodes.into_iter().map(Into::into));
         }
         flows.into_values().collect()
+    }
+
+    /// Returns what this host writes for each flow, as the owner of its parts or as their standby.
+    pub(in super::super) fn disk_writes(&self) -> BTreeMap<Text, DiskWrites> {
+        let parts = self.handles.borrow().clone();
+        let mut flows = BTreeMap::new();
+        for part in parts.values() {
+            let total: &mut DiskWrites = flows.entry(part.id.flow.clone()).or_default();
+            *total = [*total, part.disk_writes()].into_iter().sum();
+        }
+        flows
     }
 
     /// Hands the parts of this host to their standbys and stops the others, within about `limit`.

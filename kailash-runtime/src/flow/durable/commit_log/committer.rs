@@ -9,7 +9,6 @@ use kailash_core::{
 };
 
 use super::{
-    disk_bytes,
     format::CommitEncoder,
     queue::{QueuedRecord, report},
     reserve::SpaceReserve,
@@ -73,10 +72,11 @@ impl Committer {
         }
 
         let commit = self.encoder.encode(records.iter().map(|record| &record.entry));
-        let cost = disk_bytes(commit.bytes.len());
+        let written_before = self.log.write_meter().bytes();
         let index = pollster::block_on(self.log.append(vec![commit.bytes])?)?;
         self.shared.queue.record_sync();
 
+        let cost = self.log.write_meter().bytes() - written_before;
         let bytes = records.iter().map(|record| record.entry.stored_bytes() as u64).sum::<u64>();
         for QueuedRecord { entry, ledger, .. } in records {
             ledger.keep_committed(entry.record.clone(), cost * entry.stored_bytes() as u64 / bytes);

@@ -4,9 +4,9 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -39,6 +39,18 @@ pub(in crate::flow) enum Urgency {
     AtOnce,
 }
 
+/// The records of one checkpoint.
+pub(in crate::flow::durable) struct CheckpointRecords {
+    /// The name of their ledger's folder.
+    pub(in crate::flow::durable) ledger_name: Bytes,
+    /// The index of the first record in that ledger.
+    pub(in crate::flow::durable) first: u64,
+    pub(in crate::flow::durable) records: Vec<Bytes>,
+    pub(in crate::flow::durable) urgency: Urgency,
+    /// Whether they hold no items and depend only on what is on disk, so that they may pass the records of other ledgers.
+    pub(in crate::flow::durable) may_overtake: bool,
+}
+
 pub(in crate::flow) struct FlowCommits {
     shared: Arc<SharedCommitLog>,
     mark: CommitMark,
@@ -50,8 +62,6 @@ pub(in crate::flow) struct FlowCommits {
     ledgers: Mutex<Vec<Arc<Ledger>>>,
     /// Whether one of them has a segment that no reader needs.
     may_purge: AtomicBool,
-    started_at: Instant,
-    written_bytes: AtomicU64,
 }
 
 impl FlowCommits {
@@ -81,8 +91,6 @@ impl FlowCommits {
             is_stopping: AtomicBool::new(false),
             ledgers: Mutex::default(),
             may_purge: AtomicBool::new(false),
-            started_at: Instant::now(),
-            written_bytes: AtomicU64::new(0),
         }
     }
 
@@ -103,20 +111,19 @@ impl FlowCommits {
         self.shared.count_ledgers(1);
     }
 
-    /// Queues the `records` of one checkpoint of `ledger`, whose folder has this `name`. Their indices start at `first`.
+    /// Queues a checkpoint of `ledger`.
     ///
     /// # Errors
     /// The error that has failed the log. `on_written` is then not called.
     pub(in crate::flow::durable) fn append(
         &self,
-        (ledger, name): (&Arc<Ledger>, &Bytes),
-        (first, records): (u64, Vec<Bytes>),
-        (urgency, may_overtake): (Urgency, bool),
+        ledger: &Arc<Ledger>,
+        CheckpointRecords { ledger_name, first, records, urgency, may_overtake }: CheckpointRecords,
         on_written: OnWritten,
     ) -> Result<()> {
         let mut queued = Vec::with_capacity(records.len());
         for (index, record) in (first..).zip(records) {
-            let entry = CommitEntry { start: self.mark.start, ledger: name.clone(), index, record };
+            let entry = CommitEntry { start: self.mark.start, ledger: ledger_name.clone(), index, record };
             queued.push(QueuedRecord { entry, ledger: Arc::clone(ledger), may_overtake, on_written: None });
         }
         if let Some(last) = queued.last_mut() {
@@ -126,7 +133,10 @@ impl FlowCommits {
         let deadline = match urgency {
             _ if self.is_stopping.load(Relaxed) => Deadline::NOW,
             Urgency::AtOnce => Deadline::NOW,
-            Urgency::Items => Deadline { after_now: Duration::ZERO, after_last_commit: self.sync_interval },
+            Urgency::Items => {
+                let after_now = self.shared.queue.gather(self.mark.start);
+                Deadline { after_now, after_last_commit: self.sync_interval }
+            }
             Urgency::Position => {
                 Deadline { after_now: POSITION_DELAY, after_last_commit: self.sync_interval }
             }
@@ -148,15 +158,6 @@ impl FlowCommits {
     /// Returns the error of a full disk, while commits wait for room.
     pub(in crate::flow) fn obstacle(&self) -> Option<Error> {
         self.shared.queue.obstacle()
-    }
-
-    pub(in crate::flow::durable) fn count_written(&self, bytes: u64) {
-        self.written_bytes.fetch_add(bytes, Relaxed);
-    }
-
-    /// Returns about how many bytes the disk has written for this start, and how long ago that began.
-    pub(in crate::flow) fn written(&self) -> (u64, Duration) {
-        (self.written_bytes.load(Relaxed), self.started_at.elapsed())
     }
 
     pub(in crate::flow::durable) fn request_purge(&self) {

@@ -15,6 +15,7 @@
 mod committer;
 mod flow_commits;
 mod format;
+mod gathering;
 mod mark;
 mod queue;
 mod replay;
@@ -28,17 +29,11 @@ pub(super) mod test_machine;
 #[cfg(feature = "testing")]
 mod tests;
 
+pub(super) use self::{flow_commits::CheckpointRecords, queue::OnWritten, shared_log::recover};
 pub(in crate::flow) use self::{
     flow_commits::{CommitSettings, FlowCommits, Urgency},
     mark::CommitMark,
 };
-pub(super) use self::{queue::OnWritten, shared_log::recover};
 
 /// The folder that holds the commit logs of the flows below its parent. No flow of a host can have this name.
 pub const COMMITS_FOLDER: &str = "_commits";
-
-/// Returns about how much a disk writes for one sync of `bytes`: they are zeros first, and then fill a part of a block.
-pub(super) fn disk_bytes(bytes: usize) -> u64 {
-    const BLOCK_BYTES: u64 = 4096;
-    BLOCK_BYTES + 2 * bytes as u64
-}

@@ -9,7 +9,7 @@ use std::{
 
 use kailash_core::{Error, Result, locks::MutexExt};
 
-use super::format::CommitEntry;
+use super::{format::CommitEntry, gathering::Gathering};
 use crate::flow::{chain, durable::Ledger, node_task::cancelled};
 
 /// The most that one flow adds to a commit, beyond its first record. A large snapshot thus takes several, and the other
@@ -62,6 +62,7 @@ struct QueueState {
     /// The starts that have records in the commit that is being written.
     starts_in_commit: Vec<u32>,
     stopping_flows: usize,
+    gathering: Gathering,
     /// `None` while no record waits.
     due_at: Option<Instant>,
     last_commit: Instant,
@@ -82,6 +83,7 @@ impl CommitQueue {
             open_starts: Vec::new(),
             starts_in_commit: Vec::new(),
             stopping_flows: 0,
+            gathering: Gathering::default(),
             due_at: None,
             last_commit: Instant::now(),
             next_look: None,
@@ -94,6 +96,11 @@ impl CommitQueue {
 
     pub(super) fn admit(&self, start: u32) {
         self.state.locked().open_starts.push(start);
+    }
+
+    /// Returns how long items that the flow `start` has now should wait for those of other flows.
+    pub(super) fn gather(&self, start: u32) -> Duration {
+        self.state.locked().gathering.join(start, Instant::now())
     }
 
     /// Adds the `records` of one checkpoint.
@@ -135,14 +142,18 @@ impl CommitQueue {
     pub(super) fn finish(&self, start: u32) {
         let mut state = self.state.locked();
         state.open_starts.retain(|open| *open != start);
+        state.gathering.leave(start);
         state.stopping_flows += 1;
         state.bring_forward(Deadline::NOW);
         self.committer.get().into_iter().for_each(Thread::unpark);
 
         let is_own = |record: &QueuedRecord| record.entry.start == start;
-        while state.starts_in_commit.contains(&start)
-            || state.obstacle.is_none() && state.records.iter().any(is_own)
-        {
+        loop {
+            let is_being_written = state.starts_in_commit.contains(&start);
+            let will_be_written = state.obstacle.is_none() && state.records.iter().any(is_own);
+            if !is_being_written && !will_be_written {
+                break;
+            }
             state = self.commit_ended.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
         state.stopping_flows -= 1;
@@ -284,7 +295,7 @@ impl QueueState {
         self.remove(|record| {
             let bytes = record.entry.stored_bytes();
             let share = shares.entry(record.entry.start).or_default();
-            if *share >= FLOW_SHARE_BYTES || total > 0 && total + bytes > MAX_COMMIT_BYTES {
+            if *share >= FLOW_SHARE_BYTES || !fits_into_commit(total, bytes) {
                 // No later record of this flow may pass this one.
                 *share = FLOW_SHARE_BYTES;
                 return false;
@@ -305,7 +316,7 @@ impl QueueState {
             if waiting_ledgers.contains(&ledger) {
                 return false;
             }
-            if !record.may_overtake || total > 0 && total + record.entry.stored_bytes() > MAX_COMMIT_BYTES {
+            if !record.may_overtake || !fits_into_commit(total, record.entry.stored_bytes()) {
                 waiting_ledgers.push(ledger);
                 return false;
             }
@@ -314,6 +325,11 @@ impl QueueState {
             true
         })
     }
+}
+
+/// Returns whether a commit of `total` bytes takes a record of `bytes`. It takes its first record in any case.
+fn fits_into_commit(total: usize, bytes: usize) -> bool {
+    total == 0 || total + bytes <= MAX_COMMIT_BYTES
 }
 
 /// Passes `outcome` to the checkpoints that end among `records`.

@@ -6,6 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use kailash_core::log::disk_error;
+
+use crate::flow::durable::storage::is_disk_full;
+
 /// It holds what the ledgers lack at most, and many positions beside that.
 pub(super) const RESERVE_BYTES: u64 = 8 << 20;
 
@@ -69,7 +73,7 @@ fn allocate(path: &Path) -> io::Result<File> {
 }
 
 fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    is_disk_full(&disk_error(error, "the reserve"))
 }
 
 #[cfg(feature = "compression")]

@@ -198,6 +198,23 @@ async fn clean_stop_leaves_only_what_a_release_without_commit_logs_reads() {
 }
 
 #[tokio::test]
+async fn every_node_counts_its_writes_with_and_without_a_commit_log() {
+    for has_commit_log in [true, false] {
+        let root = tempfile::tempdir().unwrap();
+        let plant = Plant::new(5, 0);
+        let runtime = plant.runtime(root.path(), "a");
+        let flow = plant.start_with(&if has_commit_log { runtime } else { runtime.without_commit_log() });
+        let control = flow.control();
+
+        plant.offer(5);
+        flow.wait().await.unwrap();
+
+        let bytes = Vec::from_iter(control.disk_writes().iter().map(|writes| writes.bytes));
+        assert!(bytes.iter().all(|bytes| *bytes >= 4096), "{bytes:?}, {has_commit_log}");
+    }
+}
+
+#[tokio::test]
 async fn flow_that_is_renamed_after_a_crash_finds_its_records() {
     let (plant, machine) = after_power_loss().await;
     fs::rename(machine.root().join("a"), machine.root().join("b")).unwrap();
