@@ -52,8 +52,8 @@ impl LedgerSource {
         }
     }
 
-    /// Returns the offset at which the consumer must resume, if the remote ledger was replaced.
-    pub(super) fn take_reset(&self) -> Option<LedgerOffset> {
+    /// Returns the offset at which the consumer must resume, if the remote ledger was replaced, and how often it was.
+    pub(super) fn take_reset(&self) -> Option<(LedgerOffset, u64)> {
         match self {
             Self::Local(..) => None,
             Self::Remote(replica) => replica.take_reset(),
@@ -100,11 +100,11 @@ impl LedgerSource {
         }
     }
 
-    /// Reports that the consumer has committed `offset` to its own ledger.
-    pub(super) fn commit(&self, offset: LedgerOffset) {
+    /// Reports that the consumer has committed `offset` to its own ledger, after this many `resets`.
+    pub(super) fn commit(&self, offset: LedgerOffset, resets: u64) {
         match self {
             Self::Local(ledger, reader) => ledger.commit_reader(*reader, offset),
-            Self::Remote(replica) => replica.commit(offset),
+            Self::Remote(replica) => replica.commit(offset, resets),
         }
     }
 }

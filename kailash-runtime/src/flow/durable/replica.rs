@@ -44,6 +44,8 @@ struct ReplicaState {
     next_record: u64,
     /// The offset after a reset, until the consumer has picked it up.
     reset_offset: Option<LedgerOffset>,
+    /// The number of resets so far.
+    resets: u64,
     ended: bool,
     /// The number of items of which none is left for the consumer, although it has not committed them yet.
     skipped: u64,
@@ -58,6 +60,7 @@ impl LedgerReplica {
             bytes: 0,
             next_record: offset.record,
             reset_offset: None,
+            resets: 0,
             ended: false,
             skipped: 0,
         };
@@ -90,6 +93,7 @@ impl LedgerReplica {
         state.flow = offset.flow;
         state.next_record = offset.record;
         state.reset_offset = Some(offset);
+        state.resets += 1;
         state.batches = VecDeque::new();
         state.bytes = 0;
         state.ended = false;
@@ -99,9 +103,11 @@ impl LedgerReplica {
         self.wakeup.notify_waiters();
     }
 
-    /// Returns the offset at which the consumer must resume, once after each [reset](Self::reset).
-    pub(super) fn take_reset(&self) -> Option<LedgerOffset> {
-        self.state.locked().reset_offset.take()
+    /// Returns the offset at which the consumer must resume, with the number of resets so far, once after each
+    /// [reset](Self::reset).
+    pub(super) fn take_reset(&self) -> Option<(LedgerOffset, u64)> {
+        let mut state = self.state.locked();
+        Some((state.reset_offset.take()?, state.resets))
     }
 
     /// Waits until the consumer has committed all received records.
@@ -177,10 +183,12 @@ impl LedgerReplica {
         state.ended && (state.flow, state.next_record) == (offset.flow, offset.record)
     }
 
-    /// Records that the consumer has committed `offset`, and frees the records before it.
-    pub(super) fn commit(&self, offset: LedgerOffset) {
+    /// Records that the consumer has committed `offset`, which it has reached after this many `resets`, and frees the
+    /// records before it.
+    pub(super) fn commit(&self, offset: LedgerOffset, resets: u64) {
         let mut state = self.state.locked();
-        if offset.flow != state.flow {
+        // A checkpoint may reach the disk after a reset. A restored ledger has other records at its offset.
+        if offset.flow != state.flow || resets != state.resets {
             return;
         }
         while let Some(batch) = state.batches.pop_front_if(|batch| batch.index() < offset.record) {
@@ -216,5 +224,26 @@ impl LedgerReplica {
             batch.items.iter().skip(skipped).filter(|(output, _)| *output == self.output).count()
         };
         state.batches.iter().map(count_items).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn checkpoint_from_before_a_reset_commits_nothing() {
+        let start = LedgerOffset { flow: Some(RunId::generate()), ..LedgerOffset::default() };
+        let earlier = LedgerOffset { record: 50, consumed: 50, ..start };
+        let replica = LedgerReplica::new(0, earlier, &Arc::default());
+        replica.reset(start);
+        let (_, resets) = replica.take_reset().unwrap();
+
+        replica.commit(earlier, resets - 1);
+        assert_eq!(replica.committed_offset(), start);
+
+        let later = LedgerOffset { record: 1, consumed: 1, ..start };
+        replica.commit(later, resets);
+        assert_eq!(replica.committed_offset(), later);
     }
 }

@@ -35,6 +35,8 @@ pub(in crate::flow) struct LedgerSubscription {
     /// The number of this link among the durable inputs of the consumer, from 1.
     number: u32,
     offset: LedgerOffset,
+    /// How often a remote ledger had been replaced before that offset.
+    resets: u64,
     session: Option<RunId>,
     /// The offset in the last checkpoint.
     checkpointed: LedgerOffset,
@@ -82,6 +84,7 @@ impl LedgerSubscription {
             capacity,
             number,
             offset,
+            resets: 0,
             session: None,
             checkpointed,
             bytes_since_checkpoint: 0,
@@ -132,8 +135,9 @@ impl LedgerSubscription {
     pub(in crate::flow) fn poll(&mut self, max: usize) -> LedgerPoll {
         let mut items = Vec::new();
         let mut bytes = 0;
-        if let Some(offset) = self.source.take_reset() {
+        if let Some((offset, resets)) = self.source.take_reset() {
             self.offset = offset;
+            self.resets = resets;
         }
         while items.len() < max && bytes < MAX_READ_BYTES {
             let batch = match self.current_batch() {
@@ -231,21 +235,29 @@ impl LedgerSubscription {
         self.checkpointed = self.offset;
         self.bytes_since_checkpoint = 0;
         self.has_delivered = false;
-        (self.link_id.clone(), self.offset, OffsetAck(self.source.clone(), self.offset))
+        (
+            self.link_id.clone(),
+            self.offset,
+            OffsetAck { source: self.source.clone(), offset: self.offset, resets: self.resets },
+        )
     }
 }
 
 /// Acknowledges a committed offset to the upstream ledger.
 #[derive(Clone)]
-pub(super) struct OffsetAck(LedgerSource, LedgerOffset);
+pub(super) struct OffsetAck {
+    source: LedgerSource,
+    offset: LedgerOffset,
+    resets: u64,
+}
 
 impl OffsetAck {
     /// Frees the room of the items before their checkpoint is on disk.
     pub(super) fn announce(&self) {
-        self.0.advance(self.1);
+        self.source.advance(self.offset);
     }
 
     pub(super) fn send(&self) {
-        self.0.commit(self.1);
+        self.source.commit(self.offset, self.resets);
     }
 }
