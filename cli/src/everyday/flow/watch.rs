@@ -19,6 +19,7 @@ use crate::{
     terminal::term::{TermPainter, err, sanitize},
 };
 
+/// How often a flow is looked at while it stops, or while its table is shown.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the health of the nodes is compared. A failure that two looks in a row see is a lasting one.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
@@ -71,9 +72,13 @@ pub(super) async fn watch(
     let mut health_log = HealthLog::default();
     let mut logged_at = Instant::now();
     let result = loop {
-        if let Ok(result) = tokio::time::timeout(POLL_INTERVAL, &mut finished).await {
+        // Each look wakes the processor several times, which would be most of the cost of a quiet flow.
+        let is_quiet = live.is_none() && !is_stopping.load(Ordering::Relaxed);
+        let interval = if is_quiet { HEALTH_INTERVAL } else { POLL_INTERVAL };
+        if let Ok(result) = tokio::time::timeout(interval, &mut finished).await {
             break Some(result);
         }
+
         let now = Instant::now();
         let stats = (flow.stats)();
         let health = (flow.health)();
