@@ -1,6 +1,11 @@
 //! How much the flows of a host write a day, and how long its disk lasts at that rate.
 
-use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    os::unix::fs::MetadataExt,
+    path::Path,
+};
 
 use kailash_core::{Error, Result, Text};
 use serde::{Deserialize, Serialize};
@@ -28,6 +33,9 @@ const SECTOR_BYTES: f64 = 512.0;
 pub struct DailyWrites {
     /// By the name of the flow.
     pub flows: BTreeMap<Text, u64>,
+    /// The flows that run in several processes or on several hosts, which a sync interval hardly helps.
+    #[serde(default)]
+    pub divided: BTreeSet<Text>,
 }
 
 impl DailyWrites {
@@ -107,7 +115,10 @@ impl WearingDisk {
             "the flows write {gigabytes:.1} GB a day, which wears out the {} in about {life}",
             self.kind
         );
-        let repair = if self.has_sync_interval {
+        let divided_bytes: u64 = writes.divided.iter().filter_map(|name| writes.flows.get(name)).sum();
+        let repair = if divided_bytes > writes.total() / 2 {
+            "run the flows on one host and in one process, where `disk.sync_interval_s` helps, or move `host.data` to an SSD"
+        } else if self.has_sync_interval {
             "raise `disk.sync_interval_s`, store fewer or smaller items, or move `host.data` to an SSD"
         } else {
             "set `disk.sync_interval_s = 1`, so that they sync once a second"
@@ -159,8 +170,12 @@ mod tests {
     fn only_a_life_below_five_years_gets_a_warning() {
         let card =
             WearingDisk { kind: "SD card", endurance_bytes: 32e9 * CARD_FILLINGS, has_sync_interval: false };
-        let warning =
-            |bytes| card.warning(&DailyWrites { flows: [("a".into(), bytes), ("b".into(), bytes)].into() });
+        let warning = |bytes| {
+            card.warning(&DailyWrites {
+                flows: [("a".into(), bytes), ("b".into(), bytes)].into(),
+                ..DailyWrites::default()
+            })
+        };
 
         assert!(warning(0).is_none());
         assert!(warning(800_000_000).is_none());
@@ -168,5 +183,15 @@ mod tests {
             warning(2_000_000_000).unwrap().message,
             "the flows write 4.0 GB a day, which wears out the SD card in about 2.2 years"
         );
+    }
+
+    #[test]
+    fn interval_is_no_repair_if_placed_flows_write_the_most() {
+        let card = WearingDisk { kind: "SD card", endurance_bytes: 1e12, has_sync_interval: false };
+        let flows = [("local".into(), 1_000_000_000), ("placed".into(), 6_000_000_000)].into();
+
+        let warning = card.warning(&DailyWrites { flows, divided: ["placed".into()].into() }).unwrap();
+
+        assert!(warning.repair.starts_with("run the flows on one host"), "{}", warning.repair);
     }
 }

@@ -29,7 +29,7 @@ impl Flows {
     #[doc(hidden)]
     #[must_use]
     pub fn daily_writes(&self) -> DailyWrites {
-        daily(&self.disk_writes())
+        self.daily(&self.disk_writes())
     }
 
     /// Returns a warning if `writes` wear out the disk within five years.
@@ -49,6 +49,19 @@ impl Flows {
         writes
     }
 
+    fn daily(&self, writes: &BTreeMap<Text, DiskWrites>) -> DailyWrites {
+        let flows = self.0.flows.locked();
+        let mut daily = DailyWrites::default();
+        for (name, written) in writes {
+            daily.flows.insert(name.clone(), written.daily_bytes);
+            // A placed flow is not among those of the host.
+            if flows.get(name).is_none_or(|flow| flow.is_divided()) {
+                daily.divided.insert(name.clone());
+            }
+        }
+        daily
+    }
+
     /// Keeps the figures for `kailash doctor` up to date, until `stop`.
     pub(super) async fn report_disk_writes(self, stop: CancellationToken) -> Result<()> {
         let mut reported: Option<BTreeMap<Text, DiskWrites>> = None;
@@ -65,7 +78,7 @@ impl Flows {
                 continue;
             }
 
-            let report = daily(&writes);
+            let report = self.daily(&writes);
             if reported.is_none()
                 && let Some(WearWarning { message, repair }) = self.wear_warning(&report)
             {
@@ -82,8 +95,4 @@ impl Flows {
 
 fn total_bytes(writes: &BTreeMap<Text, DiskWrites>) -> u64 {
     writes.values().map(|written| written.bytes).sum()
-}
-
-fn daily(writes: &BTreeMap<Text, DiskWrites>) -> DailyWrites {
-    DailyWrites { flows: writes.iter().map(|(name, written)| (name.clone(), written.daily_bytes)).collect() }
 }

@@ -391,6 +391,12 @@ impl SupervisedFlow {
         }
     }
 
+    /// Returns whether the nodes run in several processes or on several hosts.
+    pub(super) fn is_divided(&self) -> bool {
+        let deployment = &self.definition().deployment;
+        deployment.is_multi_host() || deployment.isolate.is_some()
+    }
+
     /// Returns what the flow writes while it runs.
     pub(super) fn disk_writes(&self) -> DiskWrites {
         self.launched_if_running().iter().map(LaunchedFlow::disk_writes).sum()
