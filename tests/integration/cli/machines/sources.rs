@@ -29,7 +29,7 @@ fn socket_reader_connects_again_and_says_why() {
     }
     wait_for(&flow, "all lines are logged", || payloads(&folder).len() >= 9000);
     assert!(payloads(&folder).into_iter().eq((0..9000).map(Value::from)));
-    assert!(flow.log().contains("the connection was closed"), "{}", flow.log());
+    wait_for(&flow, "the flow says why", || flow.log().contains("the connection was closed"));
 }
 
 mod needs_socat {
