@@ -1,4 +1,4 @@
-//! `kailash flow keys`, `reset` and `inject`.
+//! `kailash flow status`, `keys`, `reset` and `inject`.
 
 use std::io::Write;
 
@@ -77,6 +77,18 @@ fn reset_survives_a_kill_and_is_audited() {
     host.expect(2, "flow reset totals total a2");
     host.ok("flow reset totals total --all");
     assert_eq!(keys(&host, ""), [""; 0]);
+}
+
+#[test]
+fn status_says_why_a_flow_without_its_commit_log_has_failed() {
+    let (folder, mut host) = host_with_three_keys();
+    host.kill_and_wait();
+    std::fs::remove_dir_all(folder.path("data/flows/_commits")).unwrap();
+
+    host.restart();
+
+    host.wait_for("flow status totals", "totals: failed");
+    host.wait_for("flow status totals", "commit log");
 }
 
 #[test]

@@ -247,6 +247,20 @@ mod tests {
     }
 
     #[test]
+    fn lost_connection_takes_no_acknowledgements() {
+        let inbox = inbox(10);
+        inbox.on_connected(false);
+        assert_eq!(inbox.open_connection(), Some(1));
+
+        let loss = Error::new(ErrorKind::Unavailable, "mqtt.connect", "the connection was closed");
+        inbox.report(&ConnectionStatus::Connecting(Some(loss)));
+        assert_eq!(inbox.open_connection(), None);
+
+        inbox.on_connected(true);
+        assert_eq!(inbox.open_connection(), Some(2));
+    }
+
+    #[test]
     fn qos_0_messages_have_a_separate_limit() {
         let inbox = inbox(2);
         inbox.on_connected(false);

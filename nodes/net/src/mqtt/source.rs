@@ -322,13 +322,13 @@ impl Source for MqttSource {
             let takes_more = batch.len() < MAX_BATCH_MESSAGES && out.room() > 1 && !self.is_finished();
             let limit = MAX_BATCH_MESSAGES.min(out.room());
             let mut more = tokio::select! {
-                            biased;
-                            flushed = out.flush() => {
-             flushed?;
-             break;
-            }
-                            more = self.batch(None, limit, cx), if takes_more => more?,
-                        };
+                biased;
+                flushed = out.flush() => {
+                    flushed?;
+                    break;
+                }
+                more = self.batch(None, limit, cx), if takes_more => more?,
+            };
             emit_batch(&mut more, out).await?;
             batch.append(&mut more);
         }

@@ -29,7 +29,10 @@ async fn unreachable_broker_fails_within_the_timeout() {
 }
 
 mod needs_mosquitto {
+    use std::sync::Arc;
+
     use kailash_nodes_kit::testing::{self, FlowOutput};
+    use tokio::sync::Notify;
 
     use super::*;
 
@@ -160,6 +163,58 @@ mod needs_mosquitto {
         broker.wait_for_log("Client again disconnected").await;
         let result = collect(&broker, config(20.0), "k").await.unwrap();
         assert_eq!(payloads(&result), [value!("once")]);
+    }
+
+    /// Like a flow with a sync interval, it stores nothing until it has two items.
+    #[derive(Default)]
+    struct PairSink {
+        count: usize,
+        is_flushing: Arc<Notify>,
+    }
+
+    #[async_trait]
+    impl Emit for PairSink {
+        async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
+            self.count += items.len();
+            Ok(())
+        }
+
+        async fn flush(&mut self) -> Result<()> {
+            if self.count < 2 {
+                self.is_flushing.notify_one();
+                std::future::pending::<()>().await;
+            }
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn source_takes_more_messages_while_it_waits_to_acknowledge() {
+        let broker = TestBroker::start().await;
+        publish(&broker, value!({"retain": true}), value!({"topic": "k", "payload": "first"})).await.unwrap();
+        let Streaming::Source(source) = streaming::<MqttSubscribe>(&broker, value!({"client_id": "pairs"}))
+        else {
+            panic!("expected a source")
+        };
+        let cx = testing::context(1);
+        let mut source = source.open([Some(value!("k"))].into_iter().collect(), &cx).unwrap();
+        let mut sink = PairSink::default();
+        let is_flushing = Arc::clone(&sink.is_flushing);
+
+        let pulling = async {
+            while sink.count == 0 {
+                source.pull(&cx, &mut sink).await.unwrap();
+            }
+        };
+        let sending = async {
+            is_flushing.notified().await;
+            assert_eq!(broker.count_log_lines("Received PUBACK from pairs"), 0);
+            send(&broker, "k", [value!("second")]).await;
+            broker.wait_for_new_log("Received PUBACK from pairs", 1).await;
+        };
+        tokio::join!(pulling, sending);
+
+        assert_eq!(sink.count, 2);
     }
 
     #[tokio::test]
