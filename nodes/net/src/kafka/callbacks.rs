@@ -6,6 +6,7 @@ use rdkafka::{
     config::RDKafkaLogLevel,
     consumer::{BaseConsumer, Consumer, ConsumerContext},
     error::{KafkaError, KafkaResult},
+    producer::{DeliveryResult, ProducerContext},
     types::RDKafkaRespErr,
 };
 use tokio::sync::watch;
@@ -112,6 +113,13 @@ impl ClientContext for ClientCallbacks {
             .with_retry(translated.retry());
         self.record(translated);
     }
+}
+
+/// For the client of a check, which sends no message.
+impl ProducerContext for ClientCallbacks {
+    type DeliveryOpaque = ();
+
+    fn delivery(&self, _: &DeliveryResult<'_>, (): ()) {}
 }
 
 impl ConsumerContext for ClientCallbacks {

@@ -10,7 +10,7 @@ use rdkafka::{
     ClientContext,
     client::Client,
     config::FromClientConfigAndContext,
-    producer::{FutureProducer, Producer},
+    producer::{BaseProducer, Producer},
 };
 use tokio::sync::OnceCell;
 
@@ -43,14 +43,26 @@ pub(super) fn with_cluster_check(body: Body, settings: KafkaSettings) -> Body {
         let shared = Arc::clone(&shared);
         async move {
             let (settings, client) = &*shared;
-            let client = client.get_or_try_init(|| open_client(settings, &cx)).await?.clone();
-            cx.blocking(move || check_cluster(client.client())).await
+            let client = Arc::clone(client.get_or_try_init(|| open_client(settings, &cx)).await?);
+            cx.blocking(move || check_and_serve(&client)).await
         }
     })
 }
 
-async fn open_client(settings: &KafkaSettings, cx: &Context) -> Result<FutureProducer<ClientCallbacks>> {
+/// Checks the cluster, and takes the events that have queued up since the last check, such as lost connections. Blocks.
+fn check_and_serve(client: &BaseProducer<ClientCallbacks>) -> Result<()> {
+    let checked = check_cluster(client.client());
+
+    // Each poll takes one event, and the count includes the waiting ones.
+    for _ in 0..client.in_flight_count() {
+        client.poll(Duration::ZERO);
+    }
+    checked
+}
+
+/// The other producers of rdkafka have a thread that polls ten times a second, which would keep an idle device awake.
+async fn open_client(settings: &KafkaSettings, cx: &Context) -> Result<Arc<BaseProducer<ClientCallbacks>>> {
     let config = settings.client_config(cx).await?;
-    FutureProducer::from_config_and_context(&config, ClientCallbacks::default())
-        .map_err(|error| error::from_kafka(&error))
+    let client = BaseProducer::from_config_and_context(&config, ClientCallbacks::default());
+    Ok(Arc::new(client.map_err(|error| error::from_kafka(&error))?))
 }
