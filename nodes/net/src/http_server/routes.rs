@@ -110,7 +110,7 @@ impl ListenerState {
         // The flow works on the item even if its caller has gone, or has got 504.
         claim.iter_mut().for_each(|claim| claim.is_kept = true);
         let response = slot.response().await;
-        let is_accepted = response.as_ref().is_some_and(|response| response.status().is_success());
+        let is_accepted = response.as_ref().is_some_and(|response| response.status().as_u16() < 400);
         claim.iter_mut().for_each(|claim| claim.is_kept = is_accepted);
         Ok(response.ok_or_else(stopped)?)
     }
