@@ -197,8 +197,8 @@ impl Target for Compose<'_> {
                 ],
             );
             if !plan.devices.is_empty() {
-                text +=
-                    &format!("    devices: {}\n    group_add: [\"{VIDEO_GROUP}\"]\n", json!(plan.devices));
+                let devices: Vec<_> = plan.devices.iter().map(|path| device_entry(path)).collect();
+                text += &format!("    devices: {}\n    group_add: [\"{VIDEO_GROUP}\"]\n", json!(devices));
             }
         }
         text += "volumes:\n";
@@ -283,5 +283,15 @@ impl Target for Compose<'_> {
             }
         }
         Ok(())
+    }
+}
+
+/// Compose reads a text as `SOURCE:TARGET:PERMISSIONS`. A path with a colon needs the long form, which only Compose 2.29
+/// and later know.
+fn device_entry(path: &str) -> serde_json::Value {
+    if path.contains(':') {
+        json!({ "source": path, "target": path, "permissions": "rwm" })
+    } else {
+        json!(path)
     }
 }
