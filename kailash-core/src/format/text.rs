@@ -10,7 +10,7 @@ use super::{
     raw::RawDocument,
 };
 use crate::{
-    Error, Result,
+    Error, Result, Value,
     validate::{Issue, Issues},
     workflow::{Dialect, Document},
 };
@@ -80,9 +80,17 @@ pub fn read(text: &str, syntax: Syntax) -> Result<Document, Issues> {
 /// # Errors
 /// As [`write()`]; kind `Invalid` if a number is NaN or infinite, and if YAML would be nested more than 64 levels deep.
 pub fn to_text(document: &Document, dialect: Dialect, syntax: Syntax) -> Result<String> {
-    let value = write(document, dialect)?;
+    value_to_text(&write(document, dialect)?, syntax)
+}
+
+/// Like [`to_text`], for a document that is [written](write) already. It need not be valid, as with masked secrets.
+///
+/// # Errors
+/// As [`to_text`].
+#[doc(hidden)]
+pub fn value_to_text(value: &Value, syntax: Syntax) -> Result<String> {
     let mut text = match syntax {
-        Syntax::Json => serde_json::to_string_pretty(&value).map_err(|error| write_error(&error))?,
+        Syntax::Json => serde_json::to_string_pretty(value).map_err(|error| write_error(&error))?,
         #[cfg(not(feature = "yaml"))]
         Syntax::Yaml => return Err(no_yaml()),
         #[cfg(feature = "yaml")]
@@ -93,7 +101,7 @@ pub fn to_text(document: &Document, dialect: Dialect, syntax: Syntax) -> Result<
         #[cfg(feature = "yaml")]
         Syntax::Yaml => {
             let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
-            serde_saphyr::to_string_with_options(&value, options).map_err(|error| write_error(&error))?
+            serde_saphyr::to_string_with_options(value, options).map_err(|error| write_error(&error))?
         }
     };
     if !text.ends_with('\n') {

@@ -2,8 +2,8 @@
 
 use axum::{extract::State, http::StatusCode, response::Response};
 use kailash_core::{
-    Error, Text,
-    format::{Syntax, document_of, to_text, write},
+    Text,
+    format::{Syntax, document_of, value_to_text, write},
     to_ordered_value,
     workflow::Dialect,
 };
@@ -54,10 +54,8 @@ async fn source(State(app): State<App>, PathParams(name): PathParams<String>) ->
         None => (None, without_mark(newest.workflow.document())),
     };
     let original = host.workflows.source(&name, write(&document, Dialect::Own)?).await;
-    let written = || -> Result<String, Error> {
-        let masked = document_of(&to_ordered_value(&masked_document(&document)?)?)?;
-        to_text(&masked, Dialect::Own, Syntax::Yaml)
-    };
+    // Reading the masked document again would refuse its masks.
+    let written = || value_to_text(&to_ordered_value(&masked_document(&document)?)?, Syntax::Yaml);
     let is_original = original.is_some();
     let text = original.map_or_else(written, Ok)?;
     json_response(
