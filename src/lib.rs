@@ -8,19 +8,21 @@ pub use {bytes, schemars, serde, serde_json, tokio, tracing};
 pub use crate::compose::{Graph, NodeHandle, catalog, runtime};
 pub use kailash_core::{
     Array, AsItem, Error, ErrorKind, Event, FormatVersion, FunctionOptions, FunctionOutput, Kind, Map,
-    NodeFunction, NodeResult, Numbers, Path, Registry, Result, Retry, RunId, RunStatus, Services, Text,
-    UnitId, Value, Workflow, WorkflowBuilder, artifact, columns, comparison, event, exec, expr, format,
-    from_value, log, node, to_value, validate, value,
+    NodeFunction, NodeResult, Numbers, Path, Registry, Reservation, Result, Retry, RunId, RunStatus,
+    Services, Text, UnitId, Value, Workflow, WorkflowBuilder, artifact, columns, comparison, event, exec,
+    expr, format, from_value, log, node, ports,
+    secrets::mask_known as mask_secrets,
+    to_value, validate, value,
     workflow::{self, CycleDraft, Params, PlaceRules, VarDraft},
 };
 pub use kailash_runtime::{
     ClockReading, DeadLetters, DiskWrites, Events, FailedItem, Flow, FlowChange, FlowCompletion, FlowControl,
     FlowFolder, FlowRuntime, HealthLog, HistoryEntry, Hook, IntoItems, IntoSinkResult, ItemAges, Journal,
-    JournaledRun, KeyPage, KeyQuery, LinkTransport, Linker, LocalRuntime, NodeChange, NodeError, NodeFate,
-    NodeHealth, NodeRef, NodeStats, NodeStatus, NodeWarning, OutputRetention, PeerConnection, PeerConnector,
-    Permit, Plan, Prepared, Results, ResumeCondition, RunControl, RunEnd, RunError, RunHandle, Runtime,
-    SalvageOutcome, Salvaged, Settings, Stall, StartOptions, SteadyTime, Summary, System, TimedHistoryEntry,
-    TimelineEntry, TimerClock, Unfinished, WarmupReport, runtime_by_name,
+    JournaledRun, KeyPage, KeyQuery, LinkTransport, Linker, LocalRuntime, MemoryLimits, NodeChange,
+    NodeError, NodeFate, NodeHealth, NodeRef, NodeStats, NodeStatus, NodeWarning, OutputRetention,
+    PeerConnection, PeerConnector, Permit, Plan, Prepared, Results, ResumeCondition, RunControl, RunEnd,
+    RunError, RunHandle, Runtime, SalvageOutcome, Salvaged, Settings, Stall, StartOptions, SteadyTime,
+    Summary, System, TimedHistoryEntry, TimelineEntry, TimerClock, Unfinished, WarmupReport, runtime_by_name,
 };
 
 #[cfg(feature = "isolated")]
@@ -37,7 +39,7 @@ pub use kailash_runtime::{
 
 #[doc(inline)]
 pub use kailash_graph as graph;
-pub use kailash_nodes::{ServiceOptions, policy, register_all, services};
+pub use kailash_nodes::{SecretRef, ServiceOptions, policy, register_all, services};
 
 #[cfg(feature = "pipelines")]
 pub use kailash_nodes::pipeline;

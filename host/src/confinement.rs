@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, path::PathBuf};
 
-use kailash_core::{Error, Result, Services, Workflow, workflow::OpenInputs};
+use kailash_core::{Error, Result, Services, Text, Workflow, workflow::OpenInputs};
 use kailash_host_base::{
     config::{Config, RuntimeName},
     finding::Finding,
@@ -10,14 +10,11 @@ use kailash_host_base::{
 use kailash_host_runs::workflows::Workflows;
 use kailash_nodes::policy::{NodePolicy, PolicySettings};
 
-/// The optional inputs, by node type, with which a caller reaches data or servers that the document does not name.
-const SELECTING_INPUTS: [(&str, &str); 4] =
-    [("EdgeData", "action"), ("EdgeData", "collection"), ("Embedding", "model"), ("Embedding", "provider")];
-
-/// Rejects services that would ignore the `[nodes]` section.
-pub(crate) fn check_services(config: &Config, services: &Services) -> Result<()> {
-    if config.nodes.is_none() || config.node_policy()?.settings() == NodePolicy::of(services).settings() {
-        return Ok(());
+/// Returns `services` with a policy that closes the keys of the host. Rejects those that would ignore `[nodes]`.
+pub(crate) fn with_checked_policy(config: &Config, services: &Services) -> Result<Services> {
+    let provided = NodePolicy::of(services);
+    if config.nodes.is_none() || config.node_policy()?.settings() == provided.settings() {
+        return Ok(services.overlaid(provided.closing_keys(config.key_files())));
     }
     Err(Error::invalid("config.invalid", "the services of this host do not have the policy of `[nodes]`")
         .with_hint("build them with `ServiceOptions { policy: config.node_policy()?, .. }`")
@@ -105,10 +102,12 @@ fn allowlist_findings(nodes: &PolicySettings) -> Vec<Finding> {
 }
 
 /// Returns findings for registered workflows whose newest version holds a secret or leaves too much to its callers.
-pub(crate) fn workflow_findings(workflows: &Workflows) -> Vec<Finding> {
+pub(crate) fn workflow_findings(config: &Config, workflows: &Workflows) -> Vec<Finding> {
     let mut findings = Vec::new();
     for version in workflows.names().iter().filter_map(|name| workflows.newest(name).ok()) {
-        findings.extend(open_input_findings(&version.workflow));
+        if !config.http.execute_only_data {
+            findings.extend(open_input_findings(&version.workflow));
+        }
         for issue in version.workflow.warnings() {
             let code = match issue.code.as_str() {
                 "config.secret" | "config.masked" | "http.auth.literal" | "pipeline.untracked" => {
@@ -128,7 +127,7 @@ pub(crate) fn workflow_findings(workflows: &Workflows) -> Vec<Finding> {
     findings
 }
 
-/// Returns a finding for each node that leaves one of [`SELECTING_INPUTS`] to keys with the scope `execute`.
+/// Returns a finding for each node that lets keys with the scope `execute` choose a file, an address or another target.
 fn open_input_findings(workflow: &Workflow) -> Vec<Finding> {
     // Callers set only the declared inputs, which the author has chosen.
     if workflow.inputs().is_some() {
@@ -137,18 +136,18 @@ fn open_input_findings(workflow: &Workflow) -> Vec<Finding> {
     let inputs = OpenInputs::of(workflow);
     let mut findings = Vec::new();
     for (position, node) in workflow.nodes().iter().enumerate() {
-        let open: Vec<&str> = SELECTING_INPUTS
-            .into_iter()
-            .filter(|(type_name, input)| {
-                *type_name == node.registered.spec().name && inputs.closed(position, input).is_none()
-            })
-            .map(|(_, input)| input)
-            .collect();
+        let is_open =
+            |input: &&str| node.chosen_target(input).is_some() && inputs.closed(position, input).is_none();
+        let mut open: Vec<&str> = node.inputs.iter().map(Text::as_str).filter(is_open).collect();
+        open.sort_unstable();
+
         if !open.is_empty() {
             let open = open.join("` and `");
             let message =
                 format!("workflow `{}`, node `{}`: every caller can set `{open}`", workflow.name(), node.id);
-            let hint = format!("set `{open}` in the config, or declare the `inputs` of the workflow");
+            let hint = format!(
+                "set `{open}` in the config, declare the `inputs` of the workflow, or set `http.execute_only_data`"
+            );
             findings.push(Finding::warning("workflow.open", message, hint));
         }
     }

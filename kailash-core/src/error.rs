@@ -155,7 +155,7 @@ impl Error {
         Self(Box::new(ErrorInner {
             kind,
             code: code.into(),
-            message: crate::secrets::mask_urls(message.into()),
+            message: crate::secrets::mask_message(message.into()),
             retry: kind.default_retry(),
             place: None,
             hint: None,
@@ -232,14 +232,14 @@ impl Error {
     /// Sets the human-readable location of the error, such as `config.file_path` or `line 3`.
     #[must_use]
     pub fn at(mut self, place: impl Into<String>) -> Self {
-        self.0.place = Some(crate::secrets::mask_urls(place.into()));
+        self.0.place = Some(crate::secrets::mask_message(place.into()));
         self
     }
 
     /// Sets a hint on how to fix the error.
     #[must_use]
     pub fn with_hint(mut self, hint: impl Into<String>) -> Self {
-        self.0.hint = Some(hint.into());
+        self.0.hint = Some(crate::secrets::mask_known(&hint.into()).into_owned());
         self
     }
 
@@ -402,7 +402,7 @@ impl fmt::Debug for Error {
         }
         write!(f, "{self} [{}]", self.0.code)?;
         for cause in std::iter::successors(self.source(), |&cause| cause.source()).take(MAX_CAUSES) {
-            let cause = crate::secrets::mask_urls(cause.to_string());
+            let cause = crate::secrets::mask_message(cause.to_string());
             // Many messages quote their cause.
             if !self.0.message.contains(&cause) {
                 write!(f, "\n  caused by: {cause}")?;

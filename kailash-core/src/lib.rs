@@ -32,6 +32,7 @@ pub mod locks;
 pub mod log;
 #[doc(hidden)]
 pub mod lru;
+mod memory;
 pub mod node;
 pub mod path_text;
 mod registry;
@@ -51,9 +52,10 @@ pub mod workflow;
 pub use error::{Error, ErrorKind, Result, Retry};
 pub use event::{Event, RunStatus};
 pub use id::{RunId, Step, UnitId};
+pub use memory::{MemoryBudget, Reservation};
 pub use registry::{
-    AsItem, FunctionOptions, FunctionOutput, NodeConfig, NodeFunction, NodeGuard, NodeResult, RegisteredType,
-    Registry, nearest,
+    AsItem, DeclaredValue, FieldRoles, FunctionOptions, FunctionOutput, NodeConfig, NodeFunction, NodeGuard,
+    NodeResult, RegisteredType, Registry, nearest,
 };
 pub use services::{Services, ServicesBuilder};
 #[doc(hidden)]

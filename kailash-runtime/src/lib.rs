@@ -82,6 +82,7 @@ mod deprecated;
 mod distributed;
 mod flow;
 mod journal;
+mod memory_limits;
 mod plan;
 mod run;
 mod runtime;
@@ -114,6 +115,7 @@ pub use journal::{
     ResumeCondition, RetryOptions, RunEnd, RunEnding, SalvageOutcome, Salvaged, Summary, TimedHistoryEntry,
     TimelineEntry,
 };
+pub use memory_limits::MemoryLimits;
 pub use plan::Plan;
 #[doc(hidden)]
 pub use run::spans;

@@ -3,12 +3,19 @@
 //! tokio compiles its task machinery again for each type of future or closure. These functions box
 //! their argument, so tasks share that code. It costs an allocation; call tokio directly for a task per node or item.
 
-use std::{any::Any, sync::LazyLock, time::Duration};
+use std::{
+    any::Any,
+    cell::Cell,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::LazyLock,
+    time::Duration,
+};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use kailash_core::{Error, Result};
 use tokio::{
-    task::{JoinError, JoinHandle},
+    runtime::{Handle, RuntimeFlavor},
+    task::{JoinError, JoinHandle, block_in_place},
     time::{Instant, Sleep, sleep_until},
 };
 
@@ -30,6 +37,45 @@ pub fn spawn_blocking<T: Send + 'static>(
 /// Runs disk or CPU work off the executor. A panic in `work` becomes an internal error.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     spawn_blocking(work).await.map_err(|error| Error::internal(format!("a blocking task failed: {error}")))?
+}
+
+/// Runs CPU work that borrows from its caller. Meanwhile another thread takes the other tasks of this one, if the executor
+/// has several.
+pub fn compute_in_place<T>(work: impl FnOnce() -> T) -> T {
+    if can_hand_over_tasks() { block_in_place(work) } else { work() }
+}
+
+/// Makes a thread of any executor in this process hand its other tasks over, once expressions have kept it busy for a
+/// millisecond. Cheap expressions thus run where they are, and costly ones hold up no request.
+pub fn keep_executor_responsive() {
+    kailash_core::expr::on_long_evaluation(|| {
+        if can_hand_over_tasks() {
+            // A thread that has taken the tasks keeps them, and this one then finishes its present task on its own.
+            #[expect(clippy::disallowed_methods, reason = "tokio reports no event when it has taken them")]
+            block_in_place(|| std::thread::sleep(HANDOVER_TIME));
+        }
+    });
+}
+
+/// The time in which another thread can wake up and take the tasks. If it is late, the next handover reaches it.
+const HANDOVER_TIME: Duration = Duration::from_micros(200);
+
+fn can_hand_over_tasks() -> bool {
+    thread_local! {
+        static IS_ALLOWED: Cell<Option<bool>> = const { Cell::new(None) };
+    }
+
+    let has_threads =
+        Handle::try_current().is_ok_and(|executor| executor.runtime_flavor() == RuntimeFlavor::MultiThread);
+    if !has_threads || tokio::task::try_id().is_none() {
+        return false;
+    }
+
+    // Only a panic shows that the task belongs to a `LocalSet`, which cannot move to another thread.
+    let is_allowed =
+        IS_ALLOWED.get().unwrap_or_else(|| catch_unwind(AssertUnwindSafe(|| block_in_place(|| ()))).is_ok());
+    IS_ALLOWED.set(Some(is_allowed));
+    is_allowed
 }
 
 type ErasedResult = Box<dyn Any + Send>;

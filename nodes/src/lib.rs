@@ -16,6 +16,8 @@ mod deprecated;
 pub mod examples;
 pub mod logic;
 pub mod ops;
+#[cfg(test)]
+mod role_tests;
 pub mod sdk;
 mod service_options;
 pub mod text;

@@ -18,7 +18,9 @@ use kailash_core::{
     validate::Issues,
     workflow::Params,
 };
-use kailash_runtime::{Hook, LocalRuntime, RunControl, RunError, Runtime, Settings, StartOptions};
+use kailash_runtime::{
+    Hook, LocalRuntime, MemoryLimits, RunControl, RunError, Runtime, Settings, StartOptions,
+};
 use tokio::runtime::Builder;
 
 use super::{
@@ -131,6 +133,7 @@ impl TestEnvironment {
         let failures = Arc::default();
         let settings = Settings {
             clock: Arc::clone(&clock) as Arc<dyn Clock>,
+            max_value_bytes: MemoryLimits::of(&self.services).run_bytes,
             hooks: vec![failure_hook(Arc::clone(&failures))],
             ..Settings::default()
         };

@@ -37,7 +37,8 @@ const FILE_READERS: [&str; 10] = [
     "VideoReader",
 ];
 
-/// Runs `workflow` with `services` that are not those of `host`, so that it leaves nothing in them.
+/// Runs `workflow` with `services` that are not those of `host`, so that it leaves nothing in them. They bring the
+/// limits of its memory.
 pub fn run(
     host: &Host,
     services: Services,

@@ -117,7 +117,7 @@ pub(crate) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
 fn run_trial(host: &Host, workflow: &Workflow, request: &TrialRequest) -> Result<TrialReport, Issues> {
     let services =
         crate::local::load::services_in(host.config.host.folder.clone(), host.node_policy.clone())?;
-    kailash_testing::trial::run(host, services, workflow, request)
+    kailash_testing::trial::run(host, services.overlaid(host.config.memory_limits()), workflow, request)
 }
 
 /// Runs a host with its HTTP API until a stop signal arrives.

@@ -9,6 +9,7 @@ use kailash_core::{
     validate::Issue,
     workflow::{Dialect, Document, Params, VAR_MISSING},
 };
+use kailash_edge::monitor::collect::usable_memory;
 use kailash_host_api::flows::FlowPlan;
 use kailash_host_api::rollouts::sets::StartedRollout;
 use kailash_host_fleet::functions::FunctionsSetup;
@@ -17,6 +18,7 @@ use kailash_nodes::{
     pipeline::{self, FolderSource},
     policy::NodePolicy,
 };
+use kailash_runtime::MemoryLimits;
 use reqwest::{Method, StatusCode, header::CONTENT_TYPE};
 
 use crate::{
@@ -211,6 +213,8 @@ pub(crate) fn services_in(folder: Option<PathBuf>, policy: NodePolicy) -> Result
         policy,
         ..ServiceOptions::default()
     })?;
+    let services = services.overlaid(MemoryLimits::for_machine(usable_memory()));
+
     #[cfg(feature = "http")]
     if let Some(program) = std::env::var_os("KAILASH_LLM__LLAMA_SERVER").filter(|program| !program.is_empty())
     {

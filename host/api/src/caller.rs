@@ -86,15 +86,23 @@ impl Caller {
         self.restrictions().is_none_or(|restrictions| !restrictions.hide_outputs)
     }
 
+    /// Checks that the caller may see the values inside a workflow: the inputs of its nodes, and the items, the state and
+    /// the dead letters of its flow. Every route that shows those asks here.
+    pub(crate) fn check_may_see_values(&self, declares_outputs: bool) -> Result<(), Problem> {
+        if !self.can_see_outputs() {
+            return Err(denied("key.outputs", "this API key may not see the items of a flow".to_owned()));
+        }
+
+        // Declared outputs promise that the other values stay on the host.
+        if declares_outputs {
+            self.require(Scope::Manage)?;
+        }
+        Ok(())
+    }
+
     /// Returns which inputs of a registered workflow the caller may set.
     pub(crate) fn input_rights(&self, config: &HttpSection) -> InputRights {
-        if self.allows(Scope::Manage) {
-            InputRights::All
-        } else if config.execute_overrides_config {
-            InputRights::AllButCode
-        } else {
-            InputRights::Open
-        }
+        if self.allows(Scope::Manage) { InputRights::All } else { InputRights::of_execute_keys(config) }
     }
 
     /// Returns the origin of a run that the request starts. Only `POST` starts runs.

@@ -7,6 +7,8 @@ use kailash_core::{
 };
 use kailash_nodes_pipeline as pipeline;
 
+use crate::config::HttpSection;
+
 /// The maximum number of inputs of one run.
 const MAX_INPUTS: usize = 10_000;
 /// The maximum product of nodes and inputs without a node, each of which is offered to every node.
@@ -22,6 +24,44 @@ pub enum InputRights {
     AllButCode,
     /// Inputs that the document neither connects nor configures, and that are not run as code.
     Open,
+    /// Those among the open inputs that choose no target, such as a file. It is stored as `Open`, which every release
+    /// reads, so apply [`InputRights::limited_by`] to stored rights.
+    #[serde(rename = "open", skip_deserializing)]
+    OnlyData,
+}
+
+impl InputRights {
+    /// Returns the rights of a key with the scope `execute`.
+    #[must_use]
+    pub fn of_execute_keys(config: &HttpSection) -> Self {
+        if config.execute_only_data {
+            Self::OnlyData
+        } else if config.execute_overrides_config {
+            Self::AllButCode
+        } else {
+            Self::Open
+        }
+    }
+
+    /// Returns what remains of rights that a key had earlier, now that `execute` keys have `present`.
+    #[must_use]
+    pub fn limited_by(self, present: Self) -> Self {
+        match (self, present) {
+            (Self::All, _) => self,
+            (Self::AllButCode, _) | (_, Self::OnlyData) => present,
+            _ => Self::Open,
+        }
+    }
+
+    /// Returns the inputs of `workflow` that a caller may set, unless that is nearly all.
+    #[must_use]
+    pub fn open_inputs(self, workflow: &Workflow) -> Option<OpenInputs<'_>> {
+        match self {
+            Self::All | Self::AllButCode => None,
+            Self::Open => Some(OpenInputs::of(workflow)),
+            Self::OnlyData => Some(OpenInputs::of(workflow).only_data()),
+        }
+    }
 }
 
 /// Converts `inputs` to run parameters. The forms are `{node: {input: value}}`, and `{name: value}` for every node that
@@ -48,10 +88,11 @@ pub fn params(workflow: &Workflow, inputs: Map, rights: InputRights) -> Result<P
     }
     // The run translates the SDK's names of inputs, so the check must see them as the run will.
     let params = workflow.translate_params(&params);
-    if rights == InputRights::AllButCode {
+    let Some(open) = rights.open_inputs(workflow) else {
         return reject_code_inputs(workflow, params.into_owned());
-    }
-    let mut checker = InputChecker { workflow, open: OpenInputs::of(workflow), issues: Vec::new() };
+    };
+
+    let mut checker = InputChecker { workflow, open, issues: Vec::new() };
     for (id, inputs) in params.nodes() {
         // A node or an input that does not exist is reported with all other problems when the run is prepared.
         let Some(node) = workflow.position(id) else { continue };
@@ -175,6 +216,9 @@ fn rejection(name: &str, closed: &Closed, hint: &str) -> Issue {
         Closed::Overrides { input } => format!("it would replace `{input}`, which the document sets"),
         Closed::Code => "it is run as code".to_owned(),
         Closed::SecretDestination => "a secret in the config of the node would be sent there".to_owned(),
+        Closed::ChoosesTarget { role } => {
+            format!("it chooses the {}, and `http.execute_only_data` is set", role.noun().unwrap_or("target"))
+        }
         _ => "the document sets it in the config".to_owned(),
     };
     closed_issue(format!("this API key cannot set `{name}`: {reason}")).hint(hint)

@@ -2,13 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kailash_core::{DEFAULT_MAX_VALUE_BYTES, Registry, Result, Services};
-use kailash_edge::{
-    lifecycle::Signal,
-    monitor::{Monitoring, collect::usable_memory},
-    resources::Allocation,
-    warming::Warming,
-};
+use kailash_core::{Registry, Result, Services};
+use kailash_edge::{lifecycle::Signal, monitor::Monitoring, resources::Allocation, warming::Warming};
 #[cfg(feature = "otlp")]
 use kailash_host_base::metrics::otlp::MetricsExporter;
 use kailash_host_base::{
@@ -47,6 +42,7 @@ use kailash_host_runs::{
 };
 use kailash_nodes::{logic::RunLauncherSlot, ops::NodeMetrics, policy::NodePolicy};
 use kailash_runtime::Settings;
+use kailash_runtime::task;
 
 use super::{Host, turns::Turns};
 #[cfg(feature = "http")]
@@ -81,7 +77,8 @@ impl Host {
         cluster: Cluster,
     ) -> Result<Self> {
         let launcher = RunLauncherSlot::default();
-        let services = services.overlaid(launcher.clone());
+        let services = services.overlaid(launcher.clone()).overlaid(config.memory_limits());
+        task::keep_executor_responsive();
         let functions = FunctionsSetup::register(&mut registry);
         services.get().into_iter().for_each(kailash_nodes::NodeArtifacts::announce);
         NodePolicy::of(&services).guard(&mut registry, config.host.folder.as_deref())?;
@@ -109,7 +106,7 @@ impl Host {
         let workflows =
             Workflows::open(registry, &config, flows::deployed_version(&config.host.data), &unusable);
         exposure::schedule_findings(&config, &workflows).iter().for_each(Finding::log);
-        confinement::workflow_findings(&workflows).iter().for_each(Finding::log);
+        confinement::workflow_findings(&config, &workflows).iter().for_each(Finding::log);
 
         let mut startup = Startup::new(&config, purpose, &unusable);
         let metrics = startup.metrics.clone();
@@ -319,9 +316,7 @@ fn runtime_settings(
 ) -> Settings {
     Settings {
         max_concurrency: config.runs.max_concurrency,
-        max_value_bytes: config.runs.max_value_bytes.unwrap_or_else(|| {
-            usable_memory().map_or(DEFAULT_MAX_VALUE_BYTES, |usable| DEFAULT_MAX_VALUE_BYTES.min(usable / 2))
-        }),
+        max_value_bytes: config.memory_limits().run_bytes,
         timeout: (config.runs.timeout_s > 0).then(|| Duration::from_secs(config.runs.timeout_s)),
         hooks: [metrics.hook(), spans.hook(), bus.hook()].into_iter().chain(log_hook()).collect(),
         tracer: Some(Arc::new(spans.clone())),

@@ -79,7 +79,7 @@ impl Host {
     /// is not among the services.
     pub async fn with(config: Config, registry: Registry, services: Services) -> Result<Self> {
         config.validate()?;
-        confinement::check_services(&config, &services)?;
+        let services = confinement::with_checked_policy(&config, &services)?;
         let (identity, unusable) = open_data_folder(&config)?;
         let cluster = match services.get::<Coordination>() {
             Some(provided) => Cluster::with_coordination(provided.clone(), &config)?,

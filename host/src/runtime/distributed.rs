@@ -15,7 +15,7 @@ pub(super) async fn connect(
     services: Services,
     settings: Settings,
 ) -> Result<DistributedRuntime> {
-    let url = section.redis.read_blocking("config.secret")?;
+    let url = section.redis.read_address_blocking("config.secret")?;
     let route = Route { prefix: section.prefix.clone(), queue: section.queue.clone() };
     DistributedRuntime::with_settings(&url, &route, services, settings).await
 }

@@ -1,4 +1,4 @@
-//! Wraps the body of a node, so that each call first computes its inputs.
+//! Wraps the body of a node, so that each call first computes or checks its inputs.
 
 use std::sync::Arc;
 
@@ -12,47 +12,71 @@ use crate::{
     },
 };
 
+/// The work around each call of a body.
+pub(super) trait CallSetup: Send + Sync + 'static {
+    /// Completes or checks `inputs`. Returns the item that the call is for, or else null.
+    fn prepare(&self, inputs: &mut Inputs, cx: &Context) -> Result<Value>;
+
+    /// Returns whether each call is for one item.
+    fn works_on_items(&self) -> bool {
+        false
+    }
+
+    /// Returns what the node emits after the body has given `outcome` for `item`.
+    fn answer(&self, _item: Value, outcome: Outcome) -> Outcome {
+        outcome
+    }
+}
+
+/// Wraps all forms of `body`, except a nested workflow.
+pub(super) fn wrap_body(setup: Arc<dyn CallSetup>, body: Body) -> Body {
+    let whole = body.whole.map(|whole| {
+        let setup = Arc::clone(&setup);
+        match whole {
+            Whole::Inline(body) => Whole::Inline(Arc::new(WrappedBody { setup, body })),
+            Whole::Compute(body) => Whole::Compute(Arc::new(WrappedBody { setup, body })),
+            Whole::Future(body) => Whole::Future(Arc::new(WrappedBody { setup, body })),
+            scope @ Whole::Scope(_) => scope,
+        }
+    });
+    let streaming = body.streaming.map(|form| match form {
+        Streaming::Source(body) => Streaming::Source(Arc::new(WrappedBody { setup, body })),
+        Streaming::Stage(body) => Streaming::Stage(Arc::new(WrappedBody { setup, body })),
+    });
+    Body { whole, streaming, ..body }
+}
+
 impl ComputedInputs {
-    /// Wraps all forms of `body`, except a nested workflow. A node that works on items keeps only its whole-value form.
+    /// Wraps `body`. A node that works on items keeps only its whole-value form.
     ///
     /// # Errors
     /// Code `config.per_item` if it has none.
     pub(crate) fn wrap(self: &Arc<Self>, body: Body) -> Result<Body> {
-        let whole = body.whole.map(|whole| match whole {
-            Whole::Inline(run) => {
-                Whole::Inline(Arc::new(ComputedBody { inputs: Arc::clone(self), body: run }))
-            }
-            Whole::Compute(run) => {
-                Whole::Compute(Arc::new(ComputedBody { inputs: Arc::clone(self), body: run }))
-            }
-            Whole::Future(run) => Whole::Future(self.wrap_async(run)),
-            scope @ Whole::Scope(_) => scope,
-        });
-        if self.item.is_none() {
-            return Ok(Body {
-                whole,
-                streaming: body.streaming.map(|form| self.wrap_streaming(form)),
-                ..body
-            });
+        let body = wrap_body(Arc::clone(self) as _, body);
+        if !self.works_on_items() {
+            return Ok(body);
         }
-        if whole.is_none() {
+
+        if body.whole.is_none() {
             let message = "the node reads its inputs once, so it cannot compute them from each item";
             return Err(Error::invalid("config.per_item", message)
                 .with_hint("remove `into` and the tags that read the item"));
         }
-        Ok(Body { whole, streaming: None, lift: None, ..body })
+        Ok(Body { streaming: None, lift: None, ..body })
     }
 
     pub(crate) fn wrap_async(self: &Arc<Self>, body: Arc<dyn RunAsync>) -> Arc<dyn RunAsync> {
-        Arc::new(ComputedBody { inputs: Arc::clone(self), body })
+        Arc::new(WrappedBody { setup: Arc::clone(self) as _, body })
+    }
+}
+
+impl CallSetup for ComputedInputs {
+    fn prepare(&self, inputs: &mut Inputs, cx: &Context) -> Result<Value> {
+        self.apply(inputs, cx)
     }
 
-    fn wrap_streaming(self: &Arc<Self>, form: Streaming) -> Streaming {
-        let inputs = Arc::clone(self);
-        match form {
-            Streaming::Source(body) => Streaming::Source(Arc::new(ComputedBody { inputs, body })),
-            Streaming::Stage(body) => Streaming::Stage(Arc::new(ComputedBody { inputs, body })),
-        }
+    fn works_on_items(&self) -> bool {
+        self.item.is_some()
     }
 
     fn answer(&self, item: Value, outcome: Outcome) -> Outcome {
@@ -63,26 +87,26 @@ impl ComputedInputs {
     }
 }
 
-struct ComputedBody<B: ?Sized> {
-    inputs: Arc<ComputedInputs>,
+struct WrappedBody<B: ?Sized> {
+    setup: Arc<dyn CallSetup>,
     body: Arc<B>,
 }
 
-impl SourceFactory for ComputedBody<dyn SourceFactory> {
+impl SourceFactory for WrappedBody<dyn SourceFactory> {
     fn open(&self, mut inputs: Inputs, cx: &Context) -> Result<Box<dyn Source>> {
-        self.inputs.apply(&mut inputs, cx)?;
+        self.setup.prepare(&mut inputs, cx)?;
         self.body.open(inputs, cx)
     }
 }
 
-impl StageFactory for ComputedBody<dyn StageFactory> {
+impl StageFactory for WrappedBody<dyn StageFactory> {
     fn open(&self, mut inputs: Inputs, cx: &Context) -> Result<Box<dyn Stage>> {
-        self.inputs.apply(&mut inputs, cx)?;
+        self.setup.prepare(&mut inputs, cx)?;
         self.body.open(inputs, cx)
     }
 
     fn as_source(&self) -> Option<Arc<dyn SourceFactory>> {
-        Some(Arc::new(ComputedBody { inputs: Arc::clone(&self.inputs), body: self.body.as_source()? }))
+        Some(Arc::new(WrappedBody { setup: Arc::clone(&self.setup), body: self.body.as_source()? }))
     }
 
     fn is_keyed(&self) -> bool {
@@ -90,10 +114,10 @@ impl StageFactory for ComputedBody<dyn StageFactory> {
     }
 }
 
-impl Run for ComputedBody<dyn Run> {
+impl Run for WrappedBody<dyn Run> {
     fn run(&self, mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
-        let item = self.inputs.apply(&mut inputs, cx)?;
-        Ok(self.inputs.answer(item, self.body.run(inputs, cx)?))
+        let item = self.setup.prepare(&mut inputs, cx)?;
+        Ok(self.setup.answer(item, self.body.run(inputs, cx)?))
     }
 
     fn restore(&self) -> Option<&dyn Restore> {
@@ -105,29 +129,29 @@ impl Run for ComputedBody<dyn Run> {
     }
 }
 
-impl Restore for ComputedBody<dyn Run> {
+impl Restore for WrappedBody<dyn Run> {
     fn restore(&self, mut inputs: Inputs, at: Timestamp, cx: &Context) -> Result<()> {
-        self.inputs.apply(&mut inputs, cx)?;
+        self.setup.prepare(&mut inputs, cx)?;
         self.body.restore().map_or(Ok(()), |body| body.restore(inputs, at, cx))
     }
 }
 
-impl RunAsync for ComputedBody<dyn RunAsync> {
+impl RunAsync for WrappedBody<dyn RunAsync> {
     fn run(&self, mut inputs: Inputs, cx: Context) -> BoxFuture<'static, Result<Outcome>> {
-        let computed = Arc::clone(&self.inputs);
-        let cx = if computed.item.is_some() { cx.for_item() } else { cx };
-        let call = computed.apply(&mut inputs, &cx).map(|item| (item, self.body.run(inputs, cx)));
+        let setup = Arc::clone(&self.setup);
+        let cx = if setup.works_on_items() { cx.for_item() } else { cx };
+        let call = setup.prepare(&mut inputs, &cx).map(|item| (item, self.body.run(inputs, cx)));
         Box::pin(async move {
             let (item, call) = call?;
-            Ok(computed.answer(item, call.await?))
+            Ok(setup.answer(item, call.await?))
         })
     }
 
     fn as_stage(&self, inputs_of: CallInputs) -> Option<Box<dyn Stage>> {
-        let computed = Arc::clone(&self.inputs);
+        let setup = Arc::clone(&self.setup);
         self.body.as_stage(Arc::new(move |item, cx| {
             let mut inputs = inputs_of(item, cx)?;
-            computed.apply(&mut inputs, cx).map(|_| inputs)
+            setup.prepare(&mut inputs, cx).map(|_| inputs)
         }))
     }
 

@@ -1,19 +1,11 @@
 //! Expands the config of a node: `vars` become values, and inputs that read the item are set apart.
 
-use super::{
-    TextSyntax,
-    tags::{self, Piece},
-    value::ComputedValue,
-};
+use super::{TextSyntax, syntax::FieldSyntax, tags, value::ComputedValue};
 use crate::{
-    Error, Map, RegisteredType, Registry, Result, Text, Value,
-    secrets::Secrecy,
-    validate::Issue,
-    workflow::{VAR_MISSING, Vars},
+    Error, Map, NodeConfig, RegisteredType, Registry, Result, Text, Value,
+    validate::{Issue, Nesting},
+    workflow::VAR_MISSING,
 };
-
-/// The parameters that take a secret reference although their names do not suggest a secret.
-const SECRET_PARAMETERS: [&str; 3] = ["auth", "connection_string", "environment"];
 
 /// A config without tags, and the inputs that are missing from it because they depend on the item.
 pub(crate) struct ExpandedConfig {
@@ -26,11 +18,15 @@ impl ExpandedConfig {
     ///
     /// # Errors
     /// The problems of its tags. The list is empty if only vars lack a value, which is reported once for the document.
-    pub(crate) fn new(config: &Map, registered: &RegisteredType, vars: &Vars) -> Result<Self, Vec<Issue>> {
+    pub(crate) fn new(
+        config: &Map,
+        registered: &RegisteredType,
+        nesting: &Nesting,
+    ) -> Result<Self, Vec<Issue>> {
         let mut expanded = Self { constants: Map::with_capacity(config.len()), computed: Vec::new() };
         let mut errors = Vec::new();
         for (name, value) in config {
-            if let Err(error) = expanded.add(name, value, config, registered, vars) {
+            if let Err(error) = expanded.add(name, value, config, registered, nesting) {
                 errors.push(error.at(format!("config.{name}")));
             }
         }
@@ -40,21 +36,52 @@ impl ExpandedConfig {
         Err(errors.iter().filter(|error| error.code() != VAR_MISSING).map(Issue::from_error).collect())
     }
 
+    /// Returns the computed texts by name, each with the start that it has for every item.
+    pub(crate) fn constant_starts(&self) -> Vec<(Text, String)> {
+        self.computed
+            .iter()
+            .filter_map(|(name, value)| Some((name.clone(), value.constant_start()?)))
+            .collect()
+    }
+
+    /// Escapes the computed texts that a nested workflow passes to a path, a topic or a URL. Only the `configured` node
+    /// knows where they go. A text that is a single tag passes a value on, and stays as it is.
+    pub(crate) fn escape_for_scope(
+        &mut self,
+        config: &Map,
+        configured: &NodeConfig,
+        nesting: &Nesting,
+    ) -> Result<()> {
+        let Some(scope) = configured.scope() else { return Ok(()) };
+        for (name, computed) in &mut self.computed {
+            let (ComputedValue::Text(_), Some(written)) = (&*computed, config.get(name)) else { continue };
+            let Some(input) = configured.ports.input(name) else { continue };
+
+            if let Some(text) = scope.fed_inputs(input).find_map(|(node, input)| node.escaped_syntax(input)) {
+                *computed = ComputedValue::compile(written, FieldSyntax::of_input(text), nesting)?;
+            }
+        }
+        Ok(())
+    }
+
     fn add(
         &mut self,
         name: &Text,
         value: &Value,
         config: &Map,
         registered: &RegisteredType,
-        vars: &Vars,
+        nesting: &Nesting,
     ) -> Result<()> {
-        let syntax = registered.syntax(name);
-        if !mentions(value, "{{") && !mentions(value, "vars.") || syntax == TextSyntax::Verbatim {
+        if !mentions(value, "{{") && !mentions(value, "vars.") {
             self.constants.insert(name.clone(), value.clone());
-        } else if registered.is_static(name) {
-            self.constants.insert(name.clone(), bind_static(value, syntax, takes_secret(name), vars)?);
-        } else if let (TextSyntax::Sql { parameters: input }, Some(text)) = (syntax, value.as_str()) {
-            let (statement, parameters) = ComputedValue::compile_sql(text, vars)?;
+            return Ok(());
+        }
+
+        let syntax = FieldSyntax::of_parameter(registered, name);
+        if registered.is_static(name) || syntax.text == TextSyntax::Verbatim {
+            self.constants.insert(name.clone(), bind_static(value, syntax, nesting)?);
+        } else if let (TextSyntax::Sql { parameters: input }, Some(text)) = (syntax.text, value.as_str()) {
+            let (statement, parameters) = ComputedValue::compile_sql(text, nesting)?;
             self.constants.insert(name.clone(), statement);
             if !parameters.is_empty() {
                 if config.contains_key(input) {
@@ -69,7 +96,7 @@ impl ExpandedConfig {
                 self.set(input.into(), ComputedValue::list(parameters));
             }
         } else {
-            self.set(name.clone(), ComputedValue::compile(value, syntax, vars)?);
+            self.set(name.clone(), ComputedValue::compile(value, syntax, nesting)?);
         }
         Ok(())
     }
@@ -92,43 +119,28 @@ fn mentions(value: &Value, pattern: &str) -> bool {
     }
 }
 
-fn takes_secret(name: &str) -> bool {
-    SECRET_PARAMETERS.contains(&name) || Secrecy::of(name) >= Secrecy::Likely
-}
-
-/// Returns the syntax of the entry `name` of a static map in a parameter of `outer` syntax.
-fn entry_syntax(name: &str, outer: TextSyntax) -> TextSyntax {
-    if matches!(outer, TextSyntax::Plain | TextSyntax::Entries) { TextSyntax::of_name(name) } else { outer }
-}
-
 /// Replaces the vars in the value of a static parameter.
-fn bind_static(value: &Value, syntax: TextSyntax, allows_secret: bool, vars: &Vars) -> Result<Value> {
-    match (value, syntax) {
+fn bind_static(value: &Value, syntax: FieldSyntax<'_>, nesting: &Nesting) -> Result<Value> {
+    match (value, syntax.text) {
         (_, TextSyntax::Verbatim) => Ok(value.clone()),
         (Value::List(items), _) => {
-            let items = items.iter().map(|item| bind_static(item, syntax, allows_secret, vars));
+            let items = items.iter().map(|item| bind_static(item, syntax, nesting));
             items.collect::<Result<_>>().map(Value::list)
         }
         (Value::Map(map), _) => {
-            let entries = map.iter().map(|(name, value)| {
-                let allows_secret = allows_secret || takes_secret(name);
-                Ok((name.clone(), bind_static(value, entry_syntax(name, syntax), allows_secret, vars)?))
-            });
+            let entries = map
+                .iter()
+                .map(|(name, value)| Ok((name.clone(), bind_static(value, syntax.entry(name), nesting)?)));
             entries.collect::<Result<Map>>().map(Value::from)
         }
         (Value::Str(text), TextSyntax::Expression) if text.trim_start().starts_with("{{") => {
             let error = Error::invalid("config.tag", "this parameter is an expression already");
             Err(error.with_hint("remove the braces around it"))
         }
-        (Value::Str(text), TextSyntax::Expression) => tags::bind_expression(text, vars).map(Value::from),
-        (Value::Str(text), TextSyntax::Template) => tags::bind_template(text, vars).map(Value::from),
-        (Value::Str(text), _) => {
-            if let (true, [Piece::Tag(source)]) = (allows_secret, &tags::split(text)?[..])
-                && let Some(name) = tags::only_var(source)
-            {
-                return vars.plain_or_reference(name).cloned();
-            }
-            let ComputedValue::Constant(value) = ComputedValue::compile(value, syntax, vars)? else {
+        (Value::Str(text), TextSyntax::Expression) => tags::bind_expression(text, nesting).map(Value::from),
+        (Value::Str(text), TextSyntax::Template) => tags::bind_template(text, nesting).map(Value::from),
+        (Value::Str(_), _) => {
+            let ComputedValue::Constant(value) = ComputedValue::compile(value, syntax, nesting)? else {
                 let message =
                     "this parameter is read when the workflow is built, so its tags can only read `vars`";
                 let error = Error::invalid("config.static", message);
@@ -143,9 +155,10 @@ fn bind_static(value: &Value, syntax: TextSyntax, allows_secret: bool, vars: &Va
 /// Rewrites a config of format 1 so that format 2.0 reads the same values from it.
 pub(crate) fn escape_config(config: &Map, registered: &RegisteredType, registry: &Registry) -> Map {
     let entries = config.iter().map(|(name, value)| {
-        let escaped = match registered.syntax(name) {
+        let syntax = FieldSyntax::of_parameter(registered, name);
+        let escaped = match syntax.text {
             TextSyntax::Verbatim if name == "steps" => escape_actions(value, registry),
-            syntax => escape(value, syntax, registered.is_static(name)),
+            _ => escape(value, syntax),
         };
         (name.clone(), escaped)
     });
@@ -170,17 +183,14 @@ fn escape_actions(value: &Value, registry: &Registry) -> Value {
     }
 }
 
-fn escape(value: &Value, syntax: TextSyntax, is_static: bool) -> Value {
-    match (value, syntax) {
+fn escape(value: &Value, syntax: FieldSyntax<'_>) -> Value {
+    match (value, syntax.text) {
         (_, TextSyntax::Verbatim | TextSyntax::Expression | TextSyntax::Template) => value.clone(),
         (Value::Str(text), TextSyntax::Plain) => text.replace("{{", "{{ '{{' }}").into(),
         (Value::Str(text), _) => text.replace("{{", "{{ '{{'|safe }}").into(),
-        (Value::List(items), _) => items.iter().map(|item| escape(item, syntax, is_static)).collect(),
+        (Value::List(items), _) => items.iter().map(|item| escape(item, syntax)).collect(),
         (Value::Map(map), _) => {
-            let entries = map.iter().map(|(name, value)| {
-                let syntax = if is_static { entry_syntax(name, syntax) } else { syntax.of_entry(name) };
-                (name.clone(), escape(value, syntax, is_static))
-            });
+            let entries = map.iter().map(|(name, value)| (name.clone(), escape(value, syntax.entry(name))));
             entries.collect::<Map>().into()
         }
         _ => value.clone(),

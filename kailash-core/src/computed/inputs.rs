@@ -1,6 +1,9 @@
 //! The inputs that a node computes before each call, and the item that it keeps beside its answer.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    sync::Arc,
+};
 
 use super::{ExpandedConfig, ITEM, value::ComputedValue};
 use crate::{
@@ -82,7 +85,8 @@ impl ComputedInputs {
                 }
             }
         }
-        let is_named = |name: &str| incoming.named.contains(&name);
+        let names: HashSet<&str> = incoming.named.iter().copied().collect();
+        let is_named = |name: &str| names.contains(name);
         let reads_item = read.keys().any(|name| name == ITEM || !is_named(name));
         let has_item = into.is_some() || is_named(ITEM) || incoming.has_unnamed && reads_item;
         if has_item && incoming.has_unnamed {
@@ -101,8 +105,10 @@ impl ComputedInputs {
             ports[index].required = false;
             ports[index].default = None;
         }
+        let mut positions: HashMap<Text, usize> =
+            ports.iter().map(|port| port.name.clone()).zip(0..).collect();
         let mut position = |name: &str, doc: &str| {
-            ports.iter().position(|port| port.name == name).unwrap_or_else(|| {
+            *positions.entry(name.into()).or_insert_with(|| {
                 ports.push(Input::optional(name, Kind::Any, doc));
                 ports.len() - 1
             })

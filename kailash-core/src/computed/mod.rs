@@ -4,11 +4,13 @@
 //! config ──expand──┬─ tags that read only `vars` ──> their values, before the node type sees the config
 //!                  └─ tags that read the item ─────> ComputedInputs, evaluated before each call
 //!
-//! item ──> compute the inputs ──> the node's body ──> with `into`: the item with the answer
+//! item ──> compute the inputs ──> check them by their roles ──> the node's body ──> with `into`: the item with the answer
 //! ```
 
 mod body;
 mod config;
+mod escaping;
+mod guarded;
 mod inputs;
 mod scope;
 mod syntax;
@@ -19,6 +21,7 @@ mod value;
 
 pub(crate) use self::{
     config::{ExpandedConfig, escape_config},
+    guarded::GuardedInputs,
     inputs::{ComputedInputs, IncomingNames},
 };
 pub use self::{scope::INNER_NODE, syntax::TextSyntax};

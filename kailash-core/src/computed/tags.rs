@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::{Error, Result, Value, workflow::Vars};
+use crate::{Error, Result, Value, validate::Nesting};
 
 /// A part of a text with tags.
 #[derive(Debug, PartialEq, Eq)]
@@ -89,20 +89,23 @@ pub(super) fn only_var(source: &str) -> Option<&str> {
 /// Replaces each `vars.NAME` in the expression `source` with a literal.
 ///
 /// # Errors
-/// As [`Vars::plain`].
-pub(super) fn bind_expression(source: &str, vars: &Vars) -> Result<String> {
+/// A var that is unknown or secret, or too many bytes of them.
+pub(super) fn bind_expression(source: &str, nesting: &Nesting) -> Result<String> {
     let mut bound = String::with_capacity(source.len());
     let mut copied = 0;
     for (range, name) in references(source) {
+        let value = nesting.vars().plain(name)?;
+        nesting.constants().charge(value)?;
+
         bound.push_str(&source[copied..range.start]);
-        bound.push_str(&format!("({})", literal(vars.plain(name)?)?));
+        bound.push_str(&format!("({})", literal(value)?));
         copied = range.end;
     }
     Ok(bound + &source[copied..])
 }
 
 /// Like [`bind_expression`], for the expressions and statements of a template.
-pub(super) fn bind_template(source: &str, vars: &Vars) -> Result<String> {
+pub(super) fn bind_template(source: &str, nesting: &Nesting) -> Result<String> {
     let mut bound = String::with_capacity(source.len());
     let mut rest = source;
     while let Some(start) = rest.as_bytes().windows(2).position(|pair| pair == b"{{" || pair == b"{%") {
@@ -110,7 +113,7 @@ pub(super) fn bind_template(source: &str, vars: &Vars) -> Result<String> {
         // The node reports a tag that is not closed.
         let end = find_closing(tag, if before.ends_with('%') { "%}" } else { "}}" }).unwrap_or(0);
         bound.push_str(before);
-        bound.push_str(&bind_expression(&tag[..end], vars)?);
+        bound.push_str(&bind_expression(&tag[..end], nesting)?);
         rest = &tag[end..];
     }
     Ok(bound + rest)

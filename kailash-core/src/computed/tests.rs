@@ -1,23 +1,26 @@
 //! Tests of tags and vars.
 
-use super::{TextSyntax, tags, value::ComputedValue};
+use super::{TextSyntax, syntax::FieldSyntax, tags, value::ComputedValue};
 use crate::{
-    Registry, Result, Value, value,
-    workflow::{InputType, VarDraft, Vars},
+    Registry, Result, Value,
+    validate::Nesting,
+    value,
+    workflow::{Document, InputType, VarDraft, Vars},
 };
 
-fn vars() -> Vars {
+fn vars() -> Nesting {
     let drafts = [
         VarDraft::new("api", InputType::String).with_default("http://127.0.0.1:1/v1"),
         VarDraft::new("site", InputType::String).with_default("O'Neill \"b\"/2"),
         VarDraft::new("limit", InputType::Number).with_default(80),
         VarDraft::new("db_password", InputType::String).with_default("env:DB"),
     ];
-    Vars::default().with(&drafts, &Registry::new(), &mut Vec::new())
+    let document = Document { vars: drafts.into(), ..Document::default() };
+    Nesting::default().within(&document, &Registry::new(), &mut Vec::new())
 }
 
 fn compute(syntax: TextSyntax, config: impl Into<Value>, item: &Value) -> Result<Value> {
-    ComputedValue::compile(&config.into(), syntax, &vars())?.evaluate(item)
+    ComputedValue::compile(&config.into(), FieldSyntax::of_input(syntax), &vars())?.evaluate(item)
 }
 
 #[test]
@@ -107,4 +110,35 @@ fn an_item_sets_a_whole_path_or_url_only_with_safe() {
         assert_eq!(compute(syntax, "{{ whole|safe }}", &item).unwrap(), value!(whole));
         assert_eq!(compute(syntax, "{{ id }}", &item).unwrap(), value!("7"));
     }
+}
+
+#[test]
+fn a_value_is_no_wildcard_in_a_topic_or_a_pattern() {
+    for level in ["#", "+", "a/b", "^.*"] {
+        let error = compute(TextSyntax::Topic, "meters/{{ x }}", &value!({"x": level})).unwrap_err();
+        assert_eq!(error.code(), "input.computed", "{level}");
+    }
+    for level in ["**", "a?", ".."] {
+        let error = compute(TextSyntax::Pattern, "{{ x }}/*.txt", &value!({"x": level})).unwrap_err();
+        assert_eq!(error.code(), "input.computed", "{level}");
+    }
+
+    let pattern = compute(TextSyntax::Pattern, "{{ x }}/*.txt", &value!({"x": "{a,b}[1]"})).unwrap();
+    assert_eq!(pattern, value!(r"\{a\,b\}\[1\]/*.txt"));
+}
+
+#[test]
+fn each_text_of_a_computed_list_is_one_level() {
+    let topics = |list: Value| compute(TextSyntax::Topic, "{{ x }}", &value!({"x": list}));
+
+    assert_eq!(topics(value!(["a", "b"])).unwrap(), value!(["a", "b"]));
+    assert_eq!(topics(value!(["a", "#"])).unwrap_err().code(), "input.computed");
+}
+
+#[test]
+fn constant_tags_of_a_document_share_one_budget() {
+    let tags = |count: usize| Value::list(vec!["{{ 'a' * 16000000 }}".into(); count]);
+
+    assert!(compute(TextSyntax::Plain, tags(4), &Value::Null).is_ok());
+    assert_eq!(compute(TextSyntax::Plain, tags(5), &Value::Null).unwrap_err().code(), "config.constants");
 }

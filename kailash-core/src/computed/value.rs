@@ -2,12 +2,14 @@
 
 use super::{
     TextSyntax,
+    escaping::{Escaping, SqlQuotes, UrlPart},
+    syntax::FieldSyntax,
     tags::{self, Piece},
 };
 use crate::{
     Error, Map, Result, Text, Value,
-    expr::{Expr, MAX_TEXT, encode_url_part},
-    workflow::Vars,
+    expr::{Expr, MAX_TEXT},
+    validate::Nesting,
 };
 
 /// A value whose parts may depend on the item.
@@ -16,6 +18,8 @@ pub(super) enum ComputedValue {
     Constant(Value),
     /// A text that is a single tag, so that the value keeps its type.
     Whole(Box<Expr>),
+    /// A single tag that gives one level or segment, or a list of those.
+    Escaped(Box<Expr>, Escaping),
     Text(Vec<TextPart>),
     List(Vec<ComputedValue>),
     Map(Vec<(Text, ComputedValue)>),
@@ -26,18 +30,6 @@ pub(super) enum ComputedValue {
 pub(super) enum TextPart {
     Literal(String),
     Tag(Box<Expr>, Escaping),
-}
-
-/// How a value becomes part of a text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Escaping {
-    None,
-    Level,
-    Host,
-    /// A segment at the start, where the author may have meant a whole URL.
-    UrlStart,
-    UrlSegment,
-    UrlQuery,
 }
 
 /// A compiled tag.
@@ -53,19 +45,24 @@ enum TagValue {
 }
 
 impl Tag {
-    fn compile(source: &str, vars: &Vars) -> Result<Self> {
+    fn compile(source: &str, nesting: &Nesting) -> Result<Self> {
         let trusted = source.strip_suffix("safe").and_then(|rest| rest.trim_end().strip_suffix('|'));
         let is_trusted = trusted.is_some();
         let source = trusted.unwrap_or(source).trim_end();
-        if let Some(name) = tags::only_var(source) {
-            return Ok(Self { value: TagValue::Constant(vars.plain(name)?.clone()), is_trusted });
-        }
-        let expression = Expr::compile(&tags::bind_expression(source, vars)?)?;
-        let value = match expression.variables().is_empty() && !source.contains("now") {
-            true => TagValue::Constant(expression.eval(Map::new())?),
-            false => TagValue::Expression(Box::new(expression)),
+
+        let constant = match tags::only_var(source) {
+            Some(name) => nesting.vars().plain(name)?.clone(),
+            None => {
+                let expression = Expr::compile(&tags::bind_expression(source, nesting)?)?;
+                if !expression.variables().is_empty() || source.contains("now") {
+                    return Ok(Self { value: TagValue::Expression(Box::new(expression)), is_trusted });
+                }
+                nesting.constants().evaluate(&expression)?
+            }
         };
-        Ok(Self { value, is_trusted })
+
+        nesting.constants().charge(&constant)?;
+        Ok(Self { value: TagValue::Constant(constant), is_trusted })
     }
 
     fn into_value(self) -> ComputedValue {
@@ -78,15 +75,15 @@ impl Tag {
 
 impl ComputedValue {
     /// Compiles the texts in `value`. `syntax` applies to a text, and to the texts of a list.
-    pub(super) fn compile(value: &Value, syntax: TextSyntax, vars: &Vars) -> Result<Self> {
+    pub(super) fn compile(value: &Value, syntax: FieldSyntax<'_>, nesting: &Nesting) -> Result<Self> {
         Ok(match value {
-            Value::Str(text) if text.contains("{{") => Self::compile_text(text, syntax, vars)?,
-            Value::List(items) => {
-                Self::list(items.iter().map(|item| Self::compile(item, syntax, vars)).collect::<Result<_>>()?)
-            }
+            Value::Str(text) if text.contains("{{") => Self::compile_text(text, syntax, nesting)?,
+            Value::List(items) => Self::list(
+                items.iter().map(|item| Self::compile(item, syntax, nesting)).collect::<Result<_>>()?,
+            ),
             Value::Map(map) => {
                 let entries = map.iter().map(|(name, value)| {
-                    Ok((name.clone(), Self::compile(value, syntax.of_entry(name), vars)?))
+                    Ok((name.clone(), Self::compile(value, syntax.entry(name), nesting)?))
                 });
                 Self::Map(entries.collect::<Result<_>>()?).folded()
             }
@@ -104,34 +101,63 @@ impl ComputedValue {
         is_constant.then(|| self.evaluate(&Value::Null).ok()).flatten().map_or(self, Self::Constant)
     }
 
-    fn compile_text(text: &str, syntax: TextSyntax, vars: &Vars) -> Result<Self> {
+    fn compile_text(text: &str, syntax: FieldSyntax<'_>, nesting: &Nesting) -> Result<Self> {
         let pieces = tags::split(text)?;
         if let [Piece::Tag(source)] = pieces[..] {
-            let tag = Tag::compile(source, vars)?;
-            let is_from_item = !tag.is_trusted && matches!(tag.value, TagValue::Expression(_));
-            // An item must not choose a whole path or URL either.
-            if !(is_from_item && matches!(syntax, TextSyntax::Url | TextSyntax::Levels)) {
-                return Ok(tag.into_value());
-            }
+            return Self::compile_only_tag(source, syntax, nesting);
         }
+
         let mut parts = Vec::with_capacity(pieces.len());
-        // The text so far with a letter for each value of the item, which tells the part of a URL that comes next.
-        let mut prefix = String::new();
+        let mut url_part = UrlPart::default();
         for piece in pieces {
             let part = match piece {
                 Piece::Literal(literal) => TextPart::Literal(literal.to_owned()),
-                Piece::Tag(source) => TextPart::compile(Tag::compile(source, vars)?, syntax, &prefix)?,
+                Piece::Tag(source) => {
+                    TextPart::compile(Tag::compile(source, nesting)?, syntax.text, url_part)?
+                }
             };
-            prefix.push_str(if let TextPart::Literal(literal) = &part { literal } else { "x" });
+            // A value of the item is escaped, so it stays in its part like any letter.
+            url_part = url_part.after(if let TextPart::Literal(literal) = &part { literal } else { "x" });
             parts.push(part);
         }
         Ok(Self::Text(parts).folded())
     }
 
+    /// Compiles a text that is nothing but the tag `source`.
+    fn compile_only_tag(source: &str, syntax: FieldSyntax<'_>, nesting: &Nesting) -> Result<Self> {
+        if syntax.takes_secret
+            && let Some(name) = tags::only_var(source)
+        {
+            return Ok(Self::Constant(nesting.vars().plain_or_reference(name)?.clone()));
+        }
+
+        // An item must not choose a whole path or URL either.
+        let escaping = Escaping::of_item(syntax.text, UrlPart::Start);
+        Ok(match Tag::compile(source, nesting)? {
+            Tag { value: TagValue::Expression(expression), is_trusted: false }
+                if escaping != Escaping::None =>
+            {
+                Self::Escaped(expression, escaping)
+            }
+            tag => tag.into_value(),
+        })
+    }
+
+    /// Returns the text with which the value starts for every item.
+    pub(super) fn constant_start(&self) -> Option<String> {
+        let Self::Text(parts) = self else { return None };
+        let literals = parts.iter().map_while(|part| match part {
+            TextPart::Literal(literal) => Some(literal.as_str()),
+            TextPart::Tag(..) => None,
+        });
+        Some(literals.collect())
+    }
+
     /// Compiles a SQL statement. Returns it with `?` for each tag, and the values for those.
-    pub(super) fn compile_sql(text: &str, vars: &Vars) -> Result<(String, Vec<Self>)> {
+    pub(super) fn compile_sql(text: &str, nesting: &Nesting) -> Result<(String, Vec<Self>)> {
         let mut statement = String::with_capacity(text.len());
         let mut parameters = Vec::new();
+        let mut quotes = SqlQuotes::default();
         for piece in tags::split(text)? {
             let source = match piece {
                 Piece::Literal(literal) => {
@@ -140,7 +166,7 @@ impl ComputedValue {
                 }
                 Piece::Tag(source) => source,
             };
-            match Tag::compile(source, vars)? {
+            match Tag::compile(source, nesting)? {
                 Tag { value: TagValue::Constant(value), is_trusted: true } => {
                     statement.push_str(&Escaping::None.apply(&value)?);
                 }
@@ -151,7 +177,7 @@ impl ComputedValue {
                     );
                     return Err(error.with_hint("remove `|safe`; only `vars` can name a table or a column"));
                 }
-                _ if is_in_sql_quotes(&statement) => {
+                _ if quotes.are_open_after(&statement) => {
                     let error = Error::invalid("config.tag", format!("`{source}` is inside quotes"));
                     return Err(error.with_hint("remove the quotes: the value is passed as a parameter"));
                 }
@@ -168,7 +194,7 @@ impl ComputedValue {
     pub(super) fn expressions(&self) -> Vec<&Expr> {
         match self {
             Self::Constant(_) => Vec::new(),
-            Self::Whole(expression) => vec![expression],
+            Self::Whole(expression) | Self::Escaped(expression, _) => vec![expression],
             Self::Text(parts) => parts
                 .iter()
                 .filter_map(
@@ -190,6 +216,13 @@ impl ComputedValue {
         Ok(match self {
             Self::Constant(value) => value.clone(),
             Self::Whole(expression) => evaluate(expression)?,
+            Self::Escaped(expression, escaping) => {
+                let escape = |value: &Value| Ok(Value::from(escape(value, *escaping, expression)?));
+                match evaluate(expression)? {
+                    Value::List(items) => items.iter().map(escape).collect::<Result<_>>()?,
+                    value => escape(&value)?,
+                }
+            }
             Self::Text(parts) => {
                 let mut text = String::new();
                 for part in parts {
@@ -209,38 +242,18 @@ impl ComputedValue {
     }
 }
 
-/// Returns whether `statement` ends inside a quoted text or name.
-fn is_in_sql_quotes(statement: &str) -> bool {
-    let mut quote = None;
-    for line in statement.lines() {
-        let mut bytes = line.bytes().peekable();
-        while let Some(byte) = bytes.next() {
-            match (quote, byte) {
-                (None, b'-') if bytes.peek() == Some(&b'-') => break,
-                (None, b'\'' | b'"') => quote = Some(byte),
-                (Some(open), _) if open == byte => quote = None,
-                _ => {}
-            }
-        }
-    }
-    quote.is_some()
+/// Escapes the `value` of `expression`, which an error names as its place.
+fn escape(value: &Value, escaping: Escaping, expression: &Expr) -> Result<String> {
+    escaping.apply(value).map_err(|error| error.at(format!("`{}`", expression.source())))
 }
 
 impl TextPart {
-    /// Compiles a tag that follows `prefix` in a text of `syntax`.
-    fn compile(tag: Tag, syntax: TextSyntax, prefix: &str) -> Result<Self> {
-        let is_constant = matches!(tag.value, TagValue::Constant(_));
-        let is_in_host = prefix.split_once("://").is_some_and(|(_, rest)| !rest.contains('/'));
-        let escaping = match syntax {
+    /// Compiles a tag in a text of `syntax`. In a URL, it stands in `url_part`.
+    fn compile(tag: Tag, syntax: TextSyntax, url_part: UrlPart) -> Result<Self> {
+        let escaping = match tag.value {
             _ if tag.is_trusted => Escaping::None,
-            TextSyntax::Url if prefix.contains('?') => Escaping::UrlQuery,
-            // A deployment chooses the server and the folder.
-            TextSyntax::Url if is_constant && (prefix.is_empty() || is_in_host) => Escaping::None,
-            TextSyntax::Url if is_in_host => Escaping::Host,
-            TextSyntax::Url if prefix.is_empty() => Escaping::UrlStart,
-            TextSyntax::Url => Escaping::UrlSegment,
-            TextSyntax::Levels if !is_constant => Escaping::Level,
-            _ => Escaping::None,
+            TagValue::Constant(_) => Escaping::of_constant(syntax, url_part),
+            TagValue::Expression(_) => Escaping::of_item(syntax, url_part),
         };
         Ok(match tag.value {
             TagValue::Constant(value) => Self::Literal(escaping.apply(&value)?),
@@ -252,42 +265,12 @@ impl TextPart {
         match self {
             Self::Literal(literal) => text.push_str(literal),
             Self::Tag(expression, escaping) => {
-                let escaped = escaping.apply(&evaluate(expression)?);
-                text.push_str(&escaped.map_err(|error| error.at(format!("`{}`", expression.source())))?);
+                text.push_str(&escape(&evaluate(expression)?, *escaping, expression)?);
             }
         }
         if text.len() > MAX_TEXT {
             return Err(Error::invalid("input.computed", format!("the text has more than {MAX_TEXT} bytes")));
         }
         Ok(())
-    }
-}
-
-impl Escaping {
-    fn apply(self, value: &Value) -> Result<String> {
-        let text = match value {
-            Value::Str(text) => text.to_string(),
-            Value::Null if self == Self::None => String::new(),
-            Value::Null | Value::List(_) | Value::Map(_) if self != Self::None => {
-                let message = format!("{} cannot be part of a path, a topic or a URL", value.kind());
-                return Err(
-                    Error::invalid("input.computed", message).with_hint("add a fallback: `x or 'none'`")
-                );
-            }
-            other => other.to_json()?,
-        };
-        let is_dots = matches!(text.as_str(), "" | "." | "..");
-        let is_host = |c: char| c.is_alphanumeric() || matches!(c, '.' | '-' | '_' | ':' | '[' | ']');
-        let problem = match self {
-            Self::Level if is_dots || text.contains(['/', '\\']) => "one level of a path or a topic",
-            Self::Host if is_dots || !text.chars().all(is_host) => "a host or a port",
-            Self::UrlStart if is_dots || text.contains("://") => "a segment of a URL",
-            Self::UrlSegment if is_dots => "a segment of a URL",
-            Self::UrlStart | Self::UrlSegment | Self::UrlQuery => return Ok(encode_url_part(&text)),
-            Self::None | Self::Level | Self::Host => return Ok(text),
-        };
-        let message = format!("{} is not {problem}", crate::comparison::display_value(value));
-        Err(Error::invalid("input.computed", message)
-            .with_hint("end the tag with `|safe` if you trust the value"))
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     Map, Text, Value,
-    secrets::{self, MASK},
+    secrets::{self, MASK, Visibility},
 };
 
 /// The approximate size of all inputs of one error, and of its item.
@@ -34,7 +34,7 @@ impl Map {
     pub fn preview(&self) -> Self {
         let share = MAX_INPUTS_BYTES / self.len().clamp(1, MAX_MAP_ENTRIES);
         let shown = self.iter().take(MAX_MAP_ENTRIES);
-        let shown = shown.map(|(name, value)| Budget(share).entry(name, value, false, 0));
+        let shown = shown.map(|(name, value)| Budget(share).entry(name, value, Visibility::Shown, 0));
         with_omitted_entries(shown.collect(), self.len())
     }
 }
@@ -65,7 +65,7 @@ impl Budget {
             Value::Bytes(bytes) => format!("<{} bytes>", bytes.len()).into(),
             Value::Array(array) => format!("<array of {}>", array.numbers().dtype()).into(),
             Value::List(items) => self.list(items, depth),
-            Value::Map(map) => self.map(map, false, depth),
+            Value::Map(map) => self.map(map, Visibility::Shown, depth),
             Value::Null | Value::Bool(_) | Value::Int(_) | Value::UInt(_) | Value::Float(_) => value.clone(),
         }
     }
@@ -85,13 +85,13 @@ impl Budget {
         Value::list(shown)
     }
 
-    fn map(&mut self, map: &Map, all_secret: bool, depth: usize) -> Value {
+    fn map(&mut self, map: &Map, visibility: Visibility, depth: usize) -> Value {
         let mut shown = Map::new();
         for (key, value) in map.iter().take(MAX_MAP_ENTRIES) {
             if self.0 == 0 || depth >= MAX_DEPTH {
                 break;
             }
-            let (key, value) = self.entry(key, value, all_secret, depth + 1);
+            let (key, value) = self.entry(key, value, visibility, depth + 1);
             shown.insert(key, value);
         }
         if shown.len() < map.len() {
@@ -100,17 +100,12 @@ impl Budget {
         with_omitted_entries(shown, map.len()).into()
     }
 
-    fn entry(&mut self, key: &str, value: &Value, is_secret: bool, depth: usize) -> (Text, Value) {
+    fn entry(&mut self, key: &str, value: &Value, outer: Visibility, depth: usize) -> (Text, Value) {
         let shown_key = self.text(key, MAX_KEY_BYTES).into();
-        // Any header may carry a credential, whatever its name.
-        let holds_headers = secrets::ends_with(key, "headers");
-        let shown = match value {
-            // That a credential is absent explains many failures and reveals nothing.
-            Value::Null | Value::Bool(_) => self.value(value, depth),
-            _ if is_secret || secrets::is_sensitive_name(key) => self.value(&MASK.into(), depth),
-            Value::Map(headers) if holds_headers => self.map(headers, true, depth),
-            _ if holds_headers => self.value(&MASK.into(), depth),
-            _ => self.value(value, depth),
+        let shown = match (Visibility::of_entry(key, value, outer), value) {
+            (Visibility::Shown, _) => self.value(value, depth),
+            (Visibility::OnlyKeys, Value::Map(map)) => self.map(map, Visibility::OnlyKeys, depth),
+            _ => self.value(&MASK.into(), depth),
         };
         (shown_key, shown)
     }
@@ -125,9 +120,16 @@ impl Budget {
             // This URL may have a password that ends after the scanned part.
             scanned = before;
         }
-        let mut shown = secrets::mask_text(scanned);
+
+        // The ellipsis lets the start of a known secret be recognised that is longer than the scanned part.
+        let is_cut = scanned.len() < text.len();
+        let mut shown = secrets::mask_text(&format!("{scanned}{}", if is_cut { ELLIPSIS } else { "" }));
+        if is_cut && shown.ends_with(ELLIPSIS) {
+            shown.pop();
+        }
+
         let kept = prefix(&shown, self.0.clamp(MIN_TEXT_BYTES, max_bytes)).len();
-        if kept < shown.len() || scanned.len() < text.len() {
+        if kept < shown.len() || is_cut {
             shown = format!("{}{ELLIPSIS} ({} bytes)", &shown[..kept], text.len());
         }
         self.spend(shown.len());

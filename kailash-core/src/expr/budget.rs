@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{MAX_MEMORY, MAX_STEPS, MAX_TEXT};
+use super::{MAX_MEMORY, MAX_STEPS, MAX_TEXT, pace};
 use crate::{Error, ErrorKind, MAX_DEPTH, Retry, SizeCache, Value};
 
 /// The budget increase for large inputs: steps and bytes per input value, and bytes per input byte.
@@ -31,6 +31,9 @@ pub(super) const LARGE_TEXT_BYTES: usize = 256;
 /// The bytes of text that are copied in one step.
 pub(super) const COPY_BYTES_PER_STEP: usize = 256;
 
+/// The steps after which a thread looks up from its evaluations, which is about every millisecond.
+const STEPS_BETWEEN_LOOKS: u64 = 1 << 16;
+
 /// A limit of an evaluation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BudgetLimit {
@@ -38,6 +41,8 @@ pub(super) enum BudgetLimit {
     Memory(u64),
     Text(u64),
     Depth,
+    /// The run has timed out or was cancelled.
+    Time,
 }
 
 impl BudgetLimit {
@@ -48,6 +53,10 @@ impl BudgetLimit {
             Self::Memory(max) => ("memory", format!("{subject} needs more than {} MiB of memory", max >> 20)),
             Self::Text(max) => ("text", format!("{subject}: the text would have more than {max} bytes")),
             Self::Depth => ("depth", format!("{subject} is nested more than {MAX_DEPTH} levels deep")),
+            Self::Time => {
+                let timed_out = Error::new(ErrorKind::Timeout, "node.timeout", "the node timed out");
+                return pace::check_call().err().unwrap_or(timed_out);
+            }
         };
         let code = format!("{}.{code}", if self == Self::Depth { "value" } else { language });
         let error = Error::new(ErrorKind::Limit, code, message).with_retry(Retry::Never);
@@ -62,6 +71,9 @@ struct EvalBudget {
     active: Cell<bool>,
     steps: Cell<u64>,
     max_steps: Cell<u64>,
+    /// The steps of all earlier evaluations of the thread, and the value of `steps` at which it looks up next.
+    earlier_steps: Cell<u64>,
+    look_at: Cell<u64>,
     /// The bytes of live values, and the temporary bytes that the current filter needs until it returns.
     live_bytes: Cell<u64>,
     scratch: Cell<u64>,
@@ -87,6 +99,8 @@ thread_local! {
             active: Cell::new(false),
             steps: Cell::new(0),
             max_steps: Cell::new(MAX_STEPS),
+            earlier_steps: Cell::new(0),
+            look_at: Cell::new(STEPS_BETWEEN_LOOKS),
             live_bytes: Cell::new(0),
             scratch: Cell::new(0),
             max_bytes: Cell::new(MAX_MEMORY),
@@ -107,7 +121,8 @@ type ChargeResult = Result<(), minijinja::Error>;
 impl EvalBudget {
     #[inline]
     fn check(&self) -> ChargeResult {
-        if self.active.get() && self.exceeded.get().is_none() && self.overrun().is_none() {
+        let is_running = self.active.get() && self.exceeded.get().is_none();
+        if is_running && self.steps.get() < self.look_at.get() && self.overrun().is_none() {
             return Ok(());
         }
         self.recheck()
@@ -133,6 +148,14 @@ impl EvalBudget {
             self.reset();
             return overrun.map_or(Ok(()), |limit| Err(exceed(limit)));
         }
+
+        if self.steps.get() >= self.look_at.get() {
+            self.look_up()?;
+        }
+        if self.overrun().is_none() {
+            return Ok(());
+        }
+
         self.sweep();
         if self.overrun().is_some()
             && let Some(inputs) = INPUTS.take()
@@ -148,6 +171,17 @@ impl EvalBudget {
         self.overrun().map_or(Ok(()), |limit| Err(exceed(limit)))
     }
 
+    /// After a timeout the next look stays due, so that the further evaluations of the call end at once.
+    fn look_up(&self) -> ChargeResult {
+        if pace::check_call().is_err() {
+            return Err(exceed(BudgetLimit::Time));
+        }
+
+        pace::free_other_tasks();
+        self.look_at.set(self.steps.get().saturating_add(STEPS_BETWEEN_LOOKS));
+        Ok(())
+    }
+
     fn sweep(&self) {
         TEXTS.with_borrow_mut(|texts| {
             add(&self.steps, texts.tracked.len() as u64 / 8);
@@ -159,6 +193,11 @@ impl EvalBudget {
     }
 
     fn reset(&self) {
+        // A single charge may be far beyond the limit, and is then refused instead of done.
+        let spent = self.steps.get().min(self.max_steps.get());
+        add(&self.earlier_steps, spent);
+        self.look_at.set(self.look_at.get().saturating_sub(spent).min(STEPS_BETWEEN_LOOKS));
+
         for counter in [&self.steps, &self.live_bytes, &self.scratch, &self.written, &self.call_depth] {
             counter.set(0);
         }
@@ -212,6 +251,11 @@ pub(super) fn evaluate<T>(
             Err(Error::new(ErrorKind::Invalid, format!("{language}.eval"), message))
         }
     }
+}
+
+/// Returns the steps of all evaluations that this thread has finished.
+pub(crate) fn steps_so_far() -> u64 {
+    BUDGET.with(|budget| budget.earlier_steps.get())
 }
 
 /// Whether a filter is running.

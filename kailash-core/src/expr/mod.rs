@@ -22,6 +22,7 @@ mod misses;
 mod nesting;
 mod operators;
 mod output;
+mod pace;
 mod partial;
 mod path;
 mod program;
@@ -50,6 +51,8 @@ use minijinja::{
     machinery::{ast, parse_expr},
 };
 
+#[doc(hidden)]
+pub use self::pace::on_long_evaluation;
 pub use self::{
     absent::{AbsentName, Names, absent_name},
     budget::MemoryCeiling,
@@ -63,6 +66,7 @@ pub use self::{
     template::Template,
     variables::Variable,
 };
+pub(crate) use self::{budget::steps_so_far, pace::EvaluationDeadline};
 use self::{
     convert::Bindings,
     direct::DirectExpr,

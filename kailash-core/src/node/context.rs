@@ -13,7 +13,7 @@ use futures_channel::oneshot;
 
 use super::Upstream;
 use crate::{
-    Error, ErrorKind, Result, RunId, UnitId,
+    Error, ErrorKind, MemoryBudget, Reservation, Result, RunId, UnitId,
     event::EventKind,
     exec::{Clock, Monotonic, Priority, Timestamp},
     locks::MutexExt,
@@ -47,6 +47,10 @@ pub trait RunScope: Send + Sync {
     /// Returns the memory limit for the values of the run, in bytes.
     fn max_value_bytes(&self) -> u64 {
         crate::DEFAULT_MAX_VALUE_BYTES
+    }
+    /// Returns the budget that all nodes of the run share. By default, each reservation has the whole limit.
+    fn memory_budget(&self) -> MemoryBudget {
+        MemoryBudget::for_run(self.max_value_bytes())
     }
     /// See [`Context::is_behind_durable_link`].
     fn is_behind_durable_link(&self, _unit: UnitKey) -> bool {
@@ -247,7 +251,29 @@ impl Context {
     /// Kind `Limit`, code `value.memory`.
     pub fn check_value_bytes(&self, subject: &str, bytes: u64) -> Result<()> {
         let limit = self.max_value_bytes();
-        if bytes <= limit { Ok(()) } else { Err(crate::Size::exceeded(subject, limit)) }
+        if bytes <= limit { Ok(()) } else { Err(self.run.memory_budget().exceeded(subject)) }
+    }
+
+    /// Returns an empty reservation in the memory budget of the run or the flow, for what the node holds while it works.
+    /// `subject` names that in errors, such as "the open windows".
+    #[must_use]
+    pub fn reservation(&self, subject: &'static str) -> Reservation {
+        self.run.memory_budget().reservation(subject)
+    }
+
+    /// Reserves `bytes` until the result is dropped. Call it before you allocate a buffer whose size an input decides.
+    ///
+    /// # Errors
+    /// As [`Reservation::check`].
+    pub fn reserve(&self, subject: &'static str, bytes: u64) -> Result<Reservation> {
+        let mut reservation = self.reservation(subject);
+        reservation.grow(bytes)?;
+        Ok(reservation)
+    }
+
+    /// Returns whether this is a call in a run that has a timeout.
+    pub(crate) fn is_in_timed_run(&self) -> bool {
+        self.deadline.is_some() && self.flow_start().is_none()
     }
 
     /// Returns whether the node receives items from a durable link of a flow and is not on a cycle. A stage must then

@@ -28,6 +28,25 @@ impl Outputs {
         Self(OutputSlots::One(Some(value.into())))
     }
 
+    /// Creates the ports that `values` lists, each with its position.
+    #[must_use]
+    pub fn of(values: impl IntoIterator<Item = (usize, Value)>) -> Self {
+        Self::of_optional(values.into_iter().map(|(index, value)| (index, Some(value))))
+    }
+
+    /// Like [`Outputs::of`], for ports of which some may have no value.
+    #[must_use]
+    pub fn of_optional(values: impl IntoIterator<Item = (usize, Option<Value>)>) -> Self {
+        let values = values.into_iter();
+        let mut outputs = Self::none(values.size_hint().0);
+        for (index, value) in values {
+            if let Some(value) = value {
+                outputs.set(index, value);
+            }
+        }
+        outputs
+    }
+
     /// Sets the value of port `index`, adding ports if necessary.
     pub fn set(&mut self, index: usize, value: impl Into<Value>) {
         if let (OutputSlots::One(first), 1..) = (&mut self.0, index) {

@@ -5,7 +5,7 @@ use std::{any::TypeId, sync::Arc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::StateSpec;
+use super::{PortList, Role, StateSpec};
 use crate::{Error, Kind, Result, Text, Value};
 
 /// The side effects of a node. They determine whether it may run again after a crash.
@@ -193,6 +193,10 @@ pub struct Spec {
     pub has_peer: bool,
     /// The numeric parameters that are seconds, although their names do not end with a unit such as `_s`.
     pub seconds: &'static [&'static str],
+    /// The roles of inputs, and of entries in them, by path. The static fields state theirs in the schema.
+    pub roles: Vec<(Text, Role)>,
+    /// Whether the body itself resolves the files, and checks the files and addresses, that its inputs name.
+    pub checks_access: bool,
 }
 
 impl Spec {
@@ -214,7 +218,31 @@ impl Spec {
             state: None,
             has_peer: false,
             seconds: &[],
+            roles: Vec::new(),
+            checks_access: false,
         }
+    }
+
+    /// Sets the inputs or the outputs to those that [`ports!`](crate::ports) has declared.
+    #[must_use]
+    pub fn ports(self, list: impl PortList) -> Self {
+        list.add_to(self)
+    }
+
+    /// Declares the role of the input or field `path`, or of an entry in it. A path such as `targets.url` passes through maps
+    /// and lists, and `*` stands for every key.
+    #[must_use]
+    pub fn role(mut self, path: &str, role: Role) -> Self {
+        self.roles.push((path.into(), role));
+        self
+    }
+
+    /// Declares that the body asks the node policy where it opens a file or a connection. Otherwise the runtime checks
+    /// the inputs by their roles before each call, and resolves relative paths.
+    #[must_use]
+    pub fn checks_access(mut self) -> Self {
+        self.checks_access = true;
+        self
     }
 
     /// Sets the inputs, in the order in which the body receives them.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
-use super::{Body, Effect, Ports, Scope, Spec, TextSyntax};
+use super::{Body, Effect, Ports, Role, Scope, Spec, TextSyntax};
 use crate::{
     Map, Registry, Result, Services, Text,
     expr::{Expr, Variable},
@@ -71,8 +71,8 @@ pub trait NodeType: DeserializeOwned + JsonSchema + Send + Sync + 'static {
         &[]
     }
 
-    /// Returns the inputs whose values the node executes as code. On a host, only callers who may change documents can
-    /// set them.
+    /// Returns inputs whose values the node executes as code, like those with [`Role::Code`]. On a host, only callers
+    /// who may change documents can set them.
     #[must_use]
     fn code_inputs() -> &'static [&'static str] {
         &[]
@@ -85,7 +85,8 @@ pub trait NodeType: DeserializeOwned + JsonSchema + Send + Sync + 'static {
         true
     }
 
-    /// Returns the syntax of the text in `parameter`, which decides how a document of format 2.0 puts values into it.
+    /// Returns the syntax of the text in a `parameter` without a [`Role`], such as an input that the config defines. It
+    /// decides how a document of format 2.0 puts values into the text.
     #[must_use]
     fn syntax(parameter: &str) -> TextSyntax {
         TextSyntax::of_name(parameter)
@@ -119,6 +120,20 @@ impl Setup<'_> {
         let expression = Expr::compile(source).map_err(|error| error.at(key))?;
         self.issues.extend(expression.warnings(key).map(Issue::in_config));
         Ok(expression)
+    }
+
+    /// Reports an issue at the config key `key` unless the guards allow `text` in `role`. They check the fields by
+    /// themselves, so this is for what a config only implies, such as the program that reads a camera.
+    pub fn check_access(&mut self, key: &str, role: Role, text: &str) {
+        if let Err(error) = self.registry.check_text(role, text, &self.nesting.resolve("")) {
+            self.issues.push(Issue::from_error(&error).at(format!("config.{key}")));
+        }
+    }
+
+    /// Returns the text with which the computed `input` starts for every item, such as `http://erp/orders/`.
+    #[must_use]
+    pub fn constant_start(&self, input: &str) -> Option<&str> {
+        self.nesting.constant_start(input)
     }
 }
 

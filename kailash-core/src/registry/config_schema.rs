@@ -3,7 +3,7 @@
 use schemars::{JsonSchema, SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Value as Json, json};
 
-use crate::node::Spec;
+use crate::node::{ROLE_KEY, Spec};
 
 /// Returns the schema of the static parameters, which are the fields of `T`.
 pub(super) fn struct_schema<T: JsonSchema>() -> Json {
@@ -27,8 +27,16 @@ pub(super) fn with_inputs(spec: &Spec, mut schema: Json) -> Json {
         if let Some(default) = &input.default {
             property["default"] = serde_json::to_value(default).unwrap_or(Json::Null);
         }
+        add_entry_roles(spec, &input.name, &mut property);
         schema["properties"][input.name.as_str()] = property;
     }
+    // Types that share a config struct may differ in the role of one field.
+    for (name, role) in &spec.roles {
+        if let Some(property) = schema["properties"].get_mut(name.as_str()) {
+            property[ROLE_KEY] = role.to_json();
+        }
+    }
+
     required.sort_by_key(|name| name.as_str().map(str::to_owned));
     if !required.is_empty() {
         schema["required"] = Json::Array(required);
@@ -38,4 +46,15 @@ pub(super) fn with_inputs(spec: &Spec, mut schema: Json) -> Json {
     schema["type"] = json!("object");
     schema["additionalProperties"] = json!(spec.config_ports);
     schema
+}
+
+/// Adds the roles of the entries in the input `name` to its `property`. They have no schema, and are listed by path.
+fn add_entry_roles(spec: &Spec, name: &str, property: &mut Json) {
+    for (path, role) in &spec.roles {
+        if let Some((input, entry)) = path.split_once('.')
+            && input == name
+        {
+            property["x-entry-roles"][entry] = role.to_json();
+        }
+    }
 }

@@ -8,7 +8,7 @@ use super::RegisteredType;
 use crate::{Map, Value, duration, node::Spec, validate::Issue};
 
 /// The key that marks such a parameter in the schema of its type. Its value is the unit of a number.
-const UNIT_KEY: &str = "x-unit";
+pub(super) const UNIT_KEY: &str = "x-unit";
 
 /// Lets an editor mark text that cannot be a duration, because it has neither a digit nor a tag.
 const TEXT_PATTERN: &str = r"[0-9]|\{\{";
@@ -33,7 +33,7 @@ const UNITS_BY_SUFFIX: [(&str, TimeUnit); 6] = [
 ];
 
 /// The keys under which a schema lists the forms that its value may take.
-const FORM_KEYS: [&str; 2] = ["anyOf", "oneOf"];
+pub(super) const FORM_KEYS: [&str; 2] = ["anyOf", "oneOf"];
 
 /// Returns the unit that the name of `parameter` states, or seconds if it is among `seconds`.
 fn unit_of(seconds: &[&str], parameter: &str) -> Option<TimeUnit> {

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::DeclaredValue;
 use crate::{Map, Result, node::Spec, validate::Issue};
 
 /// Decides which nodes a [`Registry`](super::Registry) accepts. It also checks the nodes of nested workflows.
@@ -13,6 +14,15 @@ pub trait NodeGuard: Send + Sync {
     /// Like [`check`](Self::check), for a document whose relative paths start at `folder`.
     fn check_in(&self, spec: &Spec, config: &Map, _folder: &Path) -> Vec<Issue> {
         self.check(spec, config)
+    }
+
+    /// Checks a value by its role: in a config, and before each call for a type that does not
+    /// [check its access](Spec::checks_access). Relative paths start at `folder`.
+    ///
+    /// # Errors
+    /// The reason why access is denied.
+    fn check_value(&self, _value: DeclaredValue<'_>, _folder: &Path) -> Result<()> {
+        Ok(())
     }
 
     /// Checks that a node type may read the file at `path` while it is being configured.

@@ -4,6 +4,7 @@ mod config_issue;
 mod config_parsing;
 mod config_schema;
 mod durations;
+mod field_roles;
 mod function;
 mod guard;
 mod node_config;
@@ -12,6 +13,7 @@ mod suggest;
 
 use std::{collections::HashMap, sync::Arc};
 
+pub use field_roles::{DeclaredValue, FieldRoles};
 pub use function::{AsItem, FunctionOptions, FunctionOutput, NodeFunction, NodeResult};
 pub use guard::NodeGuard;
 pub use node_config::NodeConfig;
@@ -21,7 +23,7 @@ pub use suggest::nearest;
 
 use crate::{
     Error, ErrorKind, Map, Result, Value,
-    node::{Body, BuildContext, NodeType, Spec},
+    node::{Body, BuildContext, NodeType, Role, Spec},
 };
 
 /// Node types by name. Lookups accept a name with or without the suffix `Node`.
@@ -38,7 +40,7 @@ pub struct Registry {
     types: Vec<Arc<RegisteredType>>,
     names: HashMap<String, usize>,
     announced: HashMap<&'static str, String>,
-    guards: Vec<Arc<dyn NodeGuard>>,
+    pub(crate) guards: Vec<Arc<dyn NodeGuard>>,
     vars: Map,
 }
 
@@ -103,6 +105,11 @@ impl Registry {
     /// The error of the first guard that denies access.
     pub fn check_file(&self, path: &std::path::Path) -> Result<()> {
         self.guards.iter().try_for_each(|guard| guard.check_file(path))
+    }
+
+    pub(crate) fn check_text(&self, role: Role, text: &str, folder: &std::path::Path) -> Result<()> {
+        let value = Value::from(text);
+        self.guards.iter().try_for_each(|guard| guard.check_value(DeclaredValue::new(role, &value), folder))
     }
 
     pub(crate) fn check_environment(&self, name: &str) -> Result<()> {

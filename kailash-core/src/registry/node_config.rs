@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::{
     Error, Map, Value,
-    computed::ComputedInputs,
+    computed::{ComputedInputs, GuardedInputs},
     node::{Body, BuildContext, Effect, Ports, Scope, SharedNode, Spec},
     validate::Issue,
 };
@@ -27,6 +27,8 @@ pub struct NodeConfig {
     /// The config that the type has parsed, if the document is in the short form.
     pub(crate) constants: Option<Arc<Map>>,
     pub(crate) computed: Option<Arc<ComputedInputs>>,
+    /// The inputs that are checked before each call, because the body does not check them.
+    pub(crate) guarded: Option<Arc<GuardedInputs>>,
     /// Whether `node` holds a body that computes its inputs already.
     pub(crate) is_built: bool,
     /// Whether the node is a function whose config has `as_item`.
@@ -53,6 +55,7 @@ impl NodeConfig {
             warnings: Vec::new(),
             constants: None,
             computed: None,
+            guarded: None,
             is_built: false,
             takes_struct_whole: false,
         }
@@ -63,7 +66,11 @@ impl NodeConfig {
     /// # Errors
     /// The errors of [`NodeType::build`](crate::node::NodeType::build).
     pub fn build(&self, cx: &BuildContext<'_>) -> Result<Body, Error> {
-        self.node.build(cx)
+        let body = self.node.build(cx)?;
+        match &self.guarded {
+            Some(guarded) if !self.is_built => Ok(guarded.wrap(body, cx)),
+            _ => Ok(body),
+        }
     }
 
     /// Returns the nested workflow, if the node contains one.

@@ -1,23 +1,27 @@
 //! A registered node type: its spec, its schema and the source of its nodes.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    path::Path,
+    sync::{Arc, OnceLock},
+};
 
 use serde_json::Value as Json;
 
 use super::{
-    NodeConfig, Registry,
+    FieldRoles, NodeConfig, Registry,
     config_parsing::{
         EmptyConfig, NodeSource, configure_item_form, configure_parsed, configure_shared, field_issues, parse,
     },
     config_schema::{struct_schema, with_inputs},
     durations,
+    field_roles::undeclared_fields,
     function::{FunctionTypes, Signature},
     suggest::misspelling_of,
 };
 use crate::{
     Error, Kind, Map, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Configured, Input, NodeType, SharedNode, Spec, TextSyntax},
+    node::{Body, BuildContext, Configured, Input, NodeType, Role, SharedNode, Spec, TextSyntax},
     validate::{Issue, Nesting},
 };
 
@@ -28,12 +32,14 @@ pub(crate) const AS_ITEM: &str = "as_item";
 pub struct RegisteredType {
     spec: Spec,
     schema: OnceLock<Json>,
+    roles: OnceLock<FieldRoles>,
     struct_schema: fn() -> Json,
     pub(super) source: NodeSource,
     sdk: fn(&str) -> SdkNode,
     /// The inputs that override other inputs, each with the inputs that it overrides.
     overrides: &'static [(&'static str, &'static [&'static str])],
-    code_inputs: &'static [&'static str],
+    /// The code inputs of a type that lists them instead of giving them a role.
+    listed_code_inputs: &'static [&'static str],
     reads_open_inputs: bool,
     /// The Rust types of a function node.
     function_types: FunctionTypes,
@@ -57,11 +63,12 @@ impl RegisteredType {
         Self {
             spec: T::spec(),
             schema: OnceLock::new(),
+            roles: OnceLock::new(),
             struct_schema: struct_schema::<T>,
             source: NodeSource::Parsed(parse::<T>),
             sdk: T::sdk,
             overrides: T::overrides(),
-            code_inputs: T::code_inputs(),
+            listed_code_inputs: T::code_inputs(),
             reads_open_inputs: T::reads_open_inputs(),
             syntax: T::syntax,
             is_replaceable: false,
@@ -75,7 +82,7 @@ impl RegisteredType {
         code_inputs: &'static [&'static str],
         build: impl Fn(&BuildContext<'_>) -> Result<Body, Error> + Send + Sync + 'static,
     ) -> Self {
-        Self { code_inputs, ..Self::from_node(spec, Arc::new(BodyOnlyNode(build))) }
+        Self { listed_code_inputs: code_inputs, ..Self::from_node(spec, Arc::new(BodyOnlyNode(build))) }
     }
 
     /// Creates a type without static parameters, whose nodes all share `node`.
@@ -83,11 +90,12 @@ impl RegisteredType {
         Self {
             spec,
             schema: OnceLock::new(),
+            roles: OnceLock::new(),
             struct_schema: struct_schema::<EmptyConfig>,
             source: NodeSource::Shared(node),
             sdk: |_| SdkNode::new(),
             overrides: &[],
-            code_inputs: &[],
+            listed_code_inputs: &[],
             reads_open_inputs: true,
             syntax: TextSyntax::of_name,
             is_replaceable: false,
@@ -139,7 +147,32 @@ impl RegisteredType {
 
     /// Returns the syntax of the text in `parameter`.
     pub(crate) fn syntax(&self, parameter: &str) -> TextSyntax {
-        if self.code_inputs.contains(&parameter) { TextSyntax::Verbatim } else { (self.syntax)(parameter) }
+        match self.role(parameter) {
+            Some(role) => role.syntax(),
+            None => (self.syntax)(parameter),
+        }
+    }
+
+    /// Returns the roles of the static fields and the inputs, by name.
+    #[must_use]
+    pub fn roles(&self) -> &FieldRoles {
+        self.roles.get_or_init(|| FieldRoles::of(&self.spec, self.schema()))
+    }
+
+    /// Returns the role of the static field or the input `name`, if it declares one.
+    #[must_use]
+    pub fn role(&self, name: &str) -> Option<Role> {
+        if self.listed_code_inputs.contains(&name) {
+            return Some(Role::Code);
+        }
+        self.roles().entry(name)?.role()
+    }
+
+    /// Returns the paths of the fields and inputs that can hold text and have no role. No guard applies to those, so a
+    /// test should expect none.
+    #[must_use]
+    pub fn undeclared_fields(&self) -> Vec<String> {
+        undeclared_fields(self.schema())
     }
 
     /// Returns whether `name` is a static parameter.
@@ -192,10 +225,10 @@ impl RegisteredType {
         self.overrides.iter().find(|(input, _)| *input == name).map_or(&[], |(_, others)| *others)
     }
 
-    /// Returns the inputs whose values the type executes as code.
+    /// Returns [`NodeType::code_inputs`].
     #[must_use]
     pub fn code_inputs(&self) -> &'static [&'static str] {
-        self.code_inputs
+        self.listed_code_inputs
     }
 
     /// Returns [`NodeType::reads_open_inputs`].
@@ -225,9 +258,7 @@ impl RegisteredType {
         registry: &Registry,
         nesting: &Nesting,
     ) -> Result<NodeConfig, Vec<Issue>> {
-        let folder = nesting.resolve("");
-        let rejections: Vec<Issue> =
-            registry.guards.iter().flat_map(|guard| guard.check_in(&self.spec, config, &folder)).collect();
+        let rejections = self.rejections(config, registry, &nesting.resolve(""));
         if !rejections.is_empty() {
             return Err(rejections);
         }
@@ -242,5 +273,27 @@ impl RegisteredType {
             NodeSource::Parsed(parse) => configure_parsed(self, *parse, config, registry, nesting),
             NodeSource::Shared(node) => configure_shared(self, node, config),
         }
+    }
+
+    /// Returns what the guards of `registry` have against a node with `config`, whose paths start at `folder`.
+    fn rejections(&self, config: &Map, registry: &Registry, folder: &Path) -> Vec<Issue> {
+        let mut issues = Vec::new();
+        for guard in &registry.guards {
+            let of_node = guard.check_in(&self.spec, config, folder);
+            if !of_node.is_empty() {
+                issues.extend(of_node);
+                continue;
+            }
+
+            for (name, value) in config {
+                let Some(roles) = self.roles().entry(name) else { continue };
+                if let Err(error) =
+                    roles.visit(value, Some(config), &mut |value| guard.check_value(value, folder))
+                {
+                    issues.push(Issue::from_error(&error).at(format!("config.{name}")));
+                }
+            }
+        }
+        issues
     }
 }

@@ -1,19 +1,29 @@
 //! Detection and masking of literal secrets in documents and messages.
 //!
 //! A secret is the password of a URL, or a text under a name such as `api_key`, which [`Secrecy::of`] judges.
+//! A secret that the process has [read](register) is also found by its value.
 //! References (`env:NAME`, `file:PATH`) and template placeholders are not secrets.
 
 mod bodies;
+mod data;
+mod known;
 mod names;
 
-use std::ops::Range;
+use std::{borrow::Cow, ops::Range};
 
 use serde_json::Value as Json;
 
 use self::bodies::field_secret_ranges;
 #[doc(hidden)]
 pub use self::bodies::{is_request_part, secret_fields};
-pub use self::names::{Secrecy, is_secret_name, is_sensitive_name};
+pub(crate) use self::data::Visibility;
+#[doc(hidden)]
+pub use self::known::spellings;
+pub use self::{
+    data::mask_data,
+    known::{register, register_address},
+    names::{Secrecy, is_secret_name, is_sensitive_name},
+};
 use crate::{Map, Value};
 
 /// The text that replaces a secret.
@@ -22,6 +32,9 @@ pub const MASK: &str = "***";
 /// The length from which a secret is searched by its value. A shorter one, such as `true`, occurs in data by chance.
 #[doc(hidden)]
 pub const MIN_SECRET_BYTES: usize = 6;
+
+/// The key of a list that holds a program and its arguments.
+const COMMAND: &str = "command";
 
 /// Suffixes of the names of maps whose values name ports, types, fields or stages.
 const NAME_MAP_SUFFIXES: [&str; 6] = ["mapping", "inputs", "outputs", "types", "rename", "routes"];
@@ -110,7 +123,22 @@ fn query_secret_ranges(query: &str, mut offset: usize) -> Vec<Range<usize>> {
 
 /// A nested name such as `user[password]` ends with an encoded bracket.
 fn is_secret_parameter(name: &str) -> bool {
-    is_secret_name(name.trim_end_matches("%5D").trim_end_matches("%5d"))
+    // The signature of an address grants access like a password, as for Teams, Azure and S3.
+    let is_signature = name.eq_ignore_ascii_case("sig") || ends_with(name, "signature");
+    is_signature || is_secret_name(name.trim_end_matches("%5D").trim_end_matches("%5d"))
+}
+
+/// Returns the ranges of the secrets in a `word` of a command: in `--password=x`, or the word after `--password`.
+fn argument_secret_ranges(previous: Option<&str>, word: &str) -> Vec<Range<usize>> {
+    let is_option = |word: &str| word.starts_with('-') && !word.contains([' ', '=']);
+    let follows_option = previous.is_some_and(|previous| is_option(previous) && is_secret_name(previous));
+    let mut ranges = match follows_option && !word.starts_with('-') {
+        true => std::iter::once(0..word.len()).collect(),
+        false => assignment_ranges(word, is_secret_name),
+    };
+    // A shell reads `$TOKEN` from the environment.
+    ranges.retain(|range| is_literal(&word[range.clone()]) && !word[range.clone()].starts_with('$'));
+    ranges
 }
 
 fn mask_ranges(text: &str, secrets: &[Range<usize>]) -> String {
@@ -128,6 +156,21 @@ fn mask_ranges(text: &str, secrets: &[Range<usize>]) -> String {
 pub fn mask_urls(text: String) -> String {
     let secrets = url_secret_ranges(&text);
     if secrets.is_empty() { text } else { mask_ranges(&text, &secrets) }
+}
+
+/// Masks the secrets that the process has [read](register).
+#[must_use]
+pub fn mask_known(text: &str) -> Cow<'_, str> {
+    let secrets = known::known_ranges(text);
+    if secrets.is_empty() { text.into() } else { mask_ranges(text, &secrets).into() }
+}
+
+/// Masks a text that reports a failure: the secrets that the process has read, and those of URLs.
+#[doc(hidden)]
+#[must_use]
+pub fn mask_message(text: String) -> String {
+    let secrets = known::known_ranges(&text);
+    mask_urls(if secrets.is_empty() { text } else { mask_ranges(&text, &secrets) })
 }
 
 /// Masks the URL secrets and the values of secret keys in a line of JSON or YAML.
@@ -155,7 +198,8 @@ fn mask_entries(line: &str, is_secret: fn(&str) -> bool) -> String {
     mask_ranges(&line, &secrets)
 }
 
-/// Masks the secrets in free text: those of [`mask_line`], and `name=value` pairs as in forms and connection strings.
+/// Masks the secrets in free text: those of [`mask_known`] and [`mask_line`], and `name=value` pairs as in forms and
+/// connection strings.
 #[doc(hidden)]
 #[must_use]
 pub fn mask_text(text: &str) -> String {
@@ -163,7 +207,7 @@ pub fn mask_text(text: &str) -> String {
         let line = mask_entries(line, is_sensitive_name);
         mask_ranges(&line, &assignment_ranges(&line, is_sensitive_name))
     };
-    text.split('\n').map(mask).collect::<Vec<_>>().join("\n")
+    mask_known(text).split('\n').map(mask).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns the ranges of the values of the pairs `name=value` whose name is secret, in order.
@@ -222,6 +266,9 @@ fn mask_under(parent: &str, key: &str, json: &mut Json) {
             *text = mask_urls(mask_ranges(text, &field_secret_ranges(subject(parent, key), text)));
         }
         Json::Array(items) => {
+            if key == COMMAND {
+                mask_arguments(items);
+            }
             for item in items {
                 match item.as_array_mut().map(Vec::as_mut_slice) {
                     Some([Json::String(name), value]) if is_secret_pair(subject(parent, key), name) => {
@@ -233,6 +280,15 @@ fn mask_under(parent: &str, key: &str, json: &mut Json) {
         }
         Json::Object(map) => map.iter_mut().for_each(|(name, value)| mask_under(key, name, value)),
         _ => {}
+    }
+}
+
+fn mask_arguments(words: &mut [Json]) {
+    let mut previous: Option<String> = None;
+    for word in words {
+        let Json::String(word) = word else { continue };
+        let masked = mask_ranges(word, &argument_secret_ranges(previous.as_deref(), word));
+        previous = Some(std::mem::replace(word, masked));
     }
 }
 
@@ -258,13 +314,12 @@ pub fn find(name: &str, map: &Map) -> Vec<LiteralSecret> {
 
 /// Returns the secrets in `value`, given its `key` and the key `parent` of the enclosing map.
 pub(crate) fn find_under(parent: &str, key: &str, value: &Value) -> Vec<LiteralSecret> {
-    let literal = |secret: &str| LiteralSecret { path: String::new(), is_mask: secret == MASK };
     match value {
-        Value::Str(text) if is_secret_entry(parent, key, text) => vec![literal(text)],
+        Value::Str(text) if is_secret_entry(parent, key, text) => vec![LiteralSecret::of(text)],
         Value::Str(text) => {
             let ranges =
                 url_secret_ranges(text).into_iter().chain(field_secret_ranges(subject(parent, key), text));
-            let secrets = ranges.map(|range| literal(&text[range]));
+            let secrets = ranges.map(|range| LiteralSecret::of(&text[range]));
             secrets.max_by_key(|secret| secret.is_mask).into_iter().collect()
         }
         Value::List(items) => {
@@ -272,6 +327,9 @@ pub(crate) fn find_under(parent: &str, key: &str, value: &Value) -> Vec<LiteralS
                 let secrets = match item.as_list() {
                     Some([Value::Str(name), value]) if is_secret_pair(subject(parent, key), name) => {
                         find_under(key, name, value)
+                    }
+                    _ if key == COMMAND => {
+                        find_in_argument(items, index).unwrap_or_else(|| find_under(parent, key, item))
                     }
                     _ => find_under(parent, key, item),
                 };
@@ -284,7 +342,24 @@ pub(crate) fn find_under(parent: &str, key: &str, value: &Value) -> Vec<LiteralS
     }
 }
 
+/// Returns the secret in the word at `index` of a command, if it has one.
+fn find_in_argument(words: &[Value], index: usize) -> Option<Vec<LiteralSecret>> {
+    let word = words[index].as_str()?;
+    let previous = words[..index].last().and_then(Value::as_str);
+    let range = argument_secret_ranges(previous, word).pop()?;
+    Some(vec![LiteralSecret::of(&word[range])])
+}
+
+/// Returns the secret if `value`, which is declared to be one, is written literally.
+pub(crate) fn literal_in(value: &Value) -> Option<LiteralSecret> {
+    value.as_str().filter(|text| is_literal(text)).map(LiteralSecret::of)
+}
+
 impl LiteralSecret {
+    fn of(secret: &str) -> Self {
+        Self { path: String::new(), is_mask: secret == MASK }
+    }
+
     pub(crate) fn with_prefix(self, step: &str) -> Self {
         let dot = if self.path.is_empty() || self.path.starts_with('[') { "" } else { "." };
         Self { path: format!("{step}{dot}{}", self.path), ..self }
@@ -299,6 +374,26 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn password_in_a_command_is_found_and_masked() {
+        let command = ["mysql", "--password=one", "--token", "two", "--user", "ada", "TOKEN=$TOKEN"];
+        let mut json = serde_json::json!({ "command": command });
+
+        let found = find("config", Value::from(json.clone()).as_map().unwrap());
+        let paths: Vec<&str> = found.iter().map(|secret| secret.path.as_str()).collect();
+        assert_eq!(paths, ["command[1]", "command[3]"]);
+
+        mask_json(&mut json);
+        let masked = ["mysql", "--password=***", "--token", "***", "--user", "ada", "TOKEN=$TOKEN"];
+        assert_eq!(json["command"], serde_json::json!(masked));
+    }
+
+    #[test]
+    fn signature_of_an_address_is_a_secret() {
+        let masked = mask_urls("https://teams.example/invoke?api-version=1&sig=abc".to_owned());
+        assert_eq!(masked, "https://teams.example/invoke?api-version=1&sig=***");
+    }
 
     #[test]
     fn mask_urls_masks_passwords_and_secret_parameters() {

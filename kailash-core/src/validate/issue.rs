@@ -47,7 +47,7 @@ impl Issue {
             severity: Severity::Error,
             code: code.into(),
             node: None,
-            message: crate::secrets::mask_urls(message.into()),
+            message: crate::secrets::mask_message(message.into()),
             hint: None,
             place: None,
             kind: ErrorKind::Invalid,

@@ -1,6 +1,7 @@
 //! Workflow validation. It reports all problems at once, each with a location, a stable code and a hint.
 
 mod connections;
+mod constants;
 mod cycles;
 mod default_ports;
 mod function_types;

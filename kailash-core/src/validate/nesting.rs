@@ -6,9 +6,9 @@ use std::{
     rc::Rc,
 };
 
-use super::Issue;
+use super::{Issue, constants::ConstantBudget};
 use crate::{
-    Registry,
+    Registry, Text,
     workflow::{Document, Vars},
 };
 
@@ -27,6 +27,9 @@ pub struct Nesting {
     pub(super) vars: Rc<Vars>,
     is_short_form: bool,
     folder: Rc<Path>,
+    constants: Rc<ConstantBudget>,
+    /// The constant starts of the computed inputs of the node that is being configured.
+    constant_starts: Vec<(Text, String)>,
 }
 
 impl Default for Nesting {
@@ -37,6 +40,8 @@ impl Default for Nesting {
             vars: Rc::default(),
             is_short_form: false,
             folder: Path::new("").into(),
+            constants: Rc::default(),
+            constant_starts: Vec::new(),
         }
     }
 }
@@ -45,11 +50,30 @@ impl Nesting {
     /// Returns the nesting level one deeper, which shares the same budget.
     #[must_use]
     pub fn inner(&self) -> Self {
-        Self { depth: self.depth + 1, ..self.clone() }
+        Self { depth: self.depth + 1, constant_starts: Vec::new(), ..self.clone() }
+    }
+
+    /// Returns this level for a node whose computed inputs start with these texts.
+    pub(super) fn with_constant_starts(&self, constant_starts: Vec<(Text, String)>) -> Self {
+        Self { constant_starts, ..self.clone() }
+    }
+
+    pub(crate) fn constant_start(&self, input: &str) -> Option<&str> {
+        let (_, start) = self.constant_starts.iter().find(|(name, _)| name == input)?;
+        Some(start)
+    }
+
+    pub(crate) fn vars(&self) -> &Vars {
+        &self.vars
+    }
+
+    /// Returns what the tags of the document and of those in it may still take.
+    pub(crate) fn constants(&self) -> &ConstantBudget {
+        &self.constants
     }
 
     /// Returns this level as the nodes of `document` see it. Adds an issue for each of its vars without a valid value.
-    pub(super) fn within(&self, document: &Document, registry: &Registry, issues: &mut Vec<Issue>) -> Self {
+    pub(crate) fn within(&self, document: &Document, registry: &Registry, issues: &mut Vec<Issue>) -> Self {
         let mut level = Self { is_short_form: document.short_form, ..self.clone() };
         if !document.vars.is_empty() {
             level.vars = Rc::new(self.vars.with(&document.vars, registry, issues));

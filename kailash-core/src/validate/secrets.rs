@@ -6,8 +6,9 @@ use super::{Issue, validator::Validator};
 use crate::{
     Value,
     expr::has_unescaped_value,
+    node::Role,
     secrets::{self, LiteralSecret, MASK},
-    workflow::{DESTINATION_INPUTS, Edge, Node},
+    workflow::{Edge, Node},
 };
 
 /// Fields that HTTP nodes report themselves, as `http.auth.literal`.
@@ -19,7 +20,15 @@ impl Validator<'_> {
         let document = self.document;
         for (index, (draft, node)) in document.nodes.iter().zip(nodes).enumerate() {
             let Some(node) = node else { continue };
-            for secret in secrets::find("config", &draft.config) {
+            let mut found = secrets::find("config", &draft.config);
+            for (name, value) in &draft.config {
+                let is_new = || found.iter().all(|secret| secret.path != name.as_str());
+                if node.registered.role(name) == Some(Role::Secret) && is_new() {
+                    found.extend(secrets::literal_in(value).map(|secret| secret.with_prefix(name)));
+                }
+            }
+
+            for secret in found {
                 // Nested workflows are validated separately.
                 let is_nested = node.config.scope().is_some()
                     && ["workflow.", "steps["].iter().any(|start| secret.path.starts_with(start));
@@ -57,8 +66,7 @@ impl Validator<'_> {
     /// Warns about templates that build the URL of a request from values that they do not escape.
     pub(super) fn warn_unescaped_urls(&mut self, nodes: &[Option<Node>], edges: &[Edge]) {
         let feeds_url = |edge: &&Edge| {
-            let input = nodes[edge.to].as_ref().and_then(|node| node.config.ports.inputs.get(edge.input));
-            input.is_some_and(|input| DESTINATION_INPUTS.contains(&input.name.as_str()))
+            nodes[edge.to].as_ref().is_some_and(|node| node.sets_destination(&node.inputs[edge.input]))
         };
         let document = self.document;
         for index in edges.iter().filter(feeds_url).map(|edge| edge.from).collect::<BTreeSet<_>>() {

@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use super::{Issue, Issues, Nesting, cycles, function_types};
 use crate::{
     NodeConfig, RegisteredType, Registry, Text,
-    computed::{ComputedInputs, ExpandedConfig, IncomingNames},
+    computed::{ComputedInputs, ExpandedConfig, GuardedInputs, IncomingNames},
     exec::OnError,
     import::translate,
     workflow::{
@@ -141,8 +141,12 @@ fn configure_short(
     nesting: &Nesting,
     incoming: &IncomingNames<'_>,
 ) -> Result<NodeConfig, Vec<Issue>> {
-    let expanded = ExpandedConfig::new(&draft.config, registered, &nesting.vars)?;
-    let mut config = registered.configure(&expanded.constants, registry, nesting)?;
+    let mut expanded = ExpandedConfig::new(&draft.config, registered, nesting)?;
+    let of_node = nesting.with_constant_starts(expanded.constant_starts());
+    let mut config = registered.configure(&expanded.constants, registry, &of_node)?;
+
+    let escaped = expanded.escape_for_scope(&draft.config, &config, nesting);
+    escaped.map_err(|error| vec![Issue::from_error(&error).in_config()])?;
     ComputedInputs::attach(&mut config, expanded, draft.into.as_ref(), incoming)
         .map_err(|issue| vec![issue])?;
     Ok(config)
@@ -231,6 +235,7 @@ impl<'d> Validator<'d> {
                 {
                     self.issues.push(Issue::from_error(&error).in_node(&draft.id, &location()));
                 }
+                config.guarded = GuardedInputs::of(registered, &config.ports, registry, nesting);
                 let warnings = std::mem::take(&mut config.warnings);
                 self.issues.extend(warnings.into_iter().map(|issue| issue.in_node(&draft.id, &location())));
                 let inputs = config.ports.inputs.iter().map(|input| input.name.clone()).collect();

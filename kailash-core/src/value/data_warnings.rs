@@ -73,8 +73,9 @@ impl DataWarnings {
     }
 }
 
-/// Runs `work`, and reports the warnings that it records.
+/// Runs `work`, and reports the warnings that it records. Its expressions end at the timeout of the run.
 pub fn reporting<T>(cx: &Context, work: impl FnOnce() -> T) -> T {
+    let _deadline = crate::expr::EvaluationDeadline::of(cx);
     let mut warnings = DataWarnings::default();
     let result = warnings.collect(work);
     warnings.report(cx, |example| example);

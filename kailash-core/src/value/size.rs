@@ -60,13 +60,18 @@ impl Size {
         if length > MAX_INLINE_TEXT_BYTES { 16 + length as u64 } else { 0 }
     }
 
+    /// Returns a limit as a message states it.
+    pub(crate) fn describe_limit(max_bytes: u64) -> String {
+        match max_bytes % (1 << 20) {
+            0 => format!("{} MiB", max_bytes >> 20),
+            _ => format!("{max_bytes} bytes"),
+        }
+    }
+
     /// Returns the error for a run whose values exceed `max_bytes`. `subject` names them, such as "the joined rows".
     #[must_use]
     pub fn exceeded(subject: &str, max_bytes: u64) -> Error {
-        let limit = match max_bytes % (1 << 20) {
-            0 => format!("{} MiB", max_bytes >> 20),
-            _ => format!("{max_bytes} bytes"),
-        };
+        let limit = Self::describe_limit(max_bytes);
         let message = format!("{subject} would take more than {limit}, the limit for the values of one run");
         Error::new(ErrorKind::Limit, "value.memory", message).with_retry(Retry::Never).with_hint(
             "pass large data as a stream (`stream: true`) that ends in a writer, or raise the limit: \

@@ -2,10 +2,10 @@
 
 mod builder;
 mod builder_import;
-mod code_inputs;
 mod cycle_limits;
 mod document;
 mod graph;
+mod input_roles;
 mod input_schema;
 mod inputs;
 mod items;
@@ -22,6 +22,7 @@ mod result_kinds;
 mod shorten;
 mod variables;
 mod vars;
+mod work_dir;
 
 pub use builder::WorkflowBuilder;
 pub use cycle_limits::CycleLimits;
@@ -32,7 +33,6 @@ pub use document::{
 pub use graph::{Cycle, Edge, Node, Workflow};
 pub use inputs::{DeclaredInput, InputDraft, InputType};
 pub use link::{Link, Qos};
-pub(crate) use open_inputs::DESTINATION_INPUTS;
 pub use open_inputs::{Closed, OpenInputs};
 pub use outputs::{DeclaredOutput, OutputDraft};
 pub use params::Params;
@@ -46,3 +46,4 @@ pub use variables::UnconnectedVariable;
 pub(crate) use variables::VariableSources;
 pub(crate) use vars::Vars;
 pub use vars::{VAR_MISSING, VarDraft};
+pub use work_dir::WorkDir;

@@ -3,12 +3,14 @@
 use std::collections::HashSet;
 
 use super::{Node, Workflow};
-use crate::{Value, node::Scope, secrets};
+use crate::{
+    Value,
+    node::{Role, Scope},
+    secrets,
+};
 
 /// The parameter of code nodes that maps variable names to values.
 const VARIABLES_PARAMETER: &str = "variables";
-/// The inputs that set the destination of a request.
-pub(crate) const DESTINATION_INPUTS: [&str; 2] = ["url", "base_url"];
 
 /// The reason why a run may not set an input.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +35,11 @@ pub enum Closed {
     /// The input sets the destination of a request, and the node's config contains a secret that is sent with the
     /// request.
     SecretDestination,
+    /// The input chooses what the node reaches, and [only data](OpenInputs::only_data) may be set.
+    ChoosesTarget {
+        /// What the input names.
+        role: Role,
+    },
 }
 
 /// Determines which inputs of a workflow a run may set.
@@ -45,6 +52,7 @@ pub struct OpenInputs<'w> {
     pub(super) workflow: &'w Workflow,
     /// The (node, input) pairs that a forward connection feeds.
     connected: HashSet<(usize, usize)>,
+    takes_only_data: bool,
 }
 
 impl<'w> OpenInputs<'w> {
@@ -52,7 +60,14 @@ impl<'w> OpenInputs<'w> {
     #[must_use]
     pub fn of(workflow: &'w Workflow) -> Self {
         let forward = workflow.edges().iter().filter(|edge| edge.cycle.is_none());
-        Self { workflow, connected: forward.map(|edge| (edge.to, edge.input)).collect() }
+        let connected = forward.map(|edge| (edge.to, edge.input)).collect();
+        Self { workflow, connected, takes_only_data: false }
+    }
+
+    /// Also closes the undeclared inputs that choose a file, an address, a recipient or another target.
+    #[must_use]
+    pub fn only_data(self) -> Self {
+        Self { takes_only_data: true, ..self }
     }
 
     /// Returns why input `name` of the node at index `node` is closed, or `None` if it is open.
@@ -85,12 +100,20 @@ impl<'w> OpenInputs<'w> {
         {
             return Some(Closed::Configured);
         }
-        if let Some(scope) = target.config.scope() {
-            return closed_inside(scope, input?);
+        if let Some(scope) = target.config.scope()
+            && let Some(closed) = closed_inside(scope, input?)
+        {
+            return Some(closed);
         }
-        if DESTINATION_INPUTS.contains(&name) && self.holds_secret(node) {
+        if target.sets_destination(name) && self.holds_secret(node) {
             return Some(Closed::SecretDestination);
         }
+        if self.takes_only_data
+            && let Some(role) = target.chosen_target(name)
+        {
+            return Some(Closed::ChoosesTarget { role });
+        }
+
         let overridden = target.registered.overridden_by(name).iter();
         overridden
             .copied()

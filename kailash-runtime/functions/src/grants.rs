@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use kailash_core::Text;
+use kailash_core::{Text, node::Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +14,7 @@ pub struct Grants {
     /// Folders of the host that it may open.
     pub folders: Vec<FolderGrant>,
     /// Hosts that it may send HTTP requests to, each as `name` or `name:port`.
+    #[schemars(transform = Role::HostPattern)]
     pub hosts: Vec<Text>,
     /// Whether it may read the real time.
     pub clock: bool,
@@ -27,8 +28,10 @@ pub struct Grants {
 #[non_exhaustive]
 pub struct FolderGrant {
     /// The folder on the host.
+    #[schemars(transform = Role::SharedFolder)]
     pub path: PathBuf,
     /// The path under which the function sees it, such as `/data`.
+    #[schemars(transform = Role::Data)]
     pub mount: Text,
     /// Whether the function may change its contents.
     #[serde(default)]

@@ -10,7 +10,7 @@ use std::{
 };
 
 use kailash_core::{
-    Error, Result, RunId, Step, Text, UnitId,
+    Error, MemoryBudget, Result, RunId, Step, Text, UnitId,
     event::EventKind,
     exec::Clock,
     locks::MutexExt,
@@ -100,6 +100,7 @@ pub(super) struct FlowScope {
     /// and would fail the gates of its rollout.
     pub(super) ageless_until: AtomicI64,
     pub(super) warnings: WarningLog,
+    pub(super) memory: MemoryBudget,
     pub(super) tokio: Handle,
 }
 
@@ -209,6 +210,14 @@ impl RunScope for FlowScope {
 
     fn clock(&self) -> &dyn Clock {
         &*self.clock
+    }
+
+    fn max_value_bytes(&self) -> u64 {
+        self.memory.limit()
+    }
+
+    fn memory_budget(&self) -> MemoryBudget {
+        self.memory.clone()
     }
 
     fn is_behind_durable_link(&self, unit: UnitKey) -> bool {

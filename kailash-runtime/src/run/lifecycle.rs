@@ -217,6 +217,7 @@ fn build_run(
         end_recorder: OnceLock::new(),
         priority: start.priority,
         max_value_bytes: settings.max_value_bytes,
+        memory: OnceLock::new(),
         plan,
         lineage,
         cancelled,

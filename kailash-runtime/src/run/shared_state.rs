@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use kailash_core::{
-    Error, Result, RunId, Text, UnitId,
+    Error, MemoryBudget, Result, RunId, Text, UnitId,
     event::EventKind,
     exec::{Clock, Priority, Timestamp},
     node::{RunScope, UnitKey},
@@ -50,6 +50,8 @@ pub(crate) struct SharedRunState {
     pub(crate) end_recorder: OnceLock<Arc<dyn crate::EndRecorder>>,
     pub(crate) priority: Priority,
     pub(crate) max_value_bytes: u64,
+    /// Created at its first use, because most runs reserve nothing.
+    pub(crate) memory: OnceLock<MemoryBudget>,
     pub(crate) plan: Arc<Plan>,
     pub(crate) lineage: Arc<FrameLineage>,
     pub(crate) cancelled: AtomicBool,
@@ -179,6 +181,10 @@ impl RunScope for SharedRunState {
 
     fn max_value_bytes(&self) -> u64 {
         self.max_value_bytes
+    }
+
+    fn memory_budget(&self) -> MemoryBudget {
+        self.memory.get_or_init(|| MemoryBudget::for_run(self.max_value_bytes)).clone()
     }
 
     fn emit(&self, unit: UnitKey, attempt: u32, kind: EventKind) {

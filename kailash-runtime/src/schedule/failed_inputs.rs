@@ -5,7 +5,7 @@
 
 use kailash_core::{
     Error, Map, Text, Value,
-    node::UnitKey,
+    node::{Role, UnitKey},
     secrets::{MASK, is_sensitive_name},
 };
 
@@ -69,8 +69,17 @@ impl Schedule {
                 extra.iter().filter(|(name, _)| !inputs.contains_key(name)).cloned().collect();
             inputs.extend(unconnected);
         }
+
+        let id = scope.unit_name(member.node);
+        if let Some(node) =
+            scope.workflow.as_ref().and_then(|workflow| workflow.nodes().get(workflow.position(id)?))
+        {
+            for name in node.inputs.iter().filter(|name| node.registered.role(name) == Some(Role::Secret)) {
+                inputs.get_mut(name).into_iter().for_each(|value| *value = MASK.into());
+            }
+        }
         if scope.outermost {
-            for name in self.inputs_fed_with_secrets(scope.unit_name(member.node)) {
+            for name in self.inputs_fed_with_secrets(id) {
                 inputs.get_mut(name).into_iter().for_each(|value| *value = MASK.into());
             }
         }

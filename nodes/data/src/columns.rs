@@ -8,8 +8,8 @@ use kailash_core::{
     data_warnings::reporting,
     expr::{EvaluationTime, Expr},
     node::{
-        Body, BoxFuture, CallInputs, Context, Emit, Inputs, Item, Outcome, Outputs, RunAsync, Setup, Stage,
-        StageState, Streaming, TextSyntax, Whole,
+        Body, BoxFuture, CallInputs, Context, Emit, Inputs, Item, MAIN_PORT, Outcome, Outputs, Role,
+        RunAsync, Setup, Stage, StageState, Streaming, Whole,
     },
 };
 use kailash_nodes_kit::field::{Field, ITEM, UnseenFields, at_item};
@@ -19,14 +19,10 @@ use serde::Deserialize;
 /// The fields to write, or an expression for each column.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected a list of fields, or a map of expressions by column")]
+#[schemars(transform = Role::Expression)]
 pub(crate) enum ColumnsConfig {
     Fields(Vec<String>),
     Expressions(#[schemars(with = "std::collections::BTreeMap<String, String>")] Map),
-}
-
-/// Returns the syntax of a writer's `parameter`.
-pub(crate) fn syntax(parameter: &str) -> TextSyntax {
-    if parameter == "columns" { TextSyntax::Expression } else { TextSyntax::of_name(parameter) }
 }
 
 enum ColumnSource {
@@ -121,7 +117,7 @@ impl RowShape {
     }
 
     fn shape_list(&self, inputs: &mut Inputs, cx: &Context) -> Result<()> {
-        let items = Item::all(inputs.list(0)?);
+        let items = Item::all(inputs.list(MAIN_PORT)?);
         let mut unseen = self.unseen();
         unseen.observe(&items, cx);
         unseen.report(cx);
@@ -129,7 +125,7 @@ impl RowShape {
             .iter()
             .enumerate()
             .map(|(index, item)| self.row(&item.value, cx).map_err(|error| at_item(error, index)));
-        inputs.set(0, Value::list(rows.collect::<Result<_>>()?));
+        inputs.set(MAIN_PORT, Value::list(rows.collect::<Result<_>>()?));
         Ok(())
     }
 }

@@ -51,7 +51,7 @@ impl CertificateFiles {
     /// The errors of `policy`; an I/O error; kind `Invalid`, code `tls.files`.
     pub fn read(&self, policy: &NodePolicy) -> Result<ClientCertificate> {
         let read = |file: &Path| {
-            policy.check_read(file)?;
+            policy.check_use(file)?;
             std::fs::read(file).map_err(|error| Error::io(file, error))
         };
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(&self.chain)?).collect();

@@ -6,7 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, node::BuildContext, path_text};
+pub use kailash_core::workflow::WorkDir;
+use kailash_core::{Error, ErrorKind, Result, Retry};
 
 /// Default size limit for a file that is read at once: 256 MiB.
 pub const DEFAULT_MAX_BYTES: u64 = 256 << 20;
@@ -17,44 +18,6 @@ pub const MAX_RECORD_BYTES: usize = 16 << 20;
 const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
 /// The container format of Excel 97, and of encrypted workbooks of later versions.
 pub const COMPOUND_FILE_MAGIC: &[u8] = &[0xd0, 0xcf, 0x11, 0xe0];
-
-/// The service that sets the base directory for the relative paths of nodes. Without it, they are relative to the
-/// working directory of the process.
-#[derive(Clone, Debug, Default)]
-pub struct WorkDir(pub PathBuf);
-
-impl WorkDir {
-    /// Returns the folder at which the paths of a node start: that of its document, or else the host's.
-    #[must_use]
-    pub fn of(cx: &BuildContext<'_>) -> Self {
-        let Self(host) = cx.services.get::<Self>().cloned().unwrap_or_default();
-        Self(
-            cx.services
-                .get::<kailash_core::workflow::DocumentFolder>()
-                .map_or_else(|| host.clone(), |folder| host.join(&folder.0)),
-        )
-    }
-
-    /// Resolves a `path` from a document. An absolute path is unchanged. Bytes that are not UTF-8 are encoded with
-    /// [`path_text`].
-    #[must_use]
-    pub fn resolve(&self, path: &str) -> PathBuf {
-        self.0.join(path_text::decode(path))
-    }
-
-    /// Like [`WorkDir::resolve`], but validates that the path can be passed to the file system.
-    ///
-    /// # Errors
-    /// Kind `Invalid`, code `file.path`, if the path is empty or contains a NUL character.
-    pub fn checked(&self, path: &str) -> Result<PathBuf> {
-        let invalid = |message: &str| Err(Error::invalid("file.path", message).at("file path"));
-        match path {
-            "" => invalid("the path is empty"),
-            path if path.contains('\0') => invalid("the path contains a NUL character"),
-            path => Ok(self.resolve(path)),
-        }
-    }
-}
 
 /// Returns Kailash's folder in the user's cache directory. It is relative if the user has no home directory.
 pub fn user_cache_folder() -> PathBuf {

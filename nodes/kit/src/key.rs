@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use kailash_core::{Error, Map, Result, Text, Value, comparison::matching_form, expr::Expr};
+use kailash_core::{Error, Map, Result, Text, Value, comparison::matching_form, expr::Expr, node::Role};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -24,6 +24,7 @@ const MAX_KEY_BYTES: usize = 4096;
 /// One expression, several, or several by name.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected an expression, a list of them, or a map of them by name")]
+#[schemars(transform = Role::Expression)]
 pub enum KeyConfig {
     One(String),
     Several(Vec<String>),

@@ -17,6 +17,7 @@ pub mod field;
 pub mod files;
 pub mod fingerprint;
 pub mod frames;
+pub mod glob;
 pub mod item_time;
 pub mod key;
 pub mod media_type;

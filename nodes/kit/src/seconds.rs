@@ -2,8 +2,13 @@
 
 use std::{borrow::Cow, time::Duration};
 
-use kailash_core::{Error, Result, Value, comparison::display_value, node::Setup, validate::Issue};
-use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use kailash_core::{
+    Error, Result, Value,
+    comparison::display_value,
+    node::{Role, Setup},
+    validate::Issue,
+};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema, transform::Transform};
 use serde::{Deserialize, Deserializer};
 
 /// A time since 1970, or a duration, in microseconds.
@@ -58,7 +63,9 @@ impl JsonSchema for Seconds {
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": ["number", "string"] })
+        let mut schema = json_schema!({ "type": ["number", "string"] });
+        Role::Data.transform(&mut schema);
+        schema
     }
 }
 

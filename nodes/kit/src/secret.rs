@@ -2,14 +2,22 @@
 
 use std::{collections::BTreeMap, fmt, path::PathBuf};
 
-use kailash_core::{Error, Result, Text, node::Context};
+use kailash_core::{
+    Error, Result, Text,
+    node::{Context, Role},
+    secrets,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// The variables that a process gets by reference because it inherits none. Masking them would garble every path.
+const PUBLIC_VARIABLES: [&str; 10] =
+    ["DISPLAY", "HOME", "LANG", "LC_ALL", "LD_LIBRARY_PATH", "PATH", "PWD", "TMPDIR", "TZ", "USER"];
 
 /// The location of a secret, read on each run: `env:NAME` for an environment variable, or `file:PATH` for a file. One
 /// trailing line ending is removed from a file; everything else is part of the secret.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, JsonSchema)]
-#[schemars(with = "String")]
+#[schemars(with = "String", transform = Role::Secret)]
 pub enum SecretRef {
     /// An environment variable.
     Env(String),
@@ -28,12 +36,31 @@ impl SecretRef {
         }
     }
 
-    /// Reads the secret. Blocks while it reads a file.
+    /// Reads the secret, and [registers](secrets::register) it, so that no error or log repeats it. Blocks while it reads a
+    /// file.
     ///
     /// # Errors
     /// Kind `Missing` with `code` if the variable is not set or the secret is empty; an I/O error if the file cannot be
     /// read.
     pub fn read_blocking(&self, code: &'static str) -> Result<String> {
+        let secret = self.read_text(code)?;
+        if !matches!(self, Self::Env(name) if PUBLIC_VARIABLES.contains(&name.as_str())) {
+            secrets::register(&self.to_string(), &secret);
+        }
+        Ok(secret)
+    }
+
+    /// Like [`SecretRef::read_blocking`], for the address of a server. Messages then hide only the login in it.
+    ///
+    /// # Errors
+    /// As [`SecretRef::read_blocking`].
+    pub fn read_address_blocking(&self, code: &'static str) -> Result<String> {
+        let address = self.read_text(code)?;
+        secrets::register_address(&self.to_string(), &address);
+        Ok(address)
+    }
+
+    fn read_text(&self, code: &'static str) -> Result<String> {
         let text = match self {
             Self::Env(name) => std::env::var(name).map_err(|_| {
                 Error::missing(code, format!("environment variable `{name}` is not set"))
@@ -58,11 +85,27 @@ impl SecretRef {
     /// # Errors
     /// As [`SecretRef::read_blocking`].
     pub async fn read(&self, code: &'static str, cx: &Context) -> Result<String> {
+        self.read_with(move |this| this.read_blocking(code), cx).await
+    }
+
+    /// Like [`SecretRef::read`], for [the address of a server](SecretRef::read_address_blocking).
+    ///
+    /// # Errors
+    /// As [`SecretRef::read_blocking`].
+    pub async fn read_address(&self, code: &'static str, cx: &Context) -> Result<String> {
+        self.read_with(move |this| this.read_address_blocking(code), cx).await
+    }
+
+    async fn read_with(
+        &self,
+        read: impl FnOnce(&Self) -> Result<String> + Send + 'static,
+        cx: &Context,
+    ) -> Result<String> {
         match self {
-            Self::Env(_) => self.read_blocking(code),
+            Self::Env(_) => read(self),
             Self::File(_) => {
                 let this = self.clone();
-                cx.blocking(move || this.read_blocking(code)).await
+                cx.blocking(move || read(&this)).await
             }
         }
     }

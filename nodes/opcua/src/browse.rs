@@ -4,8 +4,8 @@ use std::{collections::HashSet, sync::Arc};
 
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Value,
-    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Output, Outputs, Setup, Spec},
-    value,
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Role, Setup, Spec},
+    ports, value,
 };
 use kailash_nodes_kit::{policy::FileAccess, seconds::Seconds};
 use opcua_types::{
@@ -31,6 +31,7 @@ opcua_config! {
     /// Lists the variables below a node of an OPC UA server, without their properties.
     pub(crate) struct OpcUaBrowse {
         /// The node id at which to start [default: the folder Objects, without the object Server].
+        #[schemars(transform = Role::Data)]
         start: Option<String>,
         /// The most variables to list. By default 1000, with a warning if there are more.
         max_variables: Option<usize>,
@@ -49,11 +50,19 @@ impl OpcUaBrowse {
     }
 }
 
+ports! {
+    outputs Out {
+        VARIABLES: new(
+            Kind::List,
+            "Maps of name (the path from `start`), node (its id), type, value and writable.",
+        ),
+    }
+}
+
 impl NodeType for OpcUaBrowse {
     fn spec() -> Spec {
-        let doc = "Maps of name (the path from `start`), node (its id), type, value and writable.";
         Spec::new("OPCUABrowse", "machines", "Lists the variables of an OPC UA server.")
-            .outputs([Output::new("variables", Kind::List, doc)])
+            .ports(Out)
             .effect(Effect::Idempotent)
             .host_local()
     }

@@ -35,20 +35,24 @@ macro_rules! opcua_config {
         #[serde(deny_unknown_fields)]
         $visibility struct $name {
             /// The server as `opc.tcp://HOST:PORT/PATH`, or only its host. The default port is 4840.
+            #[schemars(transform = kailash_core::node::Role::Machine { default_port: Some(4840) })]
             address: String,
             /// The protection of the messages.
             #[serde(default)]
             security: $crate::config::Security,
             /// The folder with the node's own certificate, which it creates, and with the servers that it trusts
             /// [default: certificates].
+            #[schemars(transform = kailash_core::node::Role::WriteFile)]
             certificates: Option<String>,
             /// The user. Without one, the session is anonymous.
+            #[schemars(transform = kailash_core::node::Role::Data)]
             username: Option<String>,
             /// A reference to the password: `env:NAME` or `file:PATH`.
             password: Option<kailash_nodes_kit::secret::SecretRef>,
             /// The wait for an answer [default: 10s].
             timeout: Option<Seconds>,
             /// The URI of the namespace of each node id that names none.
+            #[schemars(transform = kailash_core::node::Role::Data)]
             namespace: Option<String>,
             $($fields)*
         }

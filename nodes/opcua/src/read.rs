@@ -7,9 +7,10 @@ use kailash_core::{
     Error, Kind, Map, Result, Value,
     exec::RetryDelays,
     node::{
-        Backpressure, Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Output, Outputs,
-        Progress, Setup, Source, Spec,
+        Backpressure, Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Outputs, Progress,
+        Role, Setup, Source, Spec,
     },
+    ports,
 };
 use kailash_nodes_kit::{
     policy::FileAccess,
@@ -40,6 +41,7 @@ opcua_config! {
     /// A variable that cannot be read gets one reading of the quality `bad`, and the others are still read.
     pub(crate) struct OpcUaRead {
         /// The node ids by the names of their readings: `nsu=URI;s=NAME`, `ns=2;i=7`, or `s=NAME` of `namespace`.
+        #[schemars(transform = Role::Data)]
         variables: Map,
         /// The time between two samples of a flow [default: 1s].
         every: Option<Seconds>,
@@ -64,12 +66,20 @@ impl OpcUaRead {
     }
 }
 
+ports! {
+    outputs Out {
+        READINGS: new(
+            Kind::List,
+            "Maps of name, value, time (RFC 3339, by the source's clock) and quality: `good`, `uncertain`, or \
+             `bad` with the value null.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for OpcUaRead {
     fn spec() -> Spec {
-        let doc = "Maps of name, value, time (RFC 3339, by the source's clock) and quality: `good`, `uncertain`, or \
-                   `bad` with the value null.";
         Spec::new("OPCUARead", "machines", "Reads or subscribes to the variables of an OPC UA server.")
-            .outputs([Output::new("readings", Kind::List, doc).streaming()])
+            .ports(Out)
             .effect(Effect::Idempotent)
             .host_local()
             .with_peer()
@@ -183,7 +193,7 @@ struct ReadingSource {
 impl Source for ReadingSource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
         if cx.flow_start().is_none() {
-            out.emit(0, Item::all(self.reader.read_once(cx).await?)).await?;
+            out.emit(Out::READINGS, Item::all(self.reader.read_once(cx).await?)).await?;
             return Ok(Progress::End);
         }
         let (batches, _) = self.watch.get_or_insert_with(|| {
@@ -195,7 +205,7 @@ impl Source for ReadingSource {
         });
         if let Some(batch) = within_pull(out, batches.recv()).await {
             let batch = batch.ok_or_else(|| Error::internal("the task that receives readings has ended"))?;
-            out.emit(0, Item::all(batch.readings)).await?;
+            out.emit(Out::READINGS, Item::all(batch.readings)).await?;
             // Reported last, so that the node shows as failing until all variables are back.
             for error in batch.failures {
                 out.leave_out(Item::default(), error).await?;

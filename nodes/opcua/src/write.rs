@@ -4,7 +4,8 @@ use std::{collections::HashMap, sync::Arc, time::Instant};
 
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Text, Value, nearest,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Role, Setup, Spec},
+    ports,
 };
 use kailash_nodes_kit::{policy::FileAccess, seconds::Seconds};
 use kailash_nodes_site::machine_write::{WritePolicy, default_max_age, named_values};
@@ -35,6 +36,7 @@ opcua_config! {
     /// Writes values to the variables of an OPC UA server, one request for each, in their order.
     pub(crate) struct OpcUaWrite {
         /// The node ids by the names of their values: `nsu=URI;s=NAME`, `ns=2;i=7`, or `s=NAME` of `namespace`.
+        #[schemars(transform = Role::Data)]
         variables: Map,
         /// Whether a write that may have arrived is repeated. Otherwise it fails, and becomes a dead letter in a flow.
         #[serde(default)]
@@ -57,17 +59,25 @@ impl OpcUaWrite {
     }
 }
 
+ports! {
+    inputs In {
+        VALUES as Data: required(
+            Kind::Map,
+            "The new values by the names of their variables, or a reading with `name` and `value`. Each is \
+             converted to the type that its variable has on the server.",
+        ),
+    }
+    outputs Out {
+        WRITTEN: new(Kind::Int, "The number of values that the server has confirmed."),
+    }
+}
+
 impl NodeType for OpcUaWrite {
     fn spec() -> Spec {
-        let values = "The new values by the names of their variables, or a reading with `name` and `value`. Each is \
-                      converted to the type that its variable has on the server.";
         Spec::new("OPCUAWrite", "machines", "Writes values to an OPC UA server.")
-            .inputs([Input::required("values", Kind::Map, values)])
-            .outputs([Output::new(
-                "written",
-                Kind::Int,
-                "The number of values that the server has confirmed.",
-            )])
+            .ports(In)
+            .role("address", Role::ControlledMachine { default_port: Some(4840) })
+            .ports(Out)
             .effect(Effect::Effectful)
             .host_local()
             .with_peer()
@@ -87,7 +97,7 @@ impl NodeType for OpcUaWrite {
         let checked = Arc::clone(&writer);
         let body = writer.policy.body(move |mut inputs: Inputs, cx: Context| {
             let writer = Arc::clone(&writer);
-            async move { Ok(Outputs::one(writer.write(inputs.map(0)?, &cx).await?).into()) }
+            async move { Ok(Outputs::one(writer.write(inputs.map(In::VALUES)?, &cx).await?).into()) }
         });
         Ok(body.with_peer_check(move |cx| {
             let writer = Arc::clone(&checked);

@@ -2,7 +2,8 @@
 
 use kailash_core::{
     Error, Kind, Map, Result, Text, WorkflowBuilder,
-    node::{Body, BuildContext, Feed, Input, NodeType, Output, Repeat, Scope, Setup, Spec, Tap, TextSyntax},
+    node::{Body, BuildContext, Feed, NodeType, Output, Repeat, Role, Scope, Setup, Spec, Tap},
+    ports,
     validate::Issue,
     workflow::{Document, NodeDraft},
 };
@@ -21,15 +22,22 @@ const EACH: &str = "each";
 pub(crate) struct PipelineLoop {
     /// The config of the `ForEach`. The names in its `input_mapping` are inputs of this node.
     #[schemars(with = "JsonObject")]
+    #[schemars(transform = Role::Verbatim)]
     for_each: Map,
     #[serde(skip)]
     scope: Option<Scope>,
 }
 
+ports! {
+    inputs In {
+        ITEMS as Data: required(Kind::List, "The items."),
+    }
+}
+
 impl NodeType for PipelineLoop {
     fn spec() -> Spec {
         Spec::new("PipelineLoop", "pipelines", "Runs the loop of a FlowMason pipeline that may end early.")
-            .inputs([Input::required("items", Kind::List, "The items.")])
+            .ports(In)
             .outputs([
                 Output::new(ports::RESULTS, Kind::List, "The result for each item, if no item failed."),
                 Output::new(
@@ -38,13 +46,6 @@ impl NodeType for PipelineLoop {
                     "The `kind`, `code`, `message` and `node` of the failure.",
                 ),
             ])
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        match parameter {
-            "for_each" => TextSyntax::Verbatim,
-            _ => TextSyntax::of_name(parameter),
-        }
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -5,14 +5,13 @@
 
 use std::cmp::Reverse;
 
-use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use kailash_core::{
     Error, Map, Result, RunId, Text, Value,
     data_warnings::DataWarnings,
     node::Context,
-    secrets::{MASK, MIN_SECRET_BYTES, is_secret_name, is_sensitive_name},
+    secrets::{self, MASK, MIN_SECRET_BYTES, is_secret_name, is_sensitive_name},
 };
-use url::{Url, form_urlencoded};
+use url::Url;
 
 use crate::template::python;
 
@@ -246,26 +245,22 @@ fn with_secret_fields(secret: Value) -> Vec<Value> {
     all
 }
 
-/// Returns `secret` as it is written in plain text, in quotes, in base64, and in the parts of a URL.
+/// Returns the usual spellings of `secret`, and those that the stages of a pipeline can give it.
 fn spellings(secret: &str) -> Vec<String> {
     if secret.len() < MIN_SECRET_BYTES {
         return Vec::new();
     }
-    let form: String = form_urlencoded::byte_serialize(secret.as_bytes()).collect();
-    let mut all = vec![secret.to_owned(), form.replace('+', "%20"), form];
+
+    let mut all = secrets::spellings(secret);
     // A `router` that ignores case outputs this.
     all.push(secret.to_lowercase());
-    for quoted in [python::quote(secret), serde_json::Value::from(secret).to_string()] {
-        all.push(quoted[1..quoted.len() - 1].to_owned());
-    }
+    let quoted = python::quote(secret);
+    all.push(quoted[1..quoted.len() - 1].to_owned());
     for start in ["http://host/", "http://host/?"] {
         let url = Url::parse(&format!("{start}{secret}")).ok();
         all.extend(url.and_then(|url| url.as_str().strip_prefix(start).map(str::to_owned)));
     }
-    // In `user:secret` of basic authentication, the groups of three bytes start at any offset.
-    for rest in (0..3).map(|offset| &secret.as_bytes()[offset..]) {
-        all.push(BASE64.encode(&rest[..rest.len() / 3 * 3]));
-    }
+
     // A URL loses its dot segments.
     all.retain(|spelling| spelling.len() >= MIN_SECRET_BYTES);
     all
@@ -273,6 +268,7 @@ fn spellings(secret: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
     use kailash_core::value;
 
     use super::*;

@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     Error, Kind, Map, Result, Text, Value,
-    node::{
-        Body, BuildContext, Context, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec, TextSyntax,
-    },
+    node::{Body, BuildContext, Context, Inputs, NodeType, Outcome, Output, Outputs, Role, Setup, Spec},
     validate::Issue,
 };
 use schemars::JsonSchema;
@@ -36,30 +34,36 @@ pub(crate) type JsonObject = serde_json::Map<String, serde_json::Value>;
 #[serde(deny_unknown_fields)]
 pub(crate) struct PipelineStage {
     /// The `component_type` of the stage, such as `json_transform`, `generator` or `router`.
+    #[schemars(transform = Role::Data)]
     component: Text,
     /// The dialect of the pipeline, which determines the settings and the output of the component.
     #[serde(default)]
     dialect: PipelineDialect,
     /// The id of the stage in its pipeline. Defaults to the id of the node.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     stage: Option<Text>,
     /// The `config` and the `input_mapping` of the stage, with their templates.
     #[serde(default)]
     #[schemars(with = "JsonObject")]
+    #[schemars(transform = Role::Verbatim)]
     settings: Map,
     /// The `inputs` of a stage in the edge dialect: `$inputs.PATH`, `$STAGE.PATH` or a literal value for each name.
     #[serde(default)]
     #[schemars(with = "JsonObject")]
+    #[schemars(transform = Role::Verbatim)]
     inputs: Map,
     /// The provider, the model and the sampling settings of a stage that calls a language model. It also
     /// takes `num_ctx`, `think`, `keep_alive`, `n_ctx`, `n_threads` and `n_gpu_layers`. In the edge dialect,
     /// the first three go into `config`.
     #[serde(default)]
     #[schemars(with = "JsonObject")]
+    #[schemars(transform = Role::Verbatim)]
     llm_settings: Map,
     /// The fixed values of `{{context.NAME}}`.
     #[serde(default)]
     #[schemars(with = "JsonObject")]
+    #[schemars(transform = Role::Verbatim)]
     context: Map,
     /// The time limit in milliseconds. Defaults to that of the component.
     #[serde(default)]
@@ -69,6 +73,18 @@ pub(crate) struct PipelineStage {
     guarded: bool,
     #[serde(skip)]
     prepared: Option<(Arc<dyn Component>, Arc<StageSettings>)>,
+}
+
+impl PipelineStage {
+    /// Returns the URL of the stage's request, unless a template chooses its host.
+    fn fixed_request_url(&self) -> Option<&str> {
+        if !matches!(self.component.as_str(), "http_request" | "http-request") {
+            return None;
+        }
+        let url = self.settings.get("url")?.as_str()?;
+        let has_fixed_host = !url::Url::parse(url.trim()).ok()?.host_str()?.contains("{{");
+        has_fixed_host.then_some(url)
+    }
 }
 
 impl NodeType for PipelineStage {
@@ -82,16 +98,12 @@ impl NodeType for PipelineStage {
             .host_local()
     }
 
-    fn syntax(parameter: &str) -> TextSyntax {
-        match parameter {
-            "settings" | "inputs" | "llm_settings" | "context" => TextSyntax::Verbatim,
-            _ => TextSyntax::of_name(parameter),
-        }
-    }
-
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         let component =
             find_component(&self.component, self.dialect).map_err(|error| error.at("component"))?;
+        if let Some(url) = self.fixed_request_url() {
+            setup.check_access("settings", Role::Url, url);
+        }
         if let Some(counterpart) = component.counterpart {
             check_allowed(counterpart, setup);
         }

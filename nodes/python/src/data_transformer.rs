@@ -3,7 +3,8 @@
 use kailash_core::{
     Error, Kind, Map, Result,
     import::SdkNode,
-    node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec},
+    node::{Body, BuildContext, NodeType, Role, Setup, Spec},
+    ports,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -23,6 +24,7 @@ pub struct DataTransformer {
     /// The transformations, in order. A lambda with one parameter is applied to each item of a list. Any other
     /// expression sees the current value as `data` and `x`. Statements set `result`.
     #[serde(default)]
+    #[schemars(transform = Role::Code)]
     transformations: Vec<String>,
     /// Whether `data` remains the original input in every transformation, with the current value in `result`.
     /// Additional lambda parameters are then bound to the inputs of the same name, and statements need not set
@@ -32,6 +34,7 @@ pub struct DataTransformer {
     /// Default values for variables that no input provides.
     #[serde(default)]
     #[schemars(with = "serde_json::Map<String, serde_json::Value>")]
+    #[schemars(transform = Role::Data)]
     variables: Map,
     /// The trust level of the code. Restricted code cannot use files, sockets or processes.
     #[serde(default)]
@@ -43,12 +46,21 @@ pub struct DataTransformer {
     is_short_form: bool,
 }
 
+ports! {
+    inputs In {
+        DATA as Data: optional(Kind::Any, "The input of the first transformation."),
+    }
+    outputs Out {
+        RESULT: new(Kind::Any, "The result of the last transformation."),
+    }
+}
+
 impl NodeType for DataTransformer {
     fn spec() -> Spec {
         Spec::new("DataTransformer", "code", "Applies a sequence of Python lambdas or statements to a value.")
-            .inputs([Input::optional("data", Kind::Any, "The input of the first transformation.")])
+            .ports(In)
             .open_inputs()
-            .outputs([Output::new("result", Kind::Any, "The result of the last transformation.")])
+            .ports(Out)
             .requires::<PythonPool>(POOL_SERVICE)
             .seconds(&["timeout"])
     }

@@ -12,7 +12,7 @@ use std::{
 use async_trait::async_trait;
 use kailash_core::{
     Error, Map, Result, Text, Value,
-    node::{Body, BuildContext, Context, Effect, NodeType, Setup, Spec, TextSyntax},
+    node::{Body, BuildContext, Context, Effect, NodeType, Role, Setup, Spec},
 };
 use kailash_nodes_kit::{
     files::MAX_RECORD_BYTES,
@@ -42,6 +42,7 @@ process_config! {
         /// The program and its arguments, which no shell interprets. It starts in the document's folder, and gets only
         /// `PATH` of the host's environment. It reads a line `{input, item, meta, key, state}` for each item, and answers
         /// each with one line `{items, meta, state, error, end}`, in which every field is optional.
+        #[schemars(transform = Role::Command)]
         command: Vec<String>,
     }
 }
@@ -51,10 +52,6 @@ impl NodeType for Program {
         process::spec("Program", "Passes the items of a flow through a program, as lines of JSON.")
             .effect(Effect::Effectful)
             .config_ports()
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        process::syntax(parameter)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

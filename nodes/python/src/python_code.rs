@@ -3,7 +3,7 @@
 use kailash_core::{
     Map, Result,
     import::SdkNode,
-    node::{Body, BuildContext, NodeType, Setup, Spec},
+    node::{Body, BuildContext, NodeType, Role, Setup, Spec},
     validate::Issue,
 };
 use schemars::JsonSchema;
@@ -23,14 +23,17 @@ use crate::{
 #[serde(deny_unknown_fields)]
 pub struct PythonCode {
     /// The Python statements. Each input is a variable of the same name; an absent input is undefined.
+    #[schemars(transform = Role::Code)]
     code: String,
     /// A human-readable label.
     #[serde(default)]
     #[expect(dead_code, reason = "documentation only")]
+    #[schemars(transform = Role::Data)]
     name: Option<String>,
     /// A human-readable description of the code.
     #[serde(default)]
     #[expect(dead_code, reason = "documentation only")]
+    #[schemars(transform = Role::Data)]
     description: Option<String>,
     /// The trust level of the code. Restricted code cannot use files, sockets or processes.
     #[serde(default)]
@@ -48,9 +51,11 @@ pub struct PythonCode {
     /// Default values for variables that no input provides.
     #[serde(default)]
     #[schemars(with = "serde_json::Map<String, Json>")]
+    #[schemars(transform = Role::Data)]
     variables: Map,
     /// The variables to output instead of `result`. A variable that the code does not set produces no value.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     outputs: Option<Vec<String>>,
     /// Whether modules such as `math`, `re` and `json` can be used without importing them.
     #[serde(default)]

@@ -8,7 +8,7 @@ use std::{
 
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Retry, Services, Text, Value,
-    node::{Body, BuildContext, Context, Effect, Inputs, Output, Setup, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, Output, Role, Setup, Spec},
     validate::Issue,
     workflow::DocumentFolder,
 };
@@ -37,6 +37,7 @@ pub(crate) fn spec(name: &'static str, summary: &'static str) -> Spec {
 /// The trust level of user code.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(transform = Role::Sandbox)]
 pub enum SandboxMode {
     /// The kernel denies the code access to files, sockets and processes.
     #[default]

@@ -10,7 +10,10 @@
 
 use std::fmt;
 
-use kailash_core::{Error, Result, node::Context};
+use kailash_core::{
+    Error, Result,
+    node::{Context, Role},
+};
 use kailash_nodes_kit::{policy::database::DatabaseLocation, secret::SecretRef};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
@@ -18,6 +21,7 @@ use serde::{Deserialize, Deserializer};
 /// The address of a database in a config.
 #[derive(Clone, JsonSchema)]
 #[schemars(with = "String")]
+#[schemars(transform = Role::Database)]
 pub enum Address {
     /// The connection string itself, without a password.
     Plain(String),
@@ -73,7 +77,7 @@ impl Address {
     pub(crate) async fn resolve(&self, cx: &Context) -> Result<String> {
         match self {
             Self::Plain(text) => Ok(text.trim().to_owned()),
-            Self::Secret(secret) => secret.read("sql.secret", cx).await,
+            Self::Secret(secret) => secret.read_address("sql.secret", cx).await,
         }
     }
 

@@ -5,10 +5,8 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Map, Result, Text, Value, from_value,
     import::SdkNode,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec,
-        TextSyntax,
-    },
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Role, Setup, Spec},
+    ports,
 };
 use kailash_nodes_kit::{output_form::OutputForm, policy::FileAccess, seconds::seconds};
 use schemars::JsonSchema;
@@ -38,15 +36,18 @@ pub struct AsyncSqlDatabase {
     connection_string: Option<Address>,
     /// The SQLite file, or the name of the database on the server.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     database: Option<String>,
     /// The host of the server.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     host: Option<String>,
     /// The port of the server.
     #[serde(default)]
     port: Option<u16>,
     /// The user on the server. To use a password, set `connection_string` to `env:NAME` or `file:PATH`.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     user: Option<String>,
     /// How many rows to return: `all`, `many` (up to `fetch_size`), or `one`, which returns a row instead of a list.
     #[serde(default)]
@@ -154,37 +155,34 @@ impl SdkResultFormat {
     }
 }
 
-const QUERY: usize = 0;
-const PARAMS: usize = 1;
+ports! {
+    inputs In {
+        QUERY as Sql { parameters: "params" }: required(
+            Kind::Text,
+            "One statement, with `?`, `$1` or `:name` for parameters.",
+        ),
+        PARAMS as Data: optional(Kind::Any, "The parameters: a list, a map for `:name`, or a single value."),
+    }
+    outputs Out {
+        RESULT: new(
+            Kind::Map,
+            "A map of data (the rows, or `rows_affected` if the statement returns none), row_count, query, \
+             database_type, format, and, for the format list, columns.",
+        ),
+    }
+}
 
 impl NodeType for AsyncSqlDatabase {
     fn spec() -> Spec {
-        let result = "A map of data (the rows, or `rows_affected` if the statement returns none), row_count, query, \
-                      database_type, format, and, for the format list, columns.";
         Spec::new("AsyncSQLDatabase", "data", "Runs a SQL statement and returns its whole result as a map.")
-            .inputs([
-                Input::required(
-                    "query",
-                    Kind::Text,
-                    "One statement, with `?`, `$1` or `:name` for parameters.",
-                ),
-                Input::optional(
-                    "params",
-                    Kind::Any,
-                    "The parameters: a list, a map for `:name`, or a single value.",
-                ),
-            ])
-            .outputs([Output::new("result", Kind::Map, result)])
+            .ports(In)
+            .ports(Out)
             .effect(Effect::Effectful)
             .seconds(&["timeout"])
     }
 
     fn sdk(_: &str) -> SdkNode {
         sdk_config::async_database()
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        if parameter == "query" { TextSyntax::Sql { parameters: "params" } } else { TextSyntax::Plain }
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -277,9 +275,9 @@ impl AsyncSqlDatabase {
     }
 
     async fn run(&self, executor: &QueryExecutor, mut inputs: Inputs, cx: &Context) -> Result<Map> {
-        let query = inputs.text(QUERY)?;
+        let query = inputs.text(In::QUERY)?;
         self.check_admin(&query)?;
-        let (query, params) = sdk_rows::normalize_query(query, inputs.take(PARAMS).unwrap_or_default());
+        let (query, params) = sdk_rows::normalize_query(query, inputs.take(In::PARAMS).unwrap_or_default());
         let is_numbered = params.as_list().is_some();
         let (pool, statement) = executor.statement(query.clone(), params, cx).await?;
         let (mut rows, summary, _) = executor.execute(&pool, &statement, cx).await?;

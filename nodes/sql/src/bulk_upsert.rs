@@ -7,9 +7,9 @@ use kailash_core::{
     Kind, Result, Value,
     import::SdkNode,
     node::{
-        Body, BuildContext, Context, Effect, Emit, Input, Inputs, Item, NodeType, Output, Outputs, Setup,
-        Spec, Stage,
+        Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Outputs, Role, Setup, Spec, Stage,
     },
+    ports,
     validate::Issue,
 };
 use kailash_nodes_kit::{policy::FileAccess, seconds::seconds};
@@ -51,13 +51,16 @@ pub struct SqlBulkUpsert {
     connection_string: Address,
     /// The table, as `table` or `schema.table`, spelled as the database stores it. PostgreSQL stores unquoted names in
     /// lower case.
+    #[schemars(transform = Role::Data)]
     table: String,
     /// The columns that identify a row: a primary key or a unique index. Only `on_conflict: update` requires them.
     /// Without them, `on_conflict: ignore` may append the same rows twice, so the node is not repeated.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     key_columns: Vec<String>,
     /// The columns to update. Default: all columns except the key columns.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     update_columns: Option<Vec<String>>,
     /// What to do with a row whose key already exists in the table.
     #[serde(default)]
@@ -80,18 +83,24 @@ fn default_batch_size() -> usize {
     1000
 }
 
-const ROWS: usize = 0;
 /// The maximum batch size. A batch is held in memory.
 const MAX_BATCH_ROWS: usize = 1_000_000;
+
+ports! {
+    inputs In {
+        ROWS as Data: required(Kind::List, "The rows: maps of column to value.").streaming(),
+    }
+    outputs Out {
+        ROWS_WRITTEN: new(Kind::Int, "The number of rows inserted or updated."),
+        BATCHES: new(Kind::Int, "The number of batches written."),
+    }
+}
 
 impl NodeType for SqlBulkUpsert {
     fn spec() -> Spec {
         Spec::new("SQLBulkUpsert", "data", "Inserts or updates many rows of a table.")
-            .inputs([Input::required("rows", Kind::List, "The rows: maps of column to value.").streaming()])
-            .outputs([
-                Output::new("rows_written", Kind::Int, "The number of rows inserted or updated."),
-                Output::new("batches", Kind::Int, "The number of batches written."),
-            ])
+            .ports(In)
+            .ports(Out)
             .effect(Effect::Idempotent)
             .with_peer()
     }
@@ -133,7 +142,7 @@ impl NodeType for SqlBulkUpsert {
         let write_list = move |mut inputs: Inputs, cx: Context| {
             let mut writer = UpsertWriter::new(Arc::clone(&settings));
             async move {
-                writer.add(inputs.list(ROWS)?, &cx).await?;
+                writer.add(inputs.list(In::ROWS)?, &cx).await?;
                 writer.complete(&cx).await.map(Into::into)
             }
         };
@@ -218,7 +227,7 @@ impl UpsertWriter {
             let result = self.with_timeout(pooled.connection.end("COMMIT")).await;
             self.rollback_on_failure(pooled, result, "the end of the transaction").await?.release();
         }
-        Ok([Some(self.written.into()), Some(self.batches.into())].into_iter().collect())
+        Ok(Outputs::of([(Out::ROWS_WRITTEN, self.written.into()), (Out::BATCHES, self.batches.into())]))
     }
 
     async fn write(&mut self, batch: &[Value], cx: &Context) -> Result<()> {
@@ -320,6 +329,6 @@ impl Stage for CommittedBatches {
     }
 
     async fn finish(&mut self, _: &Context, _: &mut dyn Emit) -> Result<Outputs> {
-        Ok([Some(self.written.into()), Some(self.batches.into())].into_iter().collect())
+        Ok(Outputs::of([(Out::ROWS_WRITTEN, self.written.into()), (Out::BATCHES, self.batches.into())]))
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kailash_core::{
     Kind, Result,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Effect, Input, NodeType, Output, Setup, Spec, TextSyntax},
+    node::{Body, BuildContext, Context, Effect, NodeType, Output, Setup, Spec},
     validate::Issue,
 };
 use kailash_nodes_kit::{
@@ -17,7 +17,10 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::{
-    ResultFormat, SqlPools, address::Address, pool_registry::PoolConfig, query_executor::QueryExecutor,
+    ResultFormat, SqlPools,
+    address::Address,
+    pool_registry::PoolConfig,
+    query_executor::{In, Out, QueryExecutor},
     sdk_config,
 };
 
@@ -92,35 +95,14 @@ const EXECUTION_TIME: &str = "execution_time";
 impl NodeType for SqlDatabase {
     fn spec() -> Spec {
         Spec::new("SQLDatabase", "data", "Runs a SQL statement on SQLite or PostgreSQL and returns its rows.")
-            .inputs([
-                Input::required(
-                    "query",
-                    Kind::Text,
-                    "One statement, with `?`, `$1` or `:name` for parameters.",
-                ),
-                Input::optional(
-                    "parameters",
-                    Kind::Any,
-                    "The parameters: a list for `?` and `$1`, a map for `:name`.",
-                ),
-            ])
-            .outputs([
-                Output::new("data", Kind::List, "The rows, as maps or lists.").streaming(),
-                Output::new("row_count", Kind::Int, "The number of rows."),
-                Output::new("columns", Kind::List, "The names of the columns in order."),
-                Output::new("execution_time_ms", Kind::Number, "The execution time in milliseconds."),
-                Output::new("rows_affected", Kind::Int, "The number of rows inserted, updated or deleted."),
-            ])
+            .ports(In)
+            .ports(Out)
             .effect(Effect::Effectful)
             .with_peer()
     }
 
     fn sdk(_: &str) -> SdkNode {
         sdk_config::database()
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        if parameter == "query" { TextSyntax::Sql { parameters: "parameters" } } else { TextSyntax::Plain }
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -131,7 +113,7 @@ impl NodeType for SqlDatabase {
         if self.outputs.is_sdk() {
             let time = Output::new(EXECUTION_TIME, Kind::Number, "The execution time in seconds.");
             let mut outputs = setup.ports.outputs.to_vec();
-            outputs[3] = time;
+            outputs[Out::EXECUTION_TIME_MS] = time;
             setup.ports.outputs = outputs.into();
         }
         if self.read_only && self.connection_string.is_memory() {

@@ -4,9 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, Result, Text, Value,
+    Error, Kind, Result, Text, Value,
     exec::Monotonic,
     node::{BoxFuture, Context, Emit, Inputs, Item, Outputs, Progress, Source},
+    ports,
 };
 use kailash_nodes_kit::output_form::OutputForm;
 use tokio::{sync::mpsc, time::timeout};
@@ -20,12 +21,29 @@ use crate::{
     statement::SqlStatement,
 };
 
-/// The positions of the inputs of `SQLDatabase`.
-const QUERY: usize = 0;
-const PARAMETERS: usize = 1;
+ports! {
+    /// The ports of `SQLDatabase`.
+    pub(crate) inputs In {
+        QUERY as Sql { parameters: "parameters" }: required(
+            Kind::Text,
+            "One statement, with `?`, `$1` or `:name` for parameters.",
+        ),
+        PARAMETERS as Data: optional(
+            Kind::Any,
+            "The parameters: a list for `?` and `$1`, a map for `:name`.",
+        ),
+    }
+    pub(crate) outputs Out {
+        DATA: new(Kind::List, "The rows, as maps or lists.").streaming(),
+        ROW_COUNT: new(Kind::Int, "The number of rows."),
+        COLUMNS: new(Kind::List, "The names of the columns in order."),
+        EXECUTION_TIME_MS: new(Kind::Number, "The execution time in milliseconds."),
+        ROWS_AFFECTED: new(Kind::Int, "The number of rows inserted, updated or deleted."),
+    }
+}
 
 fn read_inputs(inputs: &mut Inputs) -> Result<(Text, Value)> {
-    Ok((inputs.text(QUERY)?, inputs.take(PARAMETERS).unwrap_or_default()))
+    Ok((inputs.text(In::QUERY)?, inputs.take(In::PARAMETERS).unwrap_or_default()))
 }
 
 /// Runs statements with the settings of one node.
@@ -60,14 +78,14 @@ impl QueryExecutor {
                 summary.rows = summary.changed;
             }
             let mut outputs = summary.outputs(duration);
-            outputs.set(0, rows.into_iter().map(sdk_rows::encode_bytes).collect::<Vec<_>>());
-            outputs.set(3, duration.as_secs_f64());
+            outputs.set(Out::DATA, rows.into_iter().map(sdk_rows::encode_bytes).collect::<Vec<_>>());
+            outputs.set(Out::EXECUTION_TIME_MS, duration.as_secs_f64());
             // The SDK has no `rows_affected`.
-            outputs.take(4);
+            outputs.take(Out::ROWS_AFFECTED);
             return Ok(outputs);
         }
         let mut outputs = summary.outputs(duration);
-        outputs.set(0, rows);
+        outputs.set(Out::DATA, rows);
         Ok(outputs)
     }
 
@@ -227,7 +245,7 @@ impl Source for RowSource {
         self.next_timeout = self.batch_timeout;
         self.elapsed += elapsed(started, cx);
         match next? {
-            Some(rows) => out.emit(0, Item::all(rows)).await.map(|()| Progress::More),
+            Some(rows) => out.emit(Out::DATA, Item::all(rows)).await.map(|()| Progress::More),
             None => Ok(Progress::End),
         }
     }

@@ -73,7 +73,7 @@ impl PooledDatabase {
             DatabaseSource::Address(Address::Secret(secret)) => {
                 self.files.policy.check_secret(secret)?;
                 let secret = secret.clone();
-                DatabaseLocation::parse(&blocking(move || secret.read_blocking("sql.secret")).await?)?
+                DatabaseLocation::parse(&blocking(move || secret.read_address_blocking("sql.secret")).await?)?
             }
         };
         let (key, path) = pool_key(&location, default_pool_size(), false, &self.files)?;

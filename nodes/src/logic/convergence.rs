@@ -11,20 +11,11 @@ use kailash_core::{
     data_warnings::reporting,
     expr::Expr,
     import::SdkNode,
-    node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Inputs, NodeType, Outputs, Role, Setup, Spec},
+    ports,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-const VALUE: usize = 0;
-const THRESHOLD: usize = 1;
-const MODE: usize = 2;
-const HISTORY: usize = 3;
-const STABILITY_WINDOW: usize = 4;
-const MIN_VARIANCE: usize = 5;
-const IMPROVEMENT_WINDOW: usize = 6;
-const MIN_IMPROVEMENT: usize = 7;
-const DATA: usize = 8;
 
 /// Checks whether a value has converged: it reached a threshold, is stable, stopped improving, or meets a condition.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -32,6 +23,7 @@ const DATA: usize = 8;
 pub struct ConvergenceChecker {
     /// The condition for mode `expression`. It can use `value`, `threshold`, `history` (current value last) and `data`.
     #[serde(default)]
+    #[schemars(transform = Role::Expression)]
     expression: Option<String>,
     #[serde(skip)]
     compiled: Option<Arc<Expr>>,
@@ -64,37 +56,62 @@ impl std::str::FromStr for ConvergenceMode {
     }
 }
 
+ports! {
+    inputs In {
+        VALUE: required(Kind::Number, "The value of the current iteration."),
+        THRESHOLD: with_default(
+            Kind::Number,
+            0.8,
+            "For mode `threshold`: the minimum value that counts as converged.",
+        ),
+        MODE as Data: with_default(
+            Kind::Text,
+            "threshold",
+            "The criterion: threshold, stability, improvement, combined (threshold and stability) or expression (alias: custom).",
+        ),
+        HISTORY as Data: optional(
+            Kind::List,
+            "The values of earlier iterations. Connect it to the output `history`.",
+        ),
+        STABILITY_WINDOW: with_default(
+            Kind::Int,
+            3_i64,
+            "The number of recent values that must be stable, at least 2.",
+        ),
+        MIN_VARIANCE: with_default(
+            Kind::Number,
+            0.001,
+            "For mode `stability`: the maximum variance that counts as stable.",
+        ),
+        IMPROVEMENT_WINDOW: with_default(
+            Kind::Int,
+            5_i64,
+            "The number of recent values over which change is measured, at least 2.",
+        ),
+        MIN_IMPROVEMENT: with_default(
+            Kind::Number,
+            0.01,
+            "For mode `improvement`: the value has converged if the first and last values of the window differ by less than this.",
+        ),
+        DATA as Data: optional(Kind::Any, "Any value to pass through."),
+    }
+    outputs Out {
+        CONVERGED: new(Kind::Bool, "Whether the value has converged."),
+        REASON: new(Kind::Text, "A human-readable explanation."),
+        VALUE: new(Kind::Number, "The value of the current iteration."),
+        HISTORY: new(
+            Kind::List,
+            "The most recent values, current value last, up to the size of the larger window.",
+        ),
+        DATA: new(Kind::Any, "The input `data`, or null."),
+    }
+}
+
 impl NodeType for ConvergenceChecker {
     fn spec() -> Spec {
         Spec::new("ConvergenceChecker", "logic", "Checks whether a value computed in a cycle has converged.")
-            .inputs([
-                Input::required("value", Kind::Number, "The value of the current iteration."),
-                Input::with_default("threshold", Kind::Number, 0.8, "For mode `threshold`: the minimum value that counts as converged."),
-                Input::with_default(
-                    "mode",
-                    Kind::Text,
-                    "threshold",
-                    "The criterion: threshold, stability, improvement, combined (threshold and stability) or expression (alias: custom).",
-                ),
-                Input::optional("history", Kind::List, "The values of earlier iterations. Connect it to the output `history`."),
-                Input::with_default("stability_window", Kind::Int, 3_i64, "The number of recent values that must be stable, at least 2."),
-                Input::with_default("min_variance", Kind::Number, 0.001, "For mode `stability`: the maximum variance that counts as stable."),
-                Input::with_default("improvement_window", Kind::Int, 5_i64, "The number of recent values over which change is measured, at least 2."),
-                Input::with_default(
-                    "min_improvement",
-                    Kind::Number,
-                    0.01,
-                    "For mode `improvement`: the value has converged if the first and last values of the window differ by less than this.",
-                ),
-                Input::optional("data", Kind::Any, "Any value to pass through."),
-            ])
-            .outputs([
-                Output::new("converged", Kind::Bool, "Whether the value has converged."),
-                Output::new("reason", Kind::Text, "A human-readable explanation."),
-                Output::new("value", Kind::Number, "The value of the current iteration."),
-                Output::new("history", Kind::List, "The most recent values, current value last, up to the size of the larger window."),
-                Output::new("data", Kind::Any, "The input `data`, or null."),
-            ])
+            .ports(In)
+            .ports(Out)
     }
 
     fn sdk(_: &str) -> SdkNode {
@@ -126,13 +143,13 @@ impl NodeType for ConvergenceChecker {
             let history_len = iteration.stability_window.max(iteration.improvement_window);
             let history = iteration.history.split_off(iteration.history.len().saturating_sub(history_len));
             let outputs = [
-                Value::Bool(converged),
-                reason.into(),
-                inputs.get(VALUE).and_then(as_number).into(),
-                history.into_iter().map(Value::from).collect(),
-                iteration.data,
+                (Out::CONVERGED, Value::Bool(converged)),
+                (Out::REASON, reason.into()),
+                (Out::VALUE, inputs.get(In::VALUE).and_then(as_number).into()),
+                (Out::HISTORY, history.into_iter().map(Value::from).collect()),
+                (Out::DATA, iteration.data),
             ];
-            Ok(outputs.into_iter().map(Some).collect::<Outputs>().into())
+            Ok(Outputs::of(outputs).into())
         }))
     }
 }
@@ -160,8 +177,8 @@ impl Iteration {
                 Error::invalid("convergence.window", format!("{name} is {size}, but must be 2 to 10000"))
             })
         };
-        let value = number_of(inputs.get(VALUE).unwrap_or(&Value::Null))?;
-        let mut history = match inputs.get(HISTORY) {
+        let value = number_of(inputs.get(In::VALUE).unwrap_or(&Value::Null))?;
+        let mut history = match inputs.get(In::HISTORY) {
             None | Some(Value::Null) => Vec::new(),
             Some(Value::Array(array)) => {
                 (0..array.len()).filter_map(|i| array.numbers().get(i)?.as_f64()).collect()
@@ -171,17 +188,17 @@ impl Iteration {
         history.push(value);
         Ok(Self {
             value,
-            threshold: number(THRESHOLD, 0.8)?,
+            threshold: number(In::THRESHOLD, 0.8)?,
             mode: inputs
-                .get(MODE)
+                .get(In::MODE)
                 .and_then(Value::as_str)
                 .map_or(Ok(ConvergenceMode::Threshold), str::parse)?,
             history,
-            stability_window: window(STABILITY_WINDOW, "stability_window", 3)?,
-            min_variance: number(MIN_VARIANCE, 0.001)?,
-            improvement_window: window(IMPROVEMENT_WINDOW, "improvement_window", 5)?,
-            min_improvement: number(MIN_IMPROVEMENT, 0.01)?,
-            data: inputs.get(DATA).cloned().unwrap_or_default(),
+            stability_window: window(In::STABILITY_WINDOW, "stability_window", 3)?,
+            min_variance: number(In::MIN_VARIANCE, 0.001)?,
+            improvement_window: window(In::IMPROVEMENT_WINDOW, "improvement_window", 5)?,
+            min_improvement: number(In::MIN_IMPROVEMENT, 0.01)?,
+            data: inputs.get(In::DATA).cloned().unwrap_or_default(),
         })
     }
 

@@ -6,7 +6,8 @@ use kailash_core::{
     Kind, Result, Text,
     data_warnings::reporting,
     expr::{Expr, Variable},
-    node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
+    node::{Body, BuildContext, Inputs, NodeType, Outputs, Role, Setup, Spec, StreamAdapter},
+    ports,
 };
 use kailash_nodes_kit::variables;
 use schemars::JsonSchema;
@@ -18,18 +19,27 @@ use serde::Deserialize;
 pub struct Expression {
     /// The expression, in Jinja2 syntax: `price * count + 1`, `rows|length > 3 and ok`. Each input is a variable of the
     /// same name; using an absent one is an error.
+    #[schemars(transform = Role::Expression)]
     expression: String,
     #[serde(skip)]
     compiled: Option<Arc<Expr>>,
 }
 
+ports! {
+    inputs In {
+        ITEM as Data: optional(Kind::Any, "The value that the expression sees as `item`.").streaming(),
+    }
+    outputs Out {
+        RESULT: new(Kind::Any, "The value of the expression.").streaming(),
+    }
+}
+
 impl NodeType for Expression {
     fn spec() -> Spec {
         Spec::new("Expression", "logic", "Evaluates a Python-like expression over its inputs.")
-            .inputs([Input::optional("item", Kind::Any, "The value that the expression sees as `item`.")
-                .streaming()])
+            .ports(In)
             .open_inputs()
-            .outputs([Output::new("result", Kind::Any, "The value of the expression.").streaming()])
+            .ports(Out)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{
-        Body, BuildContext, Input, NodeType, OnItemError, Output, Ports, Repeat, Scope, Setup, Spec,
-        TextSyntax,
-    },
+    node::{Body, BuildContext, NodeType, OnItemError, Ports, Repeat, Role, Scope, Setup, Spec, TextSyntax},
+    ports,
     validate::Issue,
 };
 use schemars::JsonSchema;
@@ -27,9 +25,11 @@ pub struct ForEach {
     /// The workflow that is run for each item, as a document in any form.
     #[serde(default, alias = "workflow_dict")]
     #[schemars(with = "Option<serde_json::Map<String, serde_json::Value>>")]
+    #[schemars(transform = Role::Verbatim)]
     workflow: Option<Value>,
     /// The path of a JSON or YAML file with the workflow. An alternative to `workflow`.
     #[serde(default, alias = "workflow_path")]
+    #[schemars(transform = Role::DocumentFile)]
     workflow_file: Option<String>,
     /// The inner input that receives the item, or a list of such inputs: `node.parameter`, or a map of `node` and
     /// `parameter`.
@@ -59,6 +59,15 @@ fn default_concurrency() -> usize {
     10
 }
 
+ports! {
+    inputs In {
+        ITEMS as Data: required(Kind::List, "The items."),
+    }
+    outputs Out {
+        RESULTS: new(Kind::List, "The result of the workflow for each item, in item order."),
+    }
+}
+
 impl NodeType for ForEach {
     fn spec() -> Spec {
         Spec::new(
@@ -66,13 +75,9 @@ impl NodeType for ForEach {
             "logic",
             "Runs a workflow once for each item of a list and collects the results.",
         )
-        .inputs([Input::required("items", Kind::List, "The items.")])
+        .ports(In)
         .config_ports()
-        .outputs([Output::new(
-            "results",
-            Kind::List,
-            "The result of the workflow for each item, in item order.",
-        )])
+        .ports(Out)
     }
 
     fn syntax(parameter: &str) -> TextSyntax {

@@ -1,12 +1,13 @@
 //! References to the ports of inner nodes: `node.port`, or a map of both names.
 
-use kailash_core::{Text, workflow::Document};
+use kailash_core::{Text, node::Role, workflow::Document};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 /// An input of an inner node.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected `node.parameter` or a map of `node` and `parameter`")]
+#[schemars(transform = Role::Data)]
 pub(super) enum InputEnd {
     /// `node.parameter`.
     Short(String),
@@ -19,9 +20,11 @@ pub(super) enum InputEnd {
 #[serde(deny_unknown_fields)]
 pub(super) struct LongInput {
     /// The id of the inner node.
+    #[schemars(transform = Role::Data)]
     node: String,
     /// The name of its input.
     #[serde(alias = "input")]
+    #[schemars(transform = Role::Data)]
     parameter: String,
 }
 
@@ -42,6 +45,7 @@ pub(super) enum InputEnds {
 /// An output of an inner node, with an optional dot path.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected `node.output` or a map of `node` and `output`")]
+#[schemars(transform = Role::Data)]
 pub(super) enum OutputEnd {
     /// `node.output` or `node.output.path`.
     Short(String),
@@ -54,8 +58,10 @@ pub(super) enum OutputEnd {
 #[serde(deny_unknown_fields)]
 pub(super) struct LongOutput {
     /// The id of the inner node.
+    #[schemars(transform = Role::Data)]
     node: String,
     /// The name of its output, with an optional dot path.
+    #[schemars(transform = Role::Data)]
     output: String,
 }
 

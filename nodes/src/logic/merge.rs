@@ -6,14 +6,12 @@ use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Retry, Value,
     comparison::key_text,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Context, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec},
+    ports,
 };
 use kailash_nodes_kit::field::Field;
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-/// The number of data inputs.
-const MAX_VALUES: usize = 5;
 
 /// Combines up to five values by concatenating them, zipping them or merging them into one map.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -41,29 +39,34 @@ impl std::str::FromStr for MergeType {
     }
 }
 
+const DATA_DOC: &str = "A value to merge. At least one is required.";
+
+ports! {
+    inputs In {
+        DATA1 as Data: optional(Kind::Any, DATA_DOC),
+        DATA2 as Data: optional(Kind::Any, DATA_DOC),
+        DATA3 as Data: optional(Kind::Any, DATA_DOC),
+        DATA4 as Data: optional(Kind::Any, DATA_DOC),
+        DATA5 as Data: optional(Kind::Any, DATA_DOC),
+        MERGE_TYPE as Data: with_default(
+            Kind::Text,
+            "concat",
+            "concat: one list, in which a non-list value is one item; zip: a list of lists of the first items, the \
+             second items and so on, as long as the shortest; merge_dict: one map, where the later value of a key wins",
+        ),
+        KEY as Data: optional(
+            Kind::Text,
+            "For merge_dict on lists of maps: the field by which maps are merged; `7` equals the string `\"7\"`. If a value occurs several times in one list, use Join.",
+        ),
+        SKIP_NONE: with_default(Kind::Bool, true, "Whether null values are omitted."),
+    }
+}
+
 impl NodeType for Merge {
     fn spec() -> Spec {
-        let names = ["data1", "data2", "data3", "data4", "data5"];
-        let data =
-            names.map(|name| Input::optional(name, Kind::Any, "A value to merge. At least one is required."));
-        let options = [
-            Input::with_default(
-                "merge_type",
-                Kind::Text,
-                "concat",
-                "concat: one list, in which a non-list value is one item; zip: a list of lists of the first items, the \
-                 second items and so on, as long as the shortest; merge_dict: one map, where the later value of a key wins",
-            ),
-            Input::optional(
-                "key",
-                Kind::Text,
-                "For merge_dict on lists of maps: the field by which maps are merged; `7` equals the string `\"7\"`. If a value occurs several times in one list, use Join.",
-            ),
-            Input::with_default("skip_none", Kind::Bool, true, "Whether null values are omitted."),
-        ];
         Spec::new("Merge", "logic", "Combines up to five values into one list or map.")
             .aliases(&["AsyncMerge"])
-            .inputs(data.into_iter().chain(options))
+            .ports(In)
             .outputs([Output::new(
                 "merged_data",
                 Kind::Any,
@@ -92,13 +95,13 @@ impl NodeType for Merge {
 }
 
 fn merge(mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
-    let merge_type = match inputs.get(MAX_VALUES).and_then(Value::as_str) {
+    let merge_type = match inputs.get(In::MERGE_TYPE).and_then(Value::as_str) {
         Some(name) => name.parse()?,
         None => MergeType::Concat,
     };
-    let key = inputs.get(MAX_VALUES + 1).and_then(Value::as_str).map(str::to_owned);
-    let skip_none = inputs.bool(MAX_VALUES + 2)?.unwrap_or(true);
-    let mut values: Vec<Value> = (0..MAX_VALUES).filter_map(|index| inputs.take(index)).collect();
+    let key = inputs.get(In::KEY).and_then(Value::as_str).map(str::to_owned);
+    let skip_none = inputs.bool(In::SKIP_NONE)?.unwrap_or(true);
+    let mut values: Vec<Value> = (In::DATA1..=In::DATA5).filter_map(|index| inputs.take(index)).collect();
     if values.is_empty() {
         return Err(Error::missing("merge.empty", "nothing to merge")
             .with_hint("connect or set at least one of data1 to data5"));

@@ -6,16 +6,13 @@ use kailash_core::{
     Error, Kind, Result, Text,
     data_warnings::reporting,
     expr::{Expr, Template, Variable},
-    node::{
-        Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter, TextSyntax,
-    },
+    node::{Body, BuildContext, Inputs, NodeType, Outputs, Role, Setup, Spec, StreamAdapter},
+    ports,
     validate::Issue,
 };
 use kailash_nodes_kit::variables;
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-const ITEM: usize = 0;
 
 /// A message may quote an input of any size, and logs, journals and responses all repeat it.
 const MAX_MESSAGE_CHARS: usize = 1000;
@@ -29,9 +26,11 @@ const MAX_MESSAGE_CHARS: usize = 1000;
 pub struct Reject {
     /// The condition under which the input is rejected, as an expression: `item.quantity < 1`. Each input is a variable
     /// of the same name.
+    #[schemars(transform = Role::Expression)]
     when: String,
     /// The message for the caller, as text or as a Jinja2 template with the same variables. It is cut after 1000
     /// characters.
+    #[schemars(transform = Role::Template)]
     message: String,
     #[serde(skip)]
     compiled: Option<Arc<RejectionRule>>,
@@ -56,22 +55,21 @@ impl Reject {
     }
 }
 
+ports! {
+    inputs In {
+        ITEM as Data: optional(Kind::Any, "The value to check and pass on.").streaming(),
+    }
+    outputs Out {
+        RESULT: new(Kind::Any, "The unchanged `item`; null without one.").streaming(),
+    }
+}
+
 impl NodeType for Reject {
     fn spec() -> Spec {
         Spec::new("Reject", "logic", "Passes a value on, or rejects the caller's input if a condition holds.")
-            .inputs([Input::optional("item", Kind::Any, "The value to check and pass on.").streaming()])
+            .ports(In)
             .open_inputs()
-            .outputs(
-                [Output::new("result", Kind::Any, "The unchanged `item`; null without one.").streaming()],
-            )
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        match parameter {
-            "when" => TextSyntax::Expression,
-            "message" => TextSyntax::Template,
-            _ => TextSyntax::of_name(parameter),
-        }
+            .ports(Out)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -99,7 +97,7 @@ impl NodeType for Reject {
             if reporting(cx, || rule.when.holds(Arc::clone(&variables)))? {
                 return Err(Error::reject(shorten(rule.message.render(variables)?)));
             }
-            Ok(Outputs::one(inputs.take(ITEM).unwrap_or_default()).into())
+            Ok(Outputs::one(inputs.take(In::ITEM).unwrap_or_default()).into())
         });
         Ok(body.bounded().with_stream_adapter(StreamAdapter::PerItem))
     }

@@ -2,7 +2,8 @@
 
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Retry, Text,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Role, Spec},
+    ports,
 };
 use kailash_nodes_kit::run_launcher::{RunLauncherSlot, START_RUN};
 use schemars::JsonSchema;
@@ -16,16 +17,27 @@ use serde::Deserialize;
 #[serde(deny_unknown_fields)]
 pub(super) struct StartRun {
     /// The name of a registered workflow. Its newest version runs.
+    #[schemars(transform = Role::Selector)]
     workflow_name: Text,
+}
+
+ports! {
+    inputs In {
+        INPUTS as Selector: required(
+            Kind::Map,
+            "The inputs of the run, as a caller with the scope `execute` may set them; `{}` for none.",
+        ),
+    }
+    outputs Out {
+        RUN_ID: new(Kind::Text, "The id of the run, once its start is on disk."),
+    }
 }
 
 impl NodeType for StartRun {
     fn spec() -> Spec {
-        let inputs =
-            "The inputs of the run, as a caller with the scope `execute` may set them; `{}` for none.";
         let spec = Spec::new(START_RUN, "logic", "Starts a durable run of a workflow that the host has.")
-            .inputs([Input::required("inputs", Kind::Map, inputs)])
-            .outputs([Output::new("run_id", Kind::Text, "The id of the run, once its start is on disk.")])
+            .ports(In)
+            .ports(Out)
             .effect(Effect::Effectful)
             .host_local();
         Spec { honours_key: true, ..spec }
@@ -45,7 +57,7 @@ impl NodeType for StartRun {
             async move {
                 let launcher = slot.launcher().ok_or_else(no_host)?;
                 let key = cx.idempotency_key();
-                let run = launcher.launch(&name, inputs.map(0)?, &key).await?;
+                let run = launcher.launch(&name, inputs.map(In::INPUTS)?, &key).await?;
                 Ok(Outputs::one(run.to_string()).into())
             }
         }))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{Body, BuildContext, NodeType, Output, Ports, Repeat, Scope, Setup, Spec, Tap, TextSyntax},
+    node::{Body, BuildContext, NodeType, Output, Ports, Repeat, Role, Scope, Setup, Spec, Tap, TextSyntax},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -27,9 +27,11 @@ pub struct Workflow {
     /// The inner workflow, as a document in any form.
     #[serde(default, alias = "workflow_dict")]
     #[schemars(with = "Option<serde_json::Map<String, serde_json::Value>>")]
+    #[schemars(transform = Role::Verbatim)]
     workflow: Option<Value>,
     /// The path of a JSON or YAML file with the inner workflow. An alternative to `workflow`.
     #[serde(default, alias = "workflow_path")]
+    #[schemars(transform = Role::DocumentFile)]
     workflow_file: Option<String>,
     /// The inputs of this node, each mapped to one inner input or a list of them: `node.parameter`, or a map of `node`
     /// and `parameter`.

@@ -4,7 +4,8 @@ use kailash_core::{
     Error, ErrorKind, Kind, Path, Result, Retry, Text, Value,
     comparison::matching_form,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Context, Inputs, NodeType, Outputs, Role, Setup, Spec},
+    ports,
     validate::Issue,
 };
 use schemars::JsonSchema;
@@ -19,6 +20,7 @@ pub struct BatchProcessor {
     /// The batching strategy.
     strategy: Strategy,
     /// For strategy `by_key`: the field or dot path that items are grouped by.
+    #[schemars(transform = Role::Data)]
     key_field: Option<String>,
     /// For strategy `by_bytes`: the maximum JSON size of the items of a batch, in bytes.
     max_bytes: Option<usize>,
@@ -43,15 +45,20 @@ impl Default for BatchProcessor {
     }
 }
 
+ports! {
+    inputs In {
+        ITEMS as Data: required(Kind::List, "The items."),
+    }
+    outputs Out {
+        BATCHES: new(Kind::List, "The batches: lists of items."),
+        BATCH_COUNT: new(Kind::Int, "The number of batches."),
+        ITEM_COUNT: new(Kind::Int, "The number of items."),
+    }
+}
+
 impl NodeType for BatchProcessor {
     fn spec() -> Spec {
-        Spec::new("BatchProcessor", "operations", "Splits a list into batches.")
-            .inputs([Input::required("items", Kind::List, "The items.")])
-            .outputs([
-                Output::new("batches", Kind::List, "The batches: lists of items."),
-                Output::new("batch_count", Kind::Int, "The number of batches."),
-                Output::new("item_count", Kind::Int, "The number of items."),
-            ])
+        Spec::new("BatchProcessor", "operations", "Splits a list into batches.").ports(In).ports(Out)
     }
 
     fn sdk(_: &str) -> SdkNode {
@@ -87,7 +94,7 @@ impl NodeType for BatchProcessor {
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let this = self.clone();
         Ok(Body::compute(move |mut inputs: Inputs, cx: &Context| {
-            let items = inputs.list(0)?;
+            let items = inputs.list(In::ITEMS)?;
             let count = items.len();
             let batches = match this.strategy {
                 Strategy::Sequential => split_in_order(items, this.batch_size, |_, _| Ok(false), cx)?,

@@ -3,7 +3,8 @@
 use kailash_core::{
     Kind, Map, Result, Value,
     import::SdkConfig,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Role, Spec},
+    ports,
     secrets::is_sensitive_name,
 };
 use kailash_nodes_kit::parameter::text;
@@ -31,6 +32,7 @@ pub(super) struct SdkAuditLog {
     /// Values for `event_data`, `event_type`, `user_id` and `message` that go to the log only, not to the outputs.
     #[serde(default)]
     #[schemars(with = "serde_json::Map<String, serde_json::Value>")]
+    #[schemars(transform = Role::Data)]
     log_fields: Map,
 }
 
@@ -45,47 +47,40 @@ impl NodeType for SdkAuditLog {
     }
 }
 
+ports! {
+    inputs In {
+        EVENT_DATA as Data: required(Kind::Map, "The details of the event. Secret values are redacted."),
+        EVENT_TYPE as Data: with_default(
+            Kind::Text,
+            "info",
+            "The type of the event; `warning`, `error` and `critical` also set the log level.",
+        ),
+        USER_ID as Data: optional(Kind::Any, "The user who caused the event."),
+        MESSAGE as Data: with_default(Kind::Text, "", "A short description of the event."),
+        LOG_LEVEL as Data: with_default(
+            Kind::Text,
+            "INFO",
+            "The lowest level that is written: DEBUG, INFO, WARNING, ERROR or CRITICAL.",
+        ),
+        INCLUDE_TIMESTAMP: with_default(Kind::Bool, true, "Whether the entry includes a timestamp."),
+        OUTPUT_FORMAT as Data: with_default(
+            Kind::Text,
+            "json",
+            "The log format: json, or any other name for a line of text.",
+        ),
+    }
+    outputs Out {
+        AUDIT_ENTRY: new(Kind::Map, "The entry: event_type, message, user_id, data and timestamp."),
+        LOGGED: new(Kind::Bool, "True."),
+        LOG_LEVEL: new(Kind::Text, "The type of the event."),
+        TIMESTAMP: new(Kind::Text, "The time of the entry."),
+    }
+}
+
 fn spec() -> Spec {
     Spec::new("SDKAuditLog", "sdk", "Creates an audit entry for an event and writes it to the host's log.")
-        .inputs([
-            Input::required("event_data", Kind::Map, "The details of the event. Secret values are redacted."),
-            Input::with_default(
-                "event_type",
-                Kind::Text,
-                "info",
-                "The type of the event; `warning`, `error` and `critical` also set the log level.",
-            ),
-            Input::optional("user_id", Kind::Any, "The user who caused the event."),
-            Input::with_default("message", Kind::Text, "", "A short description of the event."),
-            Input::with_default(
-                "log_level",
-                Kind::Text,
-                "INFO",
-                "The lowest level that is written: DEBUG, INFO, WARNING, ERROR or CRITICAL.",
-            ),
-            Input::with_default(
-                "include_timestamp",
-                Kind::Bool,
-                true,
-                "Whether the entry includes a timestamp.",
-            ),
-            Input::with_default(
-                "output_format",
-                Kind::Text,
-                "json",
-                "The log format: json, or any other name for a line of text.",
-            ),
-        ])
-        .outputs([
-            Output::new(
-                "audit_entry",
-                Kind::Map,
-                "The entry: event_type, message, user_id, data and timestamp.",
-            ),
-            Output::new("logged", Kind::Bool, "True."),
-            Output::new("log_level", Kind::Text, "The type of the event."),
-            Output::new("timestamp", Kind::Text, "The time of the entry."),
-        ])
+        .ports(In)
+        .ports(Out)
         .effect(Effect::Effectful)
 }
 
@@ -124,10 +119,10 @@ struct SanitizedEvent {
 impl SanitizedEvent {
     fn from_inputs(inputs: &Inputs) -> Self {
         Self {
-            kind: sanitize(&text(inputs, 1).unwrap_or("info".into()), MAX_NAME_CHARS),
-            message: sanitize(&text(inputs, 3).unwrap_or_default(), MAX_MESSAGE_CHARS),
-            user: text(inputs, 2).map(|user| sanitize(&user, MAX_NAME_CHARS)),
-            data: redact(inputs.get(0).cloned().unwrap_or_default()),
+            kind: sanitize(&text(inputs, In::EVENT_TYPE).unwrap_or("info".into()), MAX_NAME_CHARS),
+            message: sanitize(&text(inputs, In::MESSAGE).unwrap_or_default(), MAX_MESSAGE_CHARS),
+            user: text(inputs, In::USER_ID).map(|user| sanitize(&user, MAX_NAME_CHARS)),
+            data: redact(inputs.get(In::EVENT_DATA).cloned().unwrap_or_default()),
         }
     }
 
@@ -155,19 +150,24 @@ impl SanitizedEvent {
 }
 
 fn run(mut inputs: Inputs, log_fields: &Map, cx: &Context) -> Result<Outputs> {
-    let time = inputs.bool(5)?.unwrap_or(true).then(|| cx.clock().now().to_string());
+    let time = inputs.bool(In::INCLUDE_TIMESTAMP)?.unwrap_or(true).then(|| cx.clock().now().to_string());
     let event = SanitizedEvent::from_inputs(&inputs);
     let logged = SanitizedEvent::for_log(&mut inputs, log_fields);
-    let line = if text(&inputs, 6).is_none_or(|format| format == "json") {
+    let line = if text(&inputs, In::OUTPUT_FORMAT).is_none_or(|format| format == "json") {
         logged.entry(time.as_deref()).to_json()?
     } else {
         let user = logged.user.as_deref().unwrap_or("none");
         let data = logged.data.to_json()?;
         format!("[{}] {} - User: {user} - Data: {data}", logged.kind, logged.message)
     };
-    write_log(&logged.kind, &text(&inputs, 4).unwrap_or("INFO".into()), &line);
+    write_log(&logged.kind, &text(&inputs, In::LOG_LEVEL).unwrap_or("INFO".into()), &line);
     let entry = event.entry(time.as_deref());
-    Ok([entry, true.into(), event.kind.into(), time.into()].into_iter().map(Some).collect())
+    Ok(Outputs::of([
+        (Out::AUDIT_ENTRY, entry),
+        (Out::LOGGED, true.into()),
+        (Out::LOG_LEVEL, event.kind.into()),
+        (Out::TIMESTAMP, time.into()),
+    ]))
 }
 
 /// Logs `line` at the level of `event`, unless that level is below `min_level`.

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use kailash_core::{
     Error, Kind, Map, Result, Text, Value,
     exec::RetryDelays,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, Output, Outputs, Spec},
-    value,
+    node::{Body, BuildContext, Context, Effect, Inputs, Outputs, Spec},
+    ports, value,
 };
 use kailash_nodes_kit::parameter::{boolean, number, text};
 use kailash_nodes_python::{
@@ -41,81 +41,69 @@ const PRELUDE: &str = "from datetime import datetime\n";
 /// The assumed memory use of one item.
 const ITEM_BYTES: f64 = 1024.0;
 
+ports! {
+    inputs In {
+        DATA_ITEMS as Data: required(Kind::List, "The items."),
+        BATCH_SIZE: with_default(Kind::Int, 100, "Maximum number of items per batch."),
+        PROCESSING_CODE as Code: optional(
+            Kind::Text,
+            "Python code that sets `result` from `batch`. If omitted, each batch is its own result.",
+        ),
+        RATE_LIMIT_PER_SECOND: with_default(
+            Kind::Number,
+            10.0,
+            "Maximum number of items started per second; 0 for no limit.",
+        ),
+        PARALLEL_WORKERS: with_default(
+            Kind::Int,
+            1,
+            "The number of workers assumed when sizing batches. Batches still run sequentially.",
+        ),
+        RETRY_FAILED_BATCHES: with_default(Kind::Bool, true, "Whether a failed batch is retried."),
+        MAX_RETRIES: with_default(Kind::Int, 3, "Maximum number of retries per batch."),
+        RETRY_DELAY: with_default(
+            Kind::Number,
+            1.0,
+            "Delay before the first retry, in seconds; doubles with each further retry.",
+        ),
+        ADAPTIVE_BATCH_SIZE: with_default(
+            Kind::Bool,
+            true,
+            "Whether batches shrink to fit the rate and memory limits.",
+        ),
+        MEMORY_LIMIT_MB: with_default(
+            Kind::Int,
+            1024,
+            "Memory limit per batch, in MiB, assuming 1 KiB per item.",
+        ),
+    }
+    outputs Out {
+        SUCCESS: new(Kind::Bool, "Always true: a batch that exhausts its retries fails the node."),
+        RESULTS: new(Kind::List, "The results of all batches; list results are concatenated."),
+        PROCESSED_ITEMS: new(Kind::Int, "The number of processed items."),
+        FAILED_ITEMS: new(Kind::Int, "0."),
+        TOTAL_BATCHES: new(Kind::Int, "The number of batches."),
+        SUCCESSFUL_BATCHES: new(Kind::Int, "Equal to `total_batches`."),
+        FAILED_BATCHES: new(Kind::Int, "0."),
+        PROCESSING_TIME: new(Kind::Number, "The duration, in seconds."),
+        PROCESSING_RATE: new(Kind::Number, "Items per second."),
+        BATCH_SIZE_USED: new(Kind::Int, "The effective batch size."),
+        SUCCESSFUL_BATCH_DETAILS: new(
+            Kind::List,
+            "Each batch: batch_index, result, processed_count, processing_time and items_per_second.",
+        ),
+        FAILED_BATCH_DETAILS: new(Kind::List, "Empty."),
+        STATISTICS: new(
+            Kind::Map,
+            "The same counts, with start_time and end_time in seconds since the epoch.",
+        ),
+    }
+}
+
 pub(super) fn spec() -> Spec {
     Spec::new("SDKBatchProcessor", "sdk", "Runs Python code on a list, batch by batch.")
-        .inputs([
-            Input::required("data_items", Kind::List, "The items."),
-            Input::with_default("batch_size", Kind::Int, 100, "Maximum number of items per batch."),
-            Input::optional(
-                "processing_code",
-                Kind::Text,
-                "Python code that sets `result` from `batch`. If omitted, each batch is its own result.",
-            ),
-            Input::with_default(
-                "rate_limit_per_second",
-                Kind::Number,
-                10.0,
-                "Maximum number of items started per second; 0 for no limit.",
-            ),
-            Input::with_default(
-                "parallel_workers",
-                Kind::Int,
-                1,
-                "The number of workers assumed when sizing batches. Batches still run sequentially.",
-            ),
-            Input::with_default(
-                "retry_failed_batches",
-                Kind::Bool,
-                true,
-                "Whether a failed batch is retried.",
-            ),
-            Input::with_default("max_retries", Kind::Int, 3, "Maximum number of retries per batch."),
-            Input::with_default(
-                "retry_delay",
-                Kind::Number,
-                1.0,
-                "Delay before the first retry, in seconds; doubles with each further retry.",
-            ),
-            Input::with_default(
-                "adaptive_batch_size",
-                Kind::Bool,
-                true,
-                "Whether batches shrink to fit the rate and memory limits.",
-            ),
-            Input::with_default(
-                "memory_limit_mb",
-                Kind::Int,
-                1024,
-                "Memory limit per batch, in MiB, assuming 1 KiB per item.",
-            ),
-        ])
-        .outputs([
-            Output::new(
-                "success",
-                Kind::Bool,
-                "Always true: a batch that exhausts its retries fails the node.",
-            ),
-            Output::new("results", Kind::List, "The results of all batches; list results are concatenated."),
-            Output::new("processed_items", Kind::Int, "The number of processed items."),
-            Output::new("failed_items", Kind::Int, "0."),
-            Output::new("total_batches", Kind::Int, "The number of batches."),
-            Output::new("successful_batches", Kind::Int, "Equal to `total_batches`."),
-            Output::new("failed_batches", Kind::Int, "0."),
-            Output::new("processing_time", Kind::Number, "The duration, in seconds."),
-            Output::new("processing_rate", Kind::Number, "Items per second."),
-            Output::new("batch_size_used", Kind::Int, "The effective batch size."),
-            Output::new(
-                "successful_batch_details",
-                Kind::List,
-                "Each batch: batch_index, result, processed_count, processing_time and items_per_second.",
-            ),
-            Output::new("failed_batch_details", Kind::List, "Empty."),
-            Output::new(
-                "statistics",
-                Kind::Map,
-                "The same counts, with start_time and end_time in seconds since the epoch.",
-            ),
-        ])
+        .ports(In)
+        .ports(Out)
         .requires::<PythonPool>("python")
         .effect(Effect::Pure)
         .seconds(&["retry_delay"])
@@ -136,19 +124,23 @@ struct BatchRetryPolicy {
 }
 
 async fn run(pool: &PythonPool, mut inputs: Inputs, cx: &Context) -> Result<Outputs> {
-    let items = inputs.list(0)?;
+    let items = inputs.list(In::DATA_ITEMS)?;
     if items.is_empty() {
         return Err(Error::invalid("batch.items", "`data_items` is empty").at("data_items"));
     }
     let size = batch_size(&inputs, items.len())?;
-    let rate = number(&inputs, 3, 10.0);
+    let rate = number(&inputs, In::RATE_LIMIT_PER_SECOND, 10.0);
     let pause = if rate > 0.0 { seconds(size as f64 / rate) } else { Duration::ZERO };
-    let retries = if boolean(&inputs, 5, true) { inputs.int(6)?.unwrap_or(3) } else { 0 };
+    let retries = if boolean(&inputs, In::RETRY_FAILED_BATCHES, true) {
+        inputs.int(In::MAX_RETRIES)?.unwrap_or(3)
+    } else {
+        0
+    };
     let retry_policy = BatchRetryPolicy {
         retries: u32::try_from(retries).unwrap_or(0),
-        delays: RetryDelays::new(seconds(number(&inputs, 7, 1.0)), Duration::MAX),
+        delays: RetryDelays::new(seconds(number(&inputs, In::RETRY_DELAY, 1.0)), Duration::MAX),
     };
-    let code = text(&inputs, 2).filter(|code| !code.trim().is_empty());
+    let code = text(&inputs, In::PROCESSING_CODE).filter(|code| !code.trim().is_empty());
     let code = code.map(|code| Arc::<str>::from(format!("{PRELUDE}{code}")));
     let start = unix_seconds(cx);
     let started = cx.clock().monotonic();
@@ -188,21 +180,21 @@ async fn run(pool: &PythonPool, mut inputs: Inputs, cx: &Context) -> Result<Outp
         "end_time": (start + elapsed)
     });
     let outputs = [
-        true.into(),
-        results.into(),
-        count.into(),
-        0.into(),
-        batches.into(),
-        batches.into(),
-        0.into(),
-        elapsed.into(),
-        rate.into(),
-        size.into(),
-        details.into(),
-        Value::list(Vec::new()),
-        counts,
+        (Out::SUCCESS, true.into()),
+        (Out::RESULTS, results.into()),
+        (Out::PROCESSED_ITEMS, count.into()),
+        (Out::FAILED_ITEMS, 0.into()),
+        (Out::TOTAL_BATCHES, batches.into()),
+        (Out::SUCCESSFUL_BATCHES, batches.into()),
+        (Out::FAILED_BATCHES, 0.into()),
+        (Out::PROCESSING_TIME, elapsed.into()),
+        (Out::PROCESSING_RATE, rate.into()),
+        (Out::BATCH_SIZE_USED, size.into()),
+        (Out::SUCCESSFUL_BATCH_DETAILS, details.into()),
+        (Out::FAILED_BATCH_DETAILS, Value::list(Vec::new())),
+        (Out::STATISTICS, counts),
     ];
-    Ok(outputs.into_iter().map(Some).collect())
+    Ok(Outputs::of(outputs))
 }
 
 impl BatchRetryPolicy {
@@ -236,15 +228,16 @@ impl BatchRetryPolicy {
 /// duration is 60 divided by the rate, clamped to between 1 and 10 seconds.
 fn batch_size(inputs: &Inputs, count: usize) -> Result<usize> {
     let integer = |index: usize, default: i64| inputs.int(index).map(|number| number.unwrap_or(default));
-    let size = integer(1, 100)?;
+    let size = integer(In::BATCH_SIZE, 100)?;
     let size = usize::try_from(size).ok().filter(|size| *size > 0).ok_or_else(|| {
         Error::invalid("batch.size", format!("`batch_size` must be at least 1, not {size}")).at("batch_size")
     })?;
-    if !boolean(inputs, 8, true) {
+    if !boolean(inputs, In::ADAPTIVE_BATCH_SIZE, true) {
         return Ok(size);
     }
-    let rate = number(inputs, 3, 10.0) * integer(4, 1)?.max(1) as f64;
-    let by_memory = integer(9, 1024)? as f64 * 1024.0 * 1024.0 / ITEM_BYTES;
+    let rate =
+        number(inputs, In::RATE_LIMIT_PER_SECOND, 10.0) * integer(In::PARALLEL_WORKERS, 1)?.max(1) as f64;
+    let by_memory = integer(In::MEMORY_LIMIT_MB, 1024)? as f64 * 1024.0 * 1024.0 / ITEM_BYTES;
     let by_rate = if rate > 0.0 { (rate * (60.0 / rate).clamp(1.0, 10.0)).floor() } else { f64::MAX };
     #[expect(
         clippy::cast_possible_truncation,

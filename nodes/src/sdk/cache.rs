@@ -7,8 +7,8 @@ use std::time::Duration;
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Text, Value,
     exec::Timestamp,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, Output, Outputs, Spec},
-    value,
+    node::{Body, BuildContext, Context, Effect, Inputs, Output, Outputs, Spec},
+    ports, value,
 };
 use kailash_nodes_kit::{
     operation,
@@ -70,45 +70,44 @@ const OUTPUTS: [(&str, Kind, &str); 18] = [
     ("operation_time", Kind::Number, "The duration, in seconds."),
 ];
 
+ports! {
+    inputs In {
+        OPERATION as Data: required(
+            Kind::Text,
+            "One of get, set, delete, exists, clear, stats, get_pattern, mget and mset.",
+        ),
+        KEY as Data: optional(Kind::Text, "The key; for get, set, delete and exists."),
+        VALUE as Data: optional(Kind::Any, "The value; for set."),
+        KEYS as Data: optional(Kind::List, "The keys; for mget."),
+        VALUES as Data: optional(Kind::Map, "The values by key; for mset."),
+        PATTERN as Data: optional(Kind::Text, "A key pattern with `*` and `?`; for get_pattern."),
+        TTL: with_default(
+            Kind::Number,
+            3600,
+            "Time to live of a value, in seconds; 0 for the duration of the run.",
+        ),
+        NAMESPACE as Data: with_default(
+            Kind::Text,
+            "",
+            "The namespace. Keys of different namespaces are separate.",
+        ),
+        TENANT_ID as Data: with_default(
+            Kind::Text,
+            "",
+            "The tenant. Keys of different tenants are separate.",
+        ),
+        EXPECTED_VERSION: optional(Kind::Int, "The version that the key must have; for set."),
+        MAX_MEMORY_ITEMS: with_default(
+            Kind::Int,
+            10_000,
+            "Maximum number of values; the oldest is evicted first.",
+        ),
+    }
+}
+
 pub(super) fn spec() -> Spec {
     Spec::new("SDKCache", "sdk", "Caches values by key, for one node and one run.")
-        .inputs([
-            Input::required(
-                "operation",
-                Kind::Text,
-                "One of get, set, delete, exists, clear, stats, get_pattern, mget and mset.",
-            ),
-            Input::optional("key", Kind::Text, "The key; for get, set, delete and exists."),
-            Input::optional("value", Kind::Any, "The value; for set."),
-            Input::optional("keys", Kind::List, "The keys; for mget."),
-            Input::optional("values", Kind::Map, "The values by key; for mset."),
-            Input::optional("pattern", Kind::Text, "A key pattern with `*` and `?`; for get_pattern."),
-            Input::with_default(
-                "ttl",
-                Kind::Number,
-                3600,
-                "Time to live of a value, in seconds; 0 for the duration of the run.",
-            ),
-            Input::with_default(
-                "namespace",
-                Kind::Text,
-                "",
-                "The namespace. Keys of different namespaces are separate.",
-            ),
-            Input::with_default(
-                "tenant_id",
-                Kind::Text,
-                "",
-                "The tenant. Keys of different tenants are separate.",
-            ),
-            Input::optional("expected_version", Kind::Int, "The version that the key must have; for set."),
-            Input::with_default(
-                "max_memory_items",
-                Kind::Int,
-                10_000,
-                "Maximum number of values; the oldest is evicted first.",
-            ),
-        ])
+        .ports(In)
         .outputs(OUTPUTS.map(|(name, kind, doc)| Output::new(name, kind, doc)))
         .effect(Effect::Idempotent)
         .host_local()
@@ -173,23 +172,18 @@ fn run(cache: &Cache, mut inputs: Inputs, cx: &Context) -> Result<Outputs> {
     let part = |name: &str| stored.get(name).and_then(Value::as_map).cloned().unwrap_or_default();
     let mut state = NodeCache { entries: part("entries"), counts: part("counts") };
     state.evict_expired(cx.clock().now());
-    let response = execute(&mut state, &mut inputs, cx.clock().now())?;
+    let mut response = execute(&mut state, &mut inputs, cx.clock().now())?.into_map().unwrap_or_default();
     let stored = value!({"entries": (state.entries), "counts": (state.counts)});
     cache.store(&NAMESPACE.into(), &store_key, stored, RETENTION);
-    let mut outputs = Outputs::none(OUTPUTS.len());
-    for (index, (name, ..)) in OUTPUTS.iter().enumerate() {
-        if let Some(value) = response.get(name) {
-            outputs.set(index, value.clone());
-        }
-    }
-    outputs.set(0, true);
-    outputs.set(16, "memory");
-    outputs.set(17, cx.clock().monotonic().saturating_since(started).as_secs_f64());
-    Ok(outputs)
+
+    response.insert("success", true);
+    response.insert("backend_used", "memory");
+    response.insert("operation_time", cx.clock().monotonic().saturating_since(started).as_secs_f64());
+    Ok(OUTPUTS.iter().map(|(name, ..)| response.get(name).cloned()).collect())
 }
 
 fn execute(state: &mut NodeCache, inputs: &mut Inputs, now: Timestamp) -> Result<Value> {
-    let operation = inputs.text(0)?;
+    let operation = inputs.text(In::OPERATION)?;
     operation::validate("cache.operation", &operation, OPERATIONS)?;
     let scope: Vec<Text> =
         [8, 7].into_iter().filter_map(|index| text(inputs, index)).filter(|part| !part.is_empty()).collect();
@@ -198,12 +192,14 @@ fn execute(state: &mut NodeCache, inputs: &mut Inputs, now: Timestamp) -> Result
         Text::from(parts.collect::<Vec<_>>().join(":"))
     };
     let missing = |name: &str| operation::missing_input("cache.input", &operation, name);
-    let key = text(inputs, 1).map(|key| full_key(&key)).ok_or_else(|| missing("key"));
-    let ttl = number(inputs, 6, 3600.0);
+    let key = text(inputs, In::KEY).map(|key| full_key(&key)).ok_or_else(|| missing("key"));
+    let ttl = number(inputs, In::TTL, 3600.0);
     let expires_at =
         (ttl > 0.0).then(|| now.after(Duration::try_from_secs_f64(ttl).unwrap_or(RETENTION)).unix_millis());
-    let max_entries =
-        inputs.int(10)?.and_then(|max_entries| usize::try_from(max_entries).ok()).unwrap_or(10_000);
+    let max_entries = inputs
+        .int(In::MAX_MEMORY_ITEMS)?
+        .and_then(|max_entries| usize::try_from(max_entries).ok())
+        .unwrap_or(10_000);
     Ok(match operation.as_str() {
         "get" => {
             let key = key?;
@@ -214,8 +210,9 @@ fn execute(state: &mut NodeCache, inputs: &mut Inputs, now: Timestamp) -> Result
         }
         "set" => {
             let key = key?;
-            let value = inputs.take(2).filter(|value| !value.is_null()).ok_or_else(|| missing("value"))?;
-            if let Some(expected) = inputs.int(9)? {
+            let value =
+                inputs.take(In::VALUE).filter(|value| !value.is_null()).ok_or_else(|| missing("value"))?;
+            if let Some(expected) = inputs.int(In::EXPECTED_VERSION)? {
                 let version = state.version(&key);
                 if u64::try_from(expected).ok() != Some(version) || version == 0 {
                     let message = format!("`{key}` has version {version}, not {expected}");
@@ -244,7 +241,8 @@ fn execute(state: &mut NodeCache, inputs: &mut Inputs, now: Timestamp) -> Result
         }
         "stats" => stats(state),
         "get_pattern" => {
-            let pattern = full_key(&text(inputs, 5).ok_or_else(|| missing("pattern"))?);
+            let pattern = full_key(&text(inputs, In::PATTERN).ok_or_else(|| missing("pattern"))?);
+            kailash_nodes_kit::glob::check_combinations(&pattern)?;
             let is_match = |key: &&Text| fast_glob::glob_match(pattern.as_str(), key.as_str());
             let matching: Vec<Text> =
                 state.entries.keys().filter(is_match).take(MAX_PATTERN_MATCHES).cloned().collect();
@@ -253,8 +251,10 @@ fn execute(state: &mut NodeCache, inputs: &mut Inputs, now: Timestamp) -> Result
             value!({"count": (values.len()), "values": values, "pattern": pattern})
         }
         "mget" => {
-            let keys =
-                inputs.take(3).and_then(|keys| keys.into_list().ok()).ok_or_else(|| missing("keys"))?;
+            let keys = inputs
+                .take(In::KEYS)
+                .and_then(|keys| keys.into_list().ok())
+                .ok_or_else(|| missing("keys"))?;
             let names = keys.iter().filter_map(Value::as_str).map(full_key);
             let values: Map = names.filter_map(|key| Some((key.clone(), state.value(&key)?))).collect();
             state.increment("hits", values.len());
@@ -262,7 +262,7 @@ fn execute(state: &mut NodeCache, inputs: &mut Inputs, now: Timestamp) -> Result
             value!({"hits": (values.len()), "values": values, "total_keys": (keys.len())})
         }
         _ => {
-            let values = inputs.take(4).and_then(|values| values.into_map().ok());
+            let values = inputs.take(In::VALUES).and_then(|values| values.into_map().ok());
             let values = values.filter(|values| !values.is_empty()).ok_or_else(|| missing("values"))?;
             let count = values.len();
             for (key, value) in values {

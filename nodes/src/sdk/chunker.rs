@@ -2,8 +2,8 @@
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Spec},
-    value,
+    node::{Body, BuildContext, Context, Inputs, NodeType, Outcome, Outputs, Spec},
+    ports, value,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -18,23 +18,24 @@ pub(super) struct HierarchicalChunker {
     overlap: Option<u64>,
 }
 
+ports! {
+    inputs In {
+        DOCUMENTS as Data: required(Kind::List, "Maps of id, title and content."),
+        CHUNK_SIZE: with_default(Kind::Int, 200_i64, "The number of characters after which a chunk ends."),
+    }
+    outputs Out {
+        CHUNKS: new(
+            Kind::List,
+            "Maps of chunk_id, document_id, document_title, chunk_index, content and hierarchy_level.",
+        ),
+    }
+}
+
 impl NodeType for HierarchicalChunker {
     fn spec() -> Spec {
         Spec::new("HierarchicalChunker", "text", "Splits documents into chunks of whole sentences.")
-            .inputs([
-                Input::required("documents", Kind::List, "Maps of id, title and content."),
-                Input::with_default(
-                    "chunk_size",
-                    Kind::Int,
-                    200_i64,
-                    "The number of characters after which a chunk ends.",
-                ),
-            ])
-            .outputs([Output::new(
-                "chunks",
-                Kind::List,
-                "Maps of chunk_id, document_id, document_title, chunk_index, content and hierarchy_level.",
-            )])
+            .ports(In)
+            .ports(Out)
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
@@ -43,8 +44,8 @@ impl NodeType for HierarchicalChunker {
 }
 
 fn chunk(mut inputs: Inputs, _: &Context) -> Result<Outcome> {
-    let documents = inputs.list(0)?;
-    let size = inputs.int(1)?.and_then(|size| usize::try_from(size).ok()).unwrap_or_default();
+    let documents = inputs.list(In::DOCUMENTS)?;
+    let size = inputs.int(In::CHUNK_SIZE)?.and_then(|size| usize::try_from(size).ok()).unwrap_or_default();
     let mut chunks = Vec::new();
     for (index, document) in documents.iter().enumerate() {
         let field = |name: &str| {

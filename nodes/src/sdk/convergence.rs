@@ -5,8 +5,8 @@
 
 use kailash_core::{
     Error, Kind, Map, Result, Value,
-    node::{Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Spec},
-    value,
+    node::{Body, BuildContext, Context, Inputs, NodeType, Outcome, Outputs, Spec},
+    ports, value,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -26,8 +26,6 @@ pub(super) const FIELDS: [&str; 8] = [
     "early_stop_iterations",
     "patience",
 ];
-/// The index of the first of these inputs.
-const FIRST_FIELD: usize = 3;
 
 /// The condition under which a value has converged.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -234,6 +232,34 @@ pub(super) struct ConvergenceReport {
     criterion: ConvergenceCriterion,
 }
 
+const OVERRIDE_DOC: &str = "Overrides this field of `criterion`.";
+
+ports! {
+    inputs In {
+        VALUE as Data: with_default(Kind::Any, 0.0, "The value of this iteration: a number or a boolean."),
+        DATA as Data: optional(Kind::Any, "Any value to pass through."),
+        _CYCLE_STATE as Data: optional(Kind::Map, "The output `_cycle_state` of the previous iteration."),
+        // These follow the order of `FIELDS`.
+        THRESHOLD as Data: optional(Kind::Any, OVERRIDE_DOC),
+        MODE as Data: optional(Kind::Any, OVERRIDE_DOC),
+        STABILITY_WINDOW as Data: optional(Kind::Any, OVERRIDE_DOC),
+        MIN_VARIANCE as Data: optional(Kind::Any, OVERRIDE_DOC),
+        IMPROVEMENT_WINDOW as Data: optional(Kind::Any, OVERRIDE_DOC),
+        MIN_IMPROVEMENT as Data: optional(Kind::Any, OVERRIDE_DOC),
+        EARLY_STOP_ITERATIONS as Data: optional(Kind::Any, OVERRIDE_DOC),
+        PATIENCE as Data: optional(Kind::Any, OVERRIDE_DOC),
+    }
+    outputs Out {
+        CONVERGED: new(Kind::Bool, "Whether the value has converged."),
+        REASON: new(Kind::Text, "A human-readable reason."),
+        VALUE: new(Kind::Any, "The value of this iteration."),
+        ITERATION: new(Kind::Int, "The iteration, from 0."),
+        CONVERGENCE_METRICS: new(Kind::Map, "The metrics behind the decision."),
+        DATA: new(Kind::Any, "The input `data`, unchanged."),
+        _CYCLE_STATE: new(Kind::Map, "The state for the next iteration."),
+    }
+}
+
 impl NodeType for ConvergenceReport {
     fn spec() -> Spec {
         Spec::new(
@@ -241,35 +267,8 @@ impl NodeType for ConvergenceReport {
             "logic",
             "Reports whether a value has converged, with the SDK's metrics.",
         )
-        .inputs(
-            [
-                Input::with_default(
-                    "value",
-                    Kind::Any,
-                    0.0,
-                    "The value of this iteration: a number or a boolean.",
-                ),
-                Input::optional("data", Kind::Any, "Any value to pass through."),
-                Input::optional(
-                    "_cycle_state",
-                    Kind::Map,
-                    "The output `_cycle_state` of the previous iteration.",
-                ),
-            ]
-            .into_iter()
-            .chain(
-                FIELDS.map(|name| Input::optional(name, Kind::Any, "Overrides this field of `criterion`.")),
-            ),
-        )
-        .outputs([
-            Output::new("converged", Kind::Bool, "Whether the value has converged."),
-            Output::new("reason", Kind::Text, "A human-readable reason."),
-            Output::new("value", Kind::Any, "The value of this iteration."),
-            Output::new("iteration", Kind::Int, "The iteration, from 0."),
-            Output::new("convergence_metrics", Kind::Map, "The metrics behind the decision."),
-            Output::new("data", Kind::Any, "The input `data`, unchanged."),
-            Output::new("_cycle_state", Kind::Map, "The state for the next iteration."),
-        ])
+        .ports(In)
+        .ports(Out)
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
@@ -293,7 +292,7 @@ impl NodeType for ConvergenceReport {
 
 /// Returns `criterion` with the overrides from `inputs` applied.
 fn with_overrides(criterion: &ConvergenceCriterion, inputs: &mut Inputs) -> Result<ConvergenceCriterion> {
-    let overrides = FIELDS.into_iter().zip(FIRST_FIELD..).filter_map(|(name, index)| {
+    let overrides = FIELDS.into_iter().zip(In::THRESHOLD..).filter_map(|(name, index)| {
         inputs.take(index).filter(|value| !value.is_null()).map(|value| (name.into(), value))
     });
     let overrides: Map = overrides.collect();
@@ -306,24 +305,24 @@ fn with_overrides(criterion: &ConvergenceCriterion, inputs: &mut Inputs) -> Resu
 }
 
 fn report(criterion: &ConvergenceCriterion, inputs: &mut Inputs) -> Result<Outcome> {
-    let value = inputs.take(0).unwrap_or_default();
-    let state = match inputs.take(2) {
+    let value = inputs.take(In::VALUE).unwrap_or_default();
+    let state = match inputs.take(In::_CYCLE_STATE) {
         None | Some(Value::Null) => ConvergenceState::default(),
         Some(state) => kailash_core::from_value(&state)?,
     };
     let verdict =
         with_overrides(criterion, inputs)?.evaluate(number(&value)?, value.as_bool().is_some(), state);
     let iteration = verdict.metrics.get("iteration").cloned();
-    let outputs = [
-        Some(verdict.converged.into()),
-        Some(verdict.reason.into()),
-        Some(value),
-        iteration,
-        Some(verdict.metrics.into()),
-        inputs.take(1),
-        Some(verdict.state.into()),
-    ];
-    Ok(outputs.into_iter().collect::<Outputs>().into())
+    let outputs = Outputs::of_optional([
+        (Out::CONVERGED, Some(verdict.converged.into())),
+        (Out::REASON, Some(verdict.reason.into())),
+        (Out::VALUE, Some(value)),
+        (Out::ITERATION, iteration),
+        (Out::CONVERGENCE_METRICS, Some(verdict.metrics.into())),
+        (Out::DATA, inputs.take(In::DATA)),
+        (Out::_CYCLE_STATE, Some(verdict.state.into())),
+    ]);
+    Ok(outputs.into())
 }
 
 /// Converts `value` to a number; true is 1.

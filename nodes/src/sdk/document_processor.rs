@@ -4,8 +4,8 @@ use std::path::Path;
 
 use kailash_core::{
     Error, Kind, Map, Result, Value,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Spec},
-    value,
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Spec},
+    ports, value,
 };
 use kailash_nodes_kit::policy::FileAccess;
 use schemars::JsonSchema;
@@ -38,28 +38,25 @@ fn default_true() -> bool {
     true
 }
 
+ports! {
+    inputs In {
+        FILE_PATH as ReadFile: required(Kind::Text, "The path of the document."),
+        ENCODING as Data: with_default(Kind::Text, "utf-8", "The text encoding; only utf-8 is supported."),
+    }
+    outputs Out {
+        CONTENT: new(Kind::Text, "The text."),
+        METADATA: new(Kind::Map, "Counts of characters, lines and words, the path and the format."),
+        SECTIONS: new(Kind::List, "The Markdown headings; plain text is a single section."),
+        DOCUMENT_FORMAT: new(Kind::Text, "The format: text or markdown."),
+    }
+}
+
 impl NodeType for DocumentProcessor {
     fn spec() -> Spec {
         Spec::new("DocumentProcessor", "data", "Reads a text or Markdown document with its structure.")
-            .inputs([
-                Input::required("file_path", Kind::Text, "The path of the document."),
-                Input::with_default(
-                    "encoding",
-                    Kind::Text,
-                    "utf-8",
-                    "The text encoding; only utf-8 is supported.",
-                ),
-            ])
-            .outputs([
-                Output::new("content", Kind::Text, "The text."),
-                Output::new(
-                    "metadata",
-                    Kind::Map,
-                    "Counts of characters, lines and words, the path and the format.",
-                ),
-                Output::new("sections", Kind::List, "The Markdown headings; plain text is a single section."),
-                Output::new("document_format", Kind::Text, "The format: text or markdown."),
-            ])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
     }
 
@@ -70,8 +67,8 @@ impl NodeType for DocumentProcessor {
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
-                let file_path = inputs.text(0)?;
-                let encoding = inputs.text(1)?;
+                let file_path = inputs.text(In::FILE_PATH)?;
+                let encoding = inputs.text(In::ENCODING)?;
                 if !["utf-8", "utf8"].contains(&encoding.to_lowercase().as_str()) {
                     let message = format!("unsupported document encoding `{encoding}`");
                     return Err(Error::invalid("document.encoding", message)
@@ -98,8 +95,13 @@ impl NodeType for DocumentProcessor {
                         "end_position": (text.chars().count()),
                     })],
                 };
-                let outputs = [text.into(), metadata.into(), Value::list(sections), format.into()];
-                Ok(Outcome::Done(outputs.into_iter().map(Some).collect::<Outputs>()))
+                let outputs = [
+                    (Out::CONTENT, text.into()),
+                    (Out::METADATA, metadata.into()),
+                    (Out::SECTIONS, Value::list(sections)),
+                    (Out::DOCUMENT_FORMAT, format.into()),
+                ];
+                Ok(Outcome::Done(Outputs::of(outputs)))
             }
         }))
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kailash_core::{
     Error, Kind, Map, Result, Value,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, Output, Outputs, Spec},
-    value,
+    node::{Body, BuildContext, Context, Effect, Inputs, Outputs, Role, Spec},
+    ports, value,
 };
 use kailash_nodes_kit::{
     parameter::{boolean, number},
@@ -17,25 +17,48 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 /// The SDK's parameters.
 pub(super) const KEYS: &[&str] = &["services", "timeout", "parallel", "fail_fast", "retries", "retry_delay"];
 
+ports! {
+    inputs In {
+        SERVICES as Data: required(
+            Kind::List,
+            "Maps of name, type (http or redis), url and, for http, method, headers and expected_status (default 200).",
+        ),
+        TIMEOUT: with_default(Kind::Number, 30.0, "Timeout per service, in seconds."),
+        PARALLEL: with_default(Kind::Bool, true, "Whether all services are checked concurrently."),
+        FAIL_FAST: with_default(
+            Kind::Bool,
+            false,
+            "Whether a sequential check stops at the first unhealthy service.",
+        ),
+        RETRIES: optional(
+            Kind::Int,
+            "Has no effect: a service that responds is checked once, as in the SDK.",
+        ),
+        RETRY_DELAY: optional(Kind::Number, "Has no effect, like `retries`."),
+    }
+    outputs Out {
+        OVERALL_STATUS: new(
+            Kind::Text,
+            "One of healthy, unhealthy, or degraded if only some services are healthy.",
+        ),
+        SERVICES: new(
+            Kind::Map,
+            "Each service by name: status, latency in seconds, and status_code or error.",
+        ),
+        HEALTHY_COUNT: new(Kind::Int, "The number of healthy services."),
+        UNHEALTHY_COUNT: new(Kind::Int, "The number of unhealthy services."),
+        TOTAL_LATENCY: new(Kind::Number, "The duration, in seconds."),
+        TIMESTAMP: new(Kind::Text, "The completion time (RFC 3339)."),
+    }
+}
+
 pub(super) fn spec() -> Spec {
     Spec::new("SDKHealthCheck", "sdk", "Checks the health of HTTP and Redis services.")
-        .inputs([
-            Input::required("services", Kind::List, "Maps of name, type (http or redis), url and, for http, method, headers and expected_status (default 200)."),
-            Input::with_default("timeout", Kind::Number, 30.0, "Timeout per service, in seconds."),
-            Input::with_default("parallel", Kind::Bool, true, "Whether all services are checked concurrently."),
-            Input::with_default("fail_fast", Kind::Bool, false, "Whether a sequential check stops at the first unhealthy service."),
-            Input::optional("retries", Kind::Int, "Has no effect: a service that responds is checked once, as in the SDK."),
-            Input::optional("retry_delay", Kind::Number, "Has no effect, like `retries`."),
-        ])
+        .ports(In)
+        .role("services.url", Role::Url)
+        .checks_access()
         .seconds(&["timeout", "retry_delay"])
-        .outputs([
-            Output::new("overall_status", Kind::Text, "One of healthy, unhealthy, or degraded if only some services are healthy."),
-            Output::new("services", Kind::Map, "Each service by name: status, latency in seconds, and status_code or error."),
-            Output::new("healthy_count", Kind::Int, "The number of healthy services."),
-            Output::new("unhealthy_count", Kind::Int, "The number of unhealthy services."),
-            Output::new("total_latency", Kind::Number, "The duration, in seconds."),
-            Output::new("timestamp", Kind::Text, "The completion time (RFC 3339)."),
-        ])
+        .ports(Out)
         .effect(Effect::Idempotent)
 }
 
@@ -52,14 +75,14 @@ pub(super) fn build(cx: &BuildContext<'_>) -> Result<Body> {
 }
 
 async fn run(prober: &ServiceProber, mut inputs: Inputs, cx: &Context) -> Result<Outputs> {
-    let services = inputs.list(0)?;
-    let limit = Duration::try_from_secs_f64(number(&inputs, 1, 30.0)).map_err(|_| {
+    let services = inputs.list(In::SERVICES)?;
+    let limit = Duration::try_from_secs_f64(number(&inputs, In::TIMEOUT, 30.0)).map_err(|_| {
         Error::invalid("health.timeout", "`timeout` must be a non-negative number of seconds").at("timeout")
     })?;
     let names: Vec<String> = services.iter().enumerate().map(service_name).collect::<Result<_>>()?;
     let started = cx.clock().monotonic();
     let mut results = Map::new();
-    if boolean(&inputs, 2, true) {
+    if boolean(&inputs, In::PARALLEL, true) {
         let checks = services.iter().map(|service| prober.check(service, limit, cx));
         results.extend(names.into_iter().map(Into::into).zip(join_all(checks).await));
     } else {
@@ -67,7 +90,7 @@ async fn run(prober: &ServiceProber, mut inputs: Inputs, cx: &Context) -> Result
             let result = prober.check(service, limit, cx).await;
             let passed = is_healthy(&result);
             results.insert(name, result);
-            if !passed && boolean(&inputs, 3, false) {
+            if !passed && boolean(&inputs, In::FAIL_FAST, false) {
                 break;
             }
         }
@@ -81,9 +104,15 @@ async fn run(prober: &ServiceProber, mut inputs: Inputs, cx: &Context) -> Result
     };
     let elapsed = cx.clock().monotonic().saturating_since(started).as_secs_f64();
     let time = cx.clock().now().to_string();
-    let outputs =
-        [status.into(), results.into(), healthy.into(), unhealthy.into(), elapsed.into(), Value::from(time)];
-    Ok(outputs.into_iter().map(Some).collect())
+    let outputs = [
+        (Out::OVERALL_STATUS, status.into()),
+        (Out::SERVICES, results.into()),
+        (Out::HEALTHY_COUNT, healthy.into()),
+        (Out::UNHEALTHY_COUNT, unhealthy.into()),
+        (Out::TOTAL_LATENCY, elapsed.into()),
+        (Out::TIMESTAMP, Value::from(time)),
+    ];
+    Ok(Outputs::of(outputs))
 }
 
 fn service_name((index, service): (usize, &Value)) -> Result<String> {

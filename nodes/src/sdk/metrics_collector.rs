@@ -2,8 +2,8 @@
 
 use kailash_core::{
     Error, Kind, Map, Result, Text, Value,
-    node::{Body, Context, Effect, Input, Inputs, Output, Outputs, Spec},
-    value,
+    node::{Body, Context, Effect, Inputs, Outputs, Spec},
+    ports, value,
 };
 use kailash_nodes_kit::parameter::{boolean, text};
 
@@ -24,29 +24,48 @@ pub(super) const KEYS: &[&str] = &[
     "interval",
 ];
 
+ports! {
+    inputs In {
+        METRIC_TYPES as Data: with_default(
+            Kind::List,
+            Value::list(vec!["system.cpu".into(), "system.memory".into()]),
+            "The system metrics to read: system.cpu, system.memory, system.disk and system.network.",
+        ),
+        CUSTOM_METRICS as Data: optional(
+            Kind::List,
+            "Additional metrics: maps of name, value, type (counter, gauge, histogram or summary), labels and timestamp.",
+        ),
+        FORMAT as Data: with_default(
+            Kind::Text,
+            "json",
+            "The format of `metrics`: json (a list), or prometheus, opentelemetry or statsd (text).",
+        ),
+        LABELS as Data: optional(Kind::Map, "Labels to add to all metrics."),
+        INCLUDE_PROCESS: with_default(Kind::Bool, true, "Whether to include the metrics of this process."),
+        PROCESS_IDS as Data: optional(Kind::List, "The ids of other processes to include."),
+        AGGREGATE: with_default(
+            Kind::Bool,
+            false,
+            "Whether to merge metrics with the same name and labels: the mean of gauges, the last value of counters.",
+        ),
+        INTERVAL: optional(Kind::Number, "Has no effect: a node aggregates what it collects in one run."),
+    }
+    outputs Out {
+        METRICS: new(Kind::Any, "The metrics, in `format`."),
+        METRIC_COUNT: new(Kind::Int, "The number of metrics."),
+        COLLECTION_TIME: new(Kind::Number, "The duration, in seconds."),
+        TIMESTAMP: new(Kind::Text, "The completion time (RFC 3339)."),
+        FORMAT: new(Kind::Text, "The format."),
+    }
+}
+
 pub(super) fn spec() -> Spec {
-    let types = Value::list(vec!["system.cpu".into(), "system.memory".into()]);
     Spec::new("SDKMetricsCollector", "sdk", "Collects system, process and custom metrics.")
-        .inputs([
-            Input::with_default("metric_types", Kind::List, types, "The system metrics to read: system.cpu, system.memory, system.disk and system.network."),
-            Input::optional("custom_metrics", Kind::List, "Additional metrics: maps of name, value, type (counter, gauge, histogram or summary), labels and timestamp."),
-            Input::with_default("format", Kind::Text, "json", "The format of `metrics`: json (a list), or prometheus, opentelemetry or statsd (text)."),
-            Input::optional("labels", Kind::Map, "Labels to add to all metrics."),
-            Input::with_default("include_process", Kind::Bool, true, "Whether to include the metrics of this process."),
-            Input::optional("process_ids", Kind::List, "The ids of other processes to include."),
-            Input::with_default("aggregate", Kind::Bool, false, "Whether to merge metrics with the same name and labels: the mean of gauges, the last value of counters."),
-            Input::optional("interval", Kind::Number, "Has no effect: a node aggregates what it collects in one run."),
-        ])
-        .outputs([
-            Output::new("metrics", Kind::Any, "The metrics, in `format`."),
-            Output::new("metric_count", Kind::Int, "The number of metrics."),
-            Output::new("collection_time", Kind::Number, "The duration, in seconds."),
-            Output::new("timestamp", Kind::Text, "The completion time (RFC 3339)."),
-            Output::new("format", Kind::Text, "The format."),
-        ])
+        .ports(In)
+        .ports(Out)
         .effect(Effect::Idempotent)
         .host_local()
-            .seconds(&["interval"])
+        .seconds(&["interval"])
 }
 
 pub(super) fn body() -> Body {
@@ -56,10 +75,11 @@ pub(super) fn body() -> Body {
 async fn run(mut inputs: Inputs, cx: &Context) -> Result<Outputs> {
     let started = cx.clock().monotonic();
     let time = cx.clock().now().unix_micros() as f64 / 1e6;
-    let name = text(&inputs, 2).unwrap_or("json".into());
-    let types: Vec<Text> = list(&mut inputs, 0).iter().filter_map(Value::as_str).map(Text::from).collect();
-    let own_pid = boolean(&inputs, 4, true).then(std::process::id);
-    let others = list(&mut inputs, 5);
+    let name = text(&inputs, In::FORMAT).unwrap_or("json".into());
+    let types: Vec<Text> =
+        list(&mut inputs, In::METRIC_TYPES).iter().filter_map(Value::as_str).map(Text::from).collect();
+    let own_pid = boolean(&inputs, In::INCLUDE_PROCESS, true).then(std::process::id);
+    let others = list(&mut inputs, In::PROCESS_IDS);
     let others = others.iter().filter_map(|id| id.as_u64().and_then(|id| u32::try_from(id).ok()));
     let processes: Vec<u32> = own_pid.into_iter().chain(others).collect();
     let baseline = CpuBaseline::read(&types, &processes)?;
@@ -68,21 +88,27 @@ async fn run(mut inputs: Inputs, cx: &Context) -> Result<Outputs> {
     }
     let samples = cx.blocking(move || read_system_metrics(&types, &baseline)).await?;
     let mut metrics: Vec<Value> = samples.into_iter().map(|sample| metric(sample, time)).collect();
-    for (index, custom) in list(&mut inputs, 1).iter().enumerate() {
+    for (index, custom) in list(&mut inputs, In::CUSTOM_METRICS).iter().enumerate() {
         metrics
             .push(custom_metric(custom, time).map_err(|error| error.at(format!("custom_metrics[{index}]")))?);
     }
-    if let Some(common) = inputs.get(3).and_then(Value::as_map).filter(|common| !common.is_empty()) {
+    if let Some(common) = inputs.get(In::LABELS).and_then(Value::as_map).filter(|common| !common.is_empty()) {
         metrics = metrics.into_iter().map(|metric| with_labels(metric, common)).collect();
     }
-    if boolean(&inputs, 6, false) {
+    if boolean(&inputs, In::AGGREGATE, false) {
         metrics = aggregate(&metrics, time);
     }
     let count = metrics.len();
     let metrics = format(&name, metrics)?;
     let elapsed = cx.clock().monotonic().saturating_since(started).as_secs_f64();
-    let outputs = [metrics, count.into(), elapsed.into(), cx.clock().now().to_string().into(), name.into()];
-    Ok(outputs.into_iter().map(Some).collect())
+    let outputs = [
+        (Out::METRICS, metrics),
+        (Out::METRIC_COUNT, count.into()),
+        (Out::COLLECTION_TIME, elapsed.into()),
+        (Out::TIMESTAMP, cx.clock().now().to_string().into()),
+        (Out::FORMAT, name.into()),
+    ];
+    Ok(Outputs::of(outputs))
 }
 
 fn list(inputs: &mut Inputs, index: usize) -> Vec<Value> {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use kailash_core::{
     Kind, Map, Result, Text, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec},
-    value,
+    node::{Body, BuildContext, Context, Inputs, NodeType, Outcome, Outputs, Role, Setup, Spec},
+    ports, value,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -24,6 +24,7 @@ pub(super) struct MultiCriteriaConvergence {
     /// criterion.
     #[serde(default)]
     #[schemars(with = "serde_json::Map<String, serde_json::Value>")]
+    #[schemars(transform = Role::Data)]
     criteria: Map,
     #[serde(skip)]
     parsed: Vec<(Text, ConvergenceCriterion)>,
@@ -36,36 +37,28 @@ fn default_true() -> bool {
     true
 }
 
+ports! {
+    inputs In {
+        METRICS as Data: with_default(Kind::Map, Map::new(), "The values of this iteration, by name."),
+        _CYCLE_STATE as Data: optional(Kind::Map, "The output `_cycle_state` of the previous iteration."),
+    }
+    outputs Out {
+        CONVERGED: new(Kind::Bool, "Whether the criteria are met."),
+        REASON: new(Kind::Text, "A human-readable reason."),
+        MET_CRITERIA: new(Kind::List, "The names of the values that have converged."),
+        FAILED_CRITERIA: new(Kind::List, "The names of the values that have not converged."),
+        DETAILED_RESULTS: new(Kind::Map, "The result for each value."),
+        ITERATION: new(Kind::Int, "The iteration, from 0."),
+        METRICS: new(Kind::Map, "The values of this iteration."),
+        _CYCLE_STATE: new(Kind::Map, "The state for the next iteration."),
+    }
+}
+
 impl NodeType for MultiCriteriaConvergence {
     fn spec() -> Spec {
         Spec::new("MultiCriteriaConvergence", "logic", "Reports whether several values have converged.")
-            .inputs([
-                Input::with_default(
-                    "metrics",
-                    Kind::Map,
-                    Map::new(),
-                    "The values of this iteration, by name.",
-                ),
-                Input::optional(
-                    "_cycle_state",
-                    Kind::Map,
-                    "The output `_cycle_state` of the previous iteration.",
-                ),
-            ])
-            .outputs([
-                Output::new("converged", Kind::Bool, "Whether the criteria are met."),
-                Output::new("reason", Kind::Text, "A human-readable reason."),
-                Output::new("met_criteria", Kind::List, "The names of the values that have converged."),
-                Output::new(
-                    "failed_criteria",
-                    Kind::List,
-                    "The names of the values that have not converged.",
-                ),
-                Output::new("detailed_results", Kind::Map, "The result for each value."),
-                Output::new("iteration", Kind::Int, "The iteration, from 0."),
-                Output::new("metrics", Kind::Map, "The values of this iteration."),
-                Output::new("_cycle_state", Kind::Map, "The state for the next iteration."),
-            ])
+            .ports(In)
+            .ports(Out)
     }
 
     fn sdk(_: &str) -> SdkNode {
@@ -104,8 +97,8 @@ fn evaluate(
     require_all: bool,
     inputs: &mut Inputs,
 ) -> Result<Outcome> {
-    let metrics = inputs.take(0).unwrap_or_default();
-    let mut previous: MetricsHistory = match inputs.take(1) {
+    let metrics = inputs.take(In::METRICS).unwrap_or_default();
+    let mut previous: MetricsHistory = match inputs.take(In::_CYCLE_STATE) {
         None | Some(Value::Null) => MetricsHistory::default(),
         Some(state) => kailash_core::from_value(&state)?,
     };
@@ -157,16 +150,16 @@ fn evaluate(
         .map(|(name, values)| (name.into(), values.into_iter().map(Value::from).collect::<Value>()))
         .collect();
     let outputs = [
-        converged.into(),
-        reason.into(),
-        names(met),
-        names(failed),
-        details.into(),
-        iteration.into(),
-        metrics,
-        value!({"metrics_history": history, "iteration": iteration}),
+        (Out::CONVERGED, converged.into()),
+        (Out::REASON, reason.into()),
+        (Out::MET_CRITERIA, names(met)),
+        (Out::FAILED_CRITERIA, names(failed)),
+        (Out::DETAILED_RESULTS, details.into()),
+        (Out::ITERATION, iteration.into()),
+        (Out::METRICS, metrics),
+        (Out::_CYCLE_STATE, value!({"metrics_history": history, "iteration": iteration})),
     ];
-    Ok(outputs.into_iter().map(Some).collect::<Outputs>().into())
+    Ok(Outputs::of(outputs).into())
 }
 
 /// Formats names the way Python prints a list.

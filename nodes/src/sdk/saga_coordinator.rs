@@ -5,8 +5,8 @@
 
 use kailash_core::{
     Error, Kind, Map, Result, Text, Value,
-    node::{Body, Context, Input, Inputs, Output, Outputs, Spec},
-    value,
+    node::{Body, Context, Inputs, Output, Outputs, Spec},
+    ports, value,
 };
 use kailash_nodes_kit::{operation, parameter::text};
 
@@ -52,27 +52,30 @@ const OUTPUTS: [(&str, Kind, &str); 20] = [
     ("steps_completed", Kind::Int, "The number of completed steps."),
 ];
 
+ports! {
+    inputs In {
+        OPERATION as Data: with_default(
+            Kind::Text,
+            "execute_saga",
+            "The operation, such as create_saga or get_status.",
+        ),
+        SAGA_NAME as Data: with_default(Kind::Text, "distributed_transaction", "The name of the saga."),
+        SAGA_ID as Data: optional(Kind::Text, "The id of the saga; generated if omitted."),
+        TIMEOUT: optional(Kind::Number, "Has no effect: a saga without steps takes no time."),
+        CONTEXT as Data: optional(Kind::Map, "The data that the steps would share."),
+        PARAMETERS as Data: optional(Kind::Map, "Has no effect: there are no steps."),
+        COMPENSATION_PARAMETERS as Data: optional(Kind::Map, "Has no effect: there are no steps."),
+        RETRY_POLICY as Data: optional(Kind::Map, "Has no effect: there are no steps."),
+        ENABLE_MONITORING: optional(Kind::Bool, "Has no effect: there are no steps."),
+        STATE_STORAGE as Data: optional(Kind::Text, "Has no effect: the saga ends with its node."),
+        STORAGE_CONFIG as Data: optional(Kind::Map, "Has no effect: the saga ends with its node."),
+    }
+}
+
 pub(super) fn spec() -> Spec {
     let outputs = OUTPUTS.map(|(name, kind, doc)| Output::new(name, kind, doc));
     Spec::new("SDKSagaCoordinator", "sdk", "Creates a saga without steps and reports its state.")
-        .inputs([
-            Input::with_default(
-                "operation",
-                Kind::Text,
-                "execute_saga",
-                "The operation, such as create_saga or get_status.",
-            ),
-            Input::with_default("saga_name", Kind::Text, "distributed_transaction", "The name of the saga."),
-            Input::optional("saga_id", Kind::Text, "The id of the saga; generated if omitted."),
-            Input::optional("timeout", Kind::Number, "Has no effect: a saga without steps takes no time."),
-            Input::optional("context", Kind::Map, "The data that the steps would share."),
-            Input::optional("parameters", Kind::Map, "Has no effect: there are no steps."),
-            Input::optional("compensation_parameters", Kind::Map, "Has no effect: there are no steps."),
-            Input::optional("retry_policy", Kind::Map, "Has no effect: there are no steps."),
-            Input::optional("enable_monitoring", Kind::Bool, "Has no effect: there are no steps."),
-            Input::optional("state_storage", Kind::Text, "Has no effect: the saga ends with its node."),
-            Input::optional("storage_config", Kind::Map, "Has no effect: the saga ends with its node."),
-        ])
+        .ports(In)
         .seconds(&["timeout"])
         .outputs(outputs)
 }
@@ -82,14 +85,14 @@ pub(super) fn body() -> Body {
 }
 
 fn run(inputs: &Inputs, cx: &Context) -> Result<Outputs> {
-    let name = text(inputs, 0).unwrap_or("execute_saga".into());
+    let name = text(inputs, In::OPERATION).unwrap_or("execute_saga".into());
     // The id is stable when the node runs again.
     let default_id = || {
         let key = cx.idempotency_key();
         let part = |from: usize, to: usize| key.get(from..to).unwrap_or_default().to_owned();
         Text::from([part(0, 8), part(8, 12), part(12, 16), part(16, 20), part(20, 32)].join("-"))
     };
-    let id = text(inputs, 2).unwrap_or_else(default_id);
+    let id = text(inputs, In::SAGA_ID).unwrap_or_else(default_id);
     let response = execute(&name, &id, inputs)?;
     let mut outputs = Outputs::none(OUTPUTS.len());
     for (index, (name, ..)) in OUTPUTS.iter().enumerate() {
@@ -101,8 +104,8 @@ fn run(inputs: &Inputs, cx: &Context) -> Result<Outputs> {
 }
 
 fn execute(name: &str, id: &Text, inputs: &Inputs) -> Result<Value> {
-    let saga = text(inputs, 1).unwrap_or_default();
-    let context = inputs.get(4).and_then(Value::as_map).cloned().unwrap_or_else(Map::new);
+    let saga = text(inputs, In::SAGA_NAME).unwrap_or_default();
+    let context = inputs.get(In::CONTEXT).and_then(Value::as_map).cloned().unwrap_or_else(Map::new);
     let failed =
         |error: &str| value!({"status": "error", "saga_id": (id.clone()), "error": error, "operation": name});
     Ok(match name {

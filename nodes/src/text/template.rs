@@ -6,7 +6,8 @@ use kailash_core::{
     Kind, Result, Text,
     data_warnings::reporting,
     expr::{self, Variable},
-    node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
+    node::{Body, BuildContext, Inputs, NodeType, Outputs, Role, Setup, Spec, StreamAdapter},
+    ports,
     validate::Issue,
 };
 use kailash_nodes_kit::variables;
@@ -19,6 +20,7 @@ use serde::Deserialize;
 pub struct Template {
     /// The template, in Jinja2 syntax: `{{ name }}`, `{% for row in rows %}`. Each input is a variable of the same
     /// name. An undefined variable is an error. Nothing is escaped.
+    #[schemars(transform = Role::Template)]
     template: String,
     #[serde(skip)]
     compiled: Option<Arc<expr::Template>>,
@@ -30,14 +32,21 @@ impl Template {
     }
 }
 
+ports! {
+    inputs In {
+        ITEM as Data: optional(Kind::Any, "The value of the template variable `item`.").streaming(),
+    }
+    outputs Out {
+        TEXT: new(Kind::Text, "The rendered text.").streaming(),
+    }
+}
+
 impl NodeType for Template {
     fn spec() -> Spec {
         Spec::new("Template", "text", "Renders a Jinja2 template with the values of its inputs.")
-            .inputs([
-                Input::optional("item", Kind::Any, "The value of the template variable `item`.").streaming()
-            ])
+            .ports(In)
             .open_inputs()
-            .outputs([Output::new("text", Kind::Text, "The rendered text.").streaming()])
+            .ports(Out)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

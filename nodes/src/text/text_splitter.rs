@@ -3,7 +3,8 @@
 use kailash_core::{
     Error, Kind, Map, Result, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Spec},
+    node::{Body, BuildContext, Context, Inputs, NodeType, Outcome, Outputs, Spec},
+    ports,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -20,31 +21,31 @@ const CHUNK_OVERHEAD_BYTES: u64 = 336;
 #[serde(deny_unknown_fields)]
 pub struct TextSplitter {}
 
+ports! {
+    inputs In {
+        TEXT as Data: required(Kind::Text, "The text to split."),
+        CHUNK_SIZE: with_default(Kind::Int, 1000_i64, "Maximum number of characters per chunk."),
+        CHUNK_OVERLAP: with_default(
+            Kind::Int,
+            200_i64,
+            "Maximum number of characters shared with the previous chunk; less than chunk_size.",
+        ),
+        SEPARATORS as Data: with_default(
+            Kind::List,
+            SEPARATORS.iter().map(|separator| Value::from(*separator)).collect::<Value>(),
+            "The texts to split after, in order of preference. The empty text matches between any two characters.",
+        ),
+    }
+    outputs Out {
+        CHUNKS: new(Kind::List, "Maps of `index`, `text`, and the character offsets `start` and `end`."),
+    }
+}
+
 impl NodeType for TextSplitter {
     fn spec() -> Spec {
-        let separators: Value = SEPARATORS.iter().map(|separator| Value::from(*separator)).collect();
         Spec::new("TextSplitter", "text", "Splits a text into chunks of limited length that may overlap.")
-            .inputs([
-                Input::required("text", Kind::Text, "The text to split."),
-                Input::with_default("chunk_size", Kind::Int, 1000_i64, "Maximum number of characters per chunk."),
-                Input::with_default(
-                    "chunk_overlap",
-                    Kind::Int,
-                    200_i64,
-                    "Maximum number of characters shared with the previous chunk; less than chunk_size.",
-                ),
-                Input::with_default(
-                    "separators",
-                    Kind::List,
-                    separators,
-                    "The texts to split after, in order of preference. The empty text matches between any two characters.",
-                ),
-            ])
-            .outputs([Output::new(
-                "chunks",
-                Kind::List,
-                "Maps of `index`, `text`, and the character offsets `start` and `end`.",
-            )])
+            .ports(In)
+            .ports(Out)
     }
 
     fn always_emits(&self, _: &str) -> bool {
@@ -61,15 +62,15 @@ impl NodeType for TextSplitter {
 }
 
 fn split(mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
-    let text = inputs.text(0)?;
-    let size = count(&inputs, 1, "chunk_size", 1000)?;
-    let overlap = count(&inputs, 2, "chunk_overlap", 200)?;
+    let text = inputs.text(In::TEXT)?;
+    let size = count(&inputs, In::CHUNK_SIZE, "chunk_size", 1000)?;
+    let overlap = count(&inputs, In::CHUNK_OVERLAP, "chunk_overlap", 200)?;
     if size == 0 || overlap >= size {
         let message =
             format!("chunk_overlap is {overlap}, but must be less than chunk_size, which is {size}");
         return Err(Error::invalid("text.chunk_size", message));
     }
-    let separators = inputs.list(3)?;
+    let separators = inputs.list(In::SEPARATORS)?;
     let separators = separators.iter().map(|separator| {
         separator.as_str().ok_or_else(|| {
             Error::invalid("input.kind", format!("a separator must be text, not {}", separator.kind()))

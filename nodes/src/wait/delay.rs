@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{
-        Body, BuildContext, Input, NodeType, Outcome, Output, Outputs, Setup, Spec, StateSpec, Wake, Woken,
-    },
+    node::{Body, BuildContext, NodeType, Outcome, Outputs, Setup, Spec, StateSpec, Wake, Woken},
+    ports,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -20,14 +19,21 @@ const MAX_SECONDS: f64 = 100.0 * 366.0 * 86_400.0;
 #[serde(deny_unknown_fields)]
 pub struct Delay {}
 
+ports! {
+    inputs In {
+        SECONDS: required(Kind::Number, "The delay, in seconds."),
+        DATA as Data: optional(Kind::Any, "The value to pass through."),
+    }
+    outputs Out {
+        DATA: new(Kind::Any, "The input `data`, or null if it was omitted."),
+    }
+}
+
 impl NodeType for Delay {
     fn spec() -> Spec {
         Spec::new("Delay", "operations", "Waits for a number of seconds, then passes its input through.")
-            .inputs([
-                Input::required("seconds", Kind::Number, "The delay, in seconds."),
-                Input::optional("data", Kind::Any, "The value to pass through."),
-            ])
-            .outputs([Output::new("data", Kind::Any, "The input `data`, or null if it was omitted.")])
+            .ports(In)
+            .ports(Out)
             .state(StateSpec::new(&["delayed/"]))
             .seconds(&["seconds"])
     }
@@ -46,9 +52,9 @@ impl NodeType for Delay {
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let body = Body::inline(|mut inputs, cx| {
             if inputs.woken() == Some(&Woken::Time) {
-                return Ok(Outputs::one(inputs.take(1).unwrap_or_default()).into());
+                return Ok(Outputs::one(inputs.take(In::DATA).unwrap_or_default()).into());
             }
-            let wait = seconds(inputs.number(0)?.unwrap_or_default())?;
+            let wait = seconds(inputs.number(In::SECONDS)?.unwrap_or_default())?;
             Ok(Outcome::Suspend(Wake::At(cx.clock().now().after(wait))))
         });
         Ok(body.suspending())

@@ -5,16 +5,13 @@ use std::{sync::Arc, time::Duration};
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Retry, Text, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Input, NodeType, Outcome, Output, Outputs, Setup, Spec, Wake, Woken},
+    node::{Body, BuildContext, NodeType, Outcome, Output, Outputs, Role, Setup, Spec, Wake, Woken},
+    ports,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::delay::seconds;
-
-const DATA: usize = 0;
-const RECEIVED: usize = 1;
-const TIMED_OUT: usize = 2;
 
 /// Waits until the named signal is sent to the run, with `POST /runs/{run}/signal {"name", "value"}` or
 /// `RunControl::signal`. A signal that arrives before the node waits is stored for it. On a host, the waiting run uses
@@ -23,6 +20,7 @@ const TIMED_OUT: usize = 2;
 #[serde(deny_unknown_fields)]
 pub struct SignalWait {
     /// The signal's name, 1 to 255 bytes.
+    #[schemars(transform = Role::Data)]
     signal_name: String,
     /// The timeout, in seconds. If omitted, the node waits indefinitely.
     #[serde(default, alias = "timeout")]
@@ -46,19 +44,25 @@ pub(super) enum OnTimeout {
     Outputs,
 }
 
+ports! {
+    inputs In {
+        DATA as Data: optional(
+            Kind::Any,
+            "Passed through by `timed_out`. Connect it to start the wait after another node.",
+        ),
+    }
+    outputs Out {
+        SIGNAL_DATA: new(Kind::Any, "The value of the signal."),
+        RECEIVED: new(Kind::Bool, "True if the signal arrived."),
+        TIMED_OUT: new(Kind::Any, "A branch taken on timeout, with `data` or null."),
+    }
+}
+
 impl NodeType for SignalWait {
     fn spec() -> Spec {
         Spec::new("SignalWait", "operations", "Waits for a signal that is sent to the run.")
-            .inputs([Input::optional(
-                "data",
-                Kind::Any,
-                "Passed through by `timed_out`. Connect it to start the wait after another node.",
-            )])
-            .outputs([
-                Output::new("signal_data", Kind::Any, "The value of the signal."),
-                Output::new("received", Kind::Bool, "True if the signal arrived."),
-                Output::new("timed_out", Kind::Any, "A branch taken on timeout, with `data` or null."),
-            ])
+            .ports(In)
+            .ports(Out)
     }
 
     fn sdk(_: &str) -> SdkNode {
@@ -99,19 +103,19 @@ impl NodeType for SignalWait {
                     Woken::Signal(value) => (value.clone(), false),
                     Woken::Time => (Value::Null, true),
                 };
-                let data = inputs.take(0).unwrap_or_default();
+                let data = inputs.take(In::DATA).unwrap_or_default();
                 let outputs = [value, name.clone().into(), data, timed_out.into()];
                 Ok(outputs.into_iter().map(Some).collect::<Outputs>().into())
             }
             Some(Woken::Signal(value)) => {
-                let mut outputs = Outputs::none(3);
-                outputs.set(DATA, value.clone());
-                outputs.set(RECEIVED, true);
+                let mut outputs = Outputs::none(Out::LEN);
+                outputs.set(Out::SIGNAL_DATA, value.clone());
+                outputs.set(Out::RECEIVED, true);
                 Ok(outputs.into())
             }
             Some(Woken::Time) if on_timeout == OnTimeout::Branch => {
-                let mut outputs = Outputs::none(3);
-                outputs.set(TIMED_OUT, inputs.take(0).unwrap_or_default());
+                let mut outputs = Outputs::none(Out::LEN);
+                outputs.set(Out::TIMED_OUT, inputs.take(In::DATA).unwrap_or_default());
                 Ok(outputs.into())
             }
             Some(Woken::Time) => Err(timeout_error(&name, timeout.unwrap_or_default())),

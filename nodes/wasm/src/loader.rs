@@ -37,6 +37,9 @@ const MAX_FILE_BYTES: u64 = 256 << 20;
 /// How long a call waits before it asks a full sandbox again.
 const BUSY_DELAY: Duration = Duration::from_millis(5);
 
+/// The seconds that a call waits for the compilation beyond its timeout. A usual module compiles within them.
+const COMPILE_GRACE_S: f64 = 3.0;
+
 /// Where the code of a module is.
 #[derive(Clone)]
 pub(super) enum ModuleSource {
@@ -59,10 +62,17 @@ pub(super) struct ModuleLoader {
     /// Whether nothing outside the document can change the module or its spec.
     is_fixed: bool,
     instances: Semaphore,
+    /// How long a call waits for the compilation, if the document sets a timeout.
+    compile_wait: Option<Duration>,
 }
 
 impl ModuleLoader {
-    pub(super) fn new(source: ModuleSource, spec: FunctionSpec, cx: &BuildContext<'_>) -> Result<Arc<Self>> {
+    pub(super) fn new(
+        source: ModuleSource,
+        spec: FunctionSpec,
+        has_own_timeout: bool,
+        cx: &BuildContext<'_>,
+    ) -> Result<Arc<Self>> {
         let files = FileAccess::of(cx);
         let secrets: Vec<_> = spec.environment.values().filter_map(|value| SecretRef::parse(value)).collect();
         secrets.iter().try_for_each(|secret| files.policy.check_secret(secret))?;
@@ -76,6 +86,9 @@ impl ModuleLoader {
             cache: cx.services.get().cloned().unwrap_or_default(),
             services: cx.services.clone(),
             latest: Mutex::default(),
+            compile_wait: Duration::try_from_secs_f64(spec.timeout_seconds + COMPILE_GRACE_S)
+                .ok()
+                .filter(|_| has_own_timeout),
             source,
             spec,
             files,
@@ -94,7 +107,7 @@ impl ModuleLoader {
         let (spec, slot) = cx.blocking(move || this.resolve()).await?;
         let function = match slot.get() {
             Some(compiled) => compiled,
-            None => self.compile(spec, slot, cx).await,
+            None => self.compile_in_time(spec, slot, cx).await,
         }?;
         *latest() = Some(function.clone());
         if let Some(stream) = cx.stream() {
@@ -135,6 +148,40 @@ impl ModuleLoader {
             return Err(Error::invalid("wasm.source", message).with_hint("name a `.wasm` or `.wat` file"));
         }
         Ok((path, metadata))
+    }
+
+    /// Lets a call of a run wait only for its own timeout. The compilation continues, so that a later run finds it done.
+    async fn compile_in_time(
+        self: &Arc<Self>,
+        spec: FunctionSpec,
+        slot: Arc<ModuleSlot>,
+        cx: &Context,
+    ) -> Result<WasmFunction> {
+        let Some(limit) = self.compile_wait.filter(|_| cx.flow_start().is_none()) else {
+            return self.compile(spec, slot, cx).await;
+        };
+
+        let this = Arc::clone(self);
+        let call = cx.clone();
+        let mut compiling = Box::pin(async move { this.compile(spec, slot, &call).await });
+        if let Ok(compiled) = tokio::time::timeout(limit, &mut compiling).await {
+            return compiled;
+        }
+
+        drop(tokio::spawn(compiling));
+        let message = format!("the module was not compiled within {:.1} s", limit.as_secs_f64());
+        Err(Error::new(ErrorKind::Timeout, "function.timeout", message)
+            .with_hint("run it again later, warm the workflow, or raise `timeout_seconds`"))
+    }
+
+    /// Compiles the module, however long that takes.
+    pub(super) async fn warm_up(self: &Arc<Self>, cx: &Context) -> Result<()> {
+        let this = Arc::clone(self);
+        let (spec, slot) = cx.blocking(move || this.resolve()).await?;
+        if slot.get().is_none() {
+            self.compile(spec, slot, cx).await?;
+        }
+        self.load(cx).await.map(drop)
     }
 
     async fn compile(

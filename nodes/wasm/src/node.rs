@@ -6,9 +6,10 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Text, Value,
     node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
-        Stage, StateSetting, StateSpec, StreamAdapter, TextSyntax,
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Role, Setup,
+        Spec, Stage, StateSetting, StateSpec, StreamAdapter,
     },
+    ports,
 };
 use kailash_functions::{FunctionSpec, Grants};
 use schemars::JsonSchema;
@@ -25,20 +26,27 @@ use super::{
 #[serde(deny_unknown_fields)]
 pub struct WebAssembly {
     /// The path of a `.wasm` or `.wat` file on the machine that runs the node.
+    #[schemars(transform = Role::ReadFile)]
     module: Option<String>,
     /// The module as WebAssembly text.
+    #[schemars(transform = Role::Code)]
     wat: Option<String>,
     /// The binary module in Base64.
+    #[schemars(transform = Role::Data)]
     base64: Option<String>,
     /// The hash of an artifact of the host that holds the module. A host that lacks it fetches it from its
     /// cluster. Workers and `kailash run` have no artifacts.
+    #[schemars(transform = Role::Data)]
     artifact: Option<String>,
     /// The most memory of one call, in MiB.
     #[serde(default = "default_memory_mb")]
     memory_mb: u32,
-    /// The longest duration of one call, in seconds, without the compilation.
+    /// The longest duration of one call, in seconds. If the config sets it, a call of a run also waits at most this
+    /// long and 3 s more for the compilation.
     #[serde(default = "default_timeout_seconds")]
     timeout_seconds: f64,
+    #[serde(skip)]
+    has_own_timeout: bool,
     /// The most fuel of one call; an instruction uses about one unit. Unlimited if omitted.
     fuel: Option<u64>,
     /// The largest result, in KiB.
@@ -50,6 +58,7 @@ pub struct WebAssembly {
     max_concurrent: u32,
     /// The only environment values that the module can read. A value `env:NAME` or `file:PATH` refers to a secret.
     #[serde(default)]
+    #[schemars(transform = Role::Environment)]
     environment: BTreeMap<Text, Text>,
     /// The folders, hosts, clock and randomness that the module may use, within the node policy.
     #[serde(default)]
@@ -139,22 +148,25 @@ impl WebAssembly {
     }
 }
 
+ports! {
+    inputs In {
+        DATA as Data: optional(Kind::Any, DATA).streaming(),
+    }
+    outputs Out {
+        RESULT: new(Kind::Any, RESULT).streaming(),
+    }
+}
+
 impl NodeType for WebAssembly {
     fn spec() -> Spec {
         Spec::new("WebAssembly", "code", "Calls a WebAssembly module in a sandbox, with limits and grants.")
-            .inputs([Input::optional("data", Kind::Any, DATA).streaming()])
-            .outputs([Output::new("result", Kind::Any, RESULT).streaming()])
+            .ports(In)
+            .ports(Out)
             .state(StateSpec::new(&[""]).shaped_by([StateSetting::Mode("state")]))
     }
 
-    fn syntax(parameter: &str) -> TextSyntax {
-        match parameter {
-            "wat" => TextSyntax::Verbatim,
-            _ => TextSyntax::of_name(parameter),
-        }
-    }
-
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        self.has_own_timeout = setup.config.contains_key("timeout_seconds");
         self.source()?;
         self.function_spec("WebAssembly").validate()?;
         setup.effect = self.effect();
@@ -172,7 +184,8 @@ impl NodeType for WebAssembly {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let loader = ModuleLoader::new(self.source()?, self.function_spec(cx.node), cx)?;
+        let loader =
+            ModuleLoader::new(self.source()?, self.function_spec(cx.node), self.has_own_timeout, cx)?;
         let for_warmup = Arc::clone(&loader);
         let body = match self.state.clone() {
             None => Body::future(move |inputs, cx| call_once(Arc::clone(&loader), inputs, cx))
@@ -181,14 +194,14 @@ impl NodeType for WebAssembly {
         };
         Ok(body.blocking().with_long_warmup(format!("the module of `{}`", cx.node), move |cx| {
             let loader = Arc::clone(&for_warmup);
-            async move { loader.load(&cx).await.map(drop) }
+            async move { loader.warm_up(&cx).await }
         }))
     }
 }
 
 async fn call_once(loader: Arc<ModuleLoader>, mut inputs: Inputs, cx: Context) -> Result<Outcome> {
     let function = loader.load(&cx).await.map_err(|error| load_error(error, &cx))?;
-    match loader.call(&function, &inputs.take(0).unwrap_or_default(), None, &cx).await {
+    match loader.call(&function, &inputs.take(In::DATA).unwrap_or_default(), None, &cx).await {
         Ok(result) => Ok(Outcome::Done(Outputs::one(result))),
         Err(error) if cx.stream().is_some() => Err(item_error(error)),
         Err(error) => Err(error),
@@ -214,7 +227,9 @@ fn keyed_body(loader: Arc<ModuleLoader>, settings: KeyedStateSettings) -> Body {
     let for_lists = Arc::clone(&open);
     Body::future(move |mut inputs: Inputs, cx: Context| {
         let stage = for_lists();
-        async move { Ok(Outcome::Done(Outputs::one(Value::list(stage.call_each(inputs.list(0)?, &cx).await?)))) }
+        async move {
+            Ok(Outcome::Done(Outputs::one(Value::list(stage.call_each(inputs.list(In::DATA)?, &cx).await?))))
+        }
     })
     .with_stage(move |_: Inputs, _: &Context| -> Result<Box<dyn Stage>> { Ok(Box::new(open())) })
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Value,
-    node::{Context, Emit, Item, Outputs, Stage, StageState},
+    node::{Context, Emit, Item, MAIN_PORT, Outputs, Role, Stage, StageState},
 };
 use kailash_functions::sandbox::WasmFunction;
 use kailash_nodes_kit::{
@@ -23,6 +23,7 @@ use super::loader::{ModuleLoader, item_error};
 pub(super) struct KeyedStateSettings {
     /// The field or dot path whose values each have their own state. Items that lack it share the key null. If omitted,
     /// all items share one state.
+    #[schemars(transform = Role::Data)]
     key: Option<String>,
     /// The maximum number of keys with a state. An item that adds a further one fails.
     max_keys: usize,
@@ -155,7 +156,7 @@ impl Stage for KeyedStage {
                 Err(error) => out.leave_out(item, item_error(error)).await?,
             }
         }
-        if results.is_empty() { Ok(()) } else { out.emit(0, results).await }
+        if results.is_empty() { Ok(()) } else { out.emit(MAIN_PORT, results).await }
     }
 
     fn state(&mut self) -> Option<&mut StageState> {

@@ -4,6 +4,7 @@
 
 mod ci_parts;
 mod imports;
+mod ports;
 mod statements;
 
 use std::{

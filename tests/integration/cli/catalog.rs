@@ -75,7 +75,7 @@ fn catalog_renders_as_markdown() {
     let output = Folder::new().kailash(&["nodes", "--markdown"]);
     assert_eq!(output.code, 0);
     assert!(output.out.starts_with("# Node types\n") && output.out.contains("### CSVReader\n"));
-    assert!(output.out.contains("| `file_path` | text | input; required |"), "{}", output.out);
+    assert!(output.out.contains("| `file_path` | text | input; required (file) |"), "{}", output.out);
 }
 
 #[test]

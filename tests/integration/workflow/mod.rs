@@ -10,6 +10,7 @@ mod edge_models;
 mod edge_nodes;
 mod flow_rule;
 mod functions;
+mod guards;
 #[cfg(feature = "vision")]
 mod needs_ffmpeg;
 mod outputs;

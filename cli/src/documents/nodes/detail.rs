@@ -23,7 +23,13 @@ pub(super) fn print(
         writeln!(out, "\n{}", paint.bold("parameters"))?;
     }
     for parameter in &parameters {
-        let attributes = format!("{}, {}, {}", parameter.kind, parameter.binding(), parameter.requirement());
+        let attributes = format!(
+            "{}, {}, {}{}",
+            parameter.kind,
+            parameter.binding(),
+            parameter.requirement(),
+            parameter.role_suffix()
+        );
         writeln!(out, "  {}  {}", paint.cyan(&parameter.name), paint.dim(attributes))?;
         write_wrapped(out, &parameter.doc, 6, width)?;
     }

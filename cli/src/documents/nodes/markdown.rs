@@ -44,7 +44,7 @@ pub(super) fn print(out: &mut impl Write, types: &[&RegisteredType]) -> io::Resu
         for parameter in &parameters {
             let kind = escape_cell(&parameter.kind);
             let doc = escape_cell(&parameter.doc);
-            let requirement = escape_cell(&parameter.requirement());
+            let requirement = escape_cell(&parameter.requirement()) + &parameter.role_suffix();
             writeln!(
                 out,
                 "| `{}` | {kind} | {}; {requirement} | {doc} |",

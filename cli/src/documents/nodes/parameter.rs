@@ -1,6 +1,6 @@
 //! Lists the parameters of a node type: inputs from its spec, static parameters from its schema.
 
-use kailash_core::RegisteredType;
+use kailash_core::{RegisteredType, node::Role};
 use serde_json::Value as Json;
 
 /// An input or static parameter of a node type.
@@ -17,6 +17,8 @@ pub(super) struct ParameterInfo {
     pub(super) is_static: bool,
     /// Whether items may arrive over a stream connection.
     pub(super) streams: bool,
+    /// What its text names, such as a file or an address.
+    noun: Option<&'static str>,
     /// The description.
     pub(super) doc: String,
 }
@@ -30,6 +32,7 @@ impl ParameterInfo {
             default: property.get("default").filter(|default| !default.is_null()).map(Json::to_string),
             is_static: true,
             streams: false,
+            noun: None,
             doc: property["description"].as_str().unwrap_or_default().replace('\n', " "),
         }
     }
@@ -51,6 +54,14 @@ impl ParameterInfo {
             (false, false) => "input",
         }
     }
+
+    /// Returns what its text names, as the end of a list of attributes.
+    pub(super) fn role_suffix(&self) -> String {
+        match self.noun {
+            Some(noun) => format!(" ({noun})"),
+            None => String::new(),
+        }
+    }
 }
 
 /// Returns the parameters of `registered`: inputs in declaration order, then static parameters, each followed by
@@ -64,6 +75,7 @@ pub(super) fn parameters(registered: &RegisteredType) -> Vec<ParameterInfo> {
         default: input.default.as_ref().and_then(|value| value.to_json().ok()),
         is_static: false,
         streams: input.streams,
+        noun: None,
         doc: input.doc.to_string(),
     });
     let mut parameters: Vec<ParameterInfo> = inputs.collect();
@@ -75,7 +87,20 @@ pub(super) fn parameters(registered: &RegisteredType) -> Vec<ParameterInfo> {
             add_nested_keys(&mut parameters, name, property);
         }
     }
+
+    for parameter in &mut parameters {
+        parameter.noun = role_at(registered, &parameter.name).and_then(Role::noun);
+    }
     parameters
+}
+
+/// Returns the role of the parameter at `path`, such as `grants.folders[].path`.
+fn role_at(registered: &RegisteredType, path: &str) -> Option<Role> {
+    let mut roles = registered.roles();
+    for step in path.split('.') {
+        roles = roles.entry(step.trim_end_matches("[]"))?;
+    }
+    roles.role()
 }
 
 /// Adds the keys within the setting `path`, such as `registers.NAME.address` or `rules[].when`.

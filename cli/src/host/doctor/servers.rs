@@ -31,18 +31,19 @@ struct Servers {
 
 impl Servers {
     fn add(&mut self, user: &str, address: &str, scheme: &str) {
-        let address = match SecretRef::parse(address).map(|secret| secret.read_blocking("config.secret")) {
-            None => address.to_owned(),
-            Some(Ok(address)) => address,
-            Some(Err(error)) => {
-                let repair = "run `doctor` with the environment and the files of the host";
-                return self.unreadable.push(Check::problem(
-                    AREA,
-                    format!("{user}: {}", error.message()),
-                    repair,
-                ));
-            }
-        };
+        let address =
+            match SecretRef::parse(address).map(|secret| secret.read_address_blocking("config.secret")) {
+                None => address.to_owned(),
+                Some(Ok(address)) => address,
+                Some(Err(error)) => {
+                    let repair = "run `doctor` with the environment and the files of the host";
+                    return self.unreadable.push(Check::problem(
+                        AREA,
+                        format!("{user}: {}", error.message()),
+                        repair,
+                    ));
+                }
+            };
         let addresses = if address.contains("://") {
             vec![address]
         } else {

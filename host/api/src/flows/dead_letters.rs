@@ -11,7 +11,7 @@ use kailash_core::{
     Error, Text, Value,
     exec::Timestamp,
     json::Lenient,
-    secrets::{mask_json, mask_urls},
+    secrets::{mask_data, mask_message},
 };
 use kailash_host_base::keys::Scope::{Execute, Manage, Read};
 use kailash_runtime::{DeadLetters, FailedItem, task};
@@ -19,7 +19,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::{flow_in_path, is_placed};
+use super::{flow_in_path, is_placed, tap::check_may_tap};
 use crate::{
     access::Visibility::ByWorkflow,
     body::RequestBody,
@@ -143,7 +143,8 @@ pub struct FlowLetter {
     pub failed_at: Option<Timestamp>,
     /// Why it has failed, or why the letter cannot be read.
     pub error: String,
-    /// The item, with secrets as `***`. For a node with several inputs, their values by name. Absent in lists.
+    /// The item, with secrets as `***`. For a node with several inputs, their values by name. Absent in lists, and
+    /// for a key that may not tap the flow.
     #[serde(skip_serializing_if = "Option::is_none")]
     item: Option<Json>,
 }
@@ -154,7 +155,7 @@ impl FlowLetter {
             id: letter.id.clone(),
             node: Some(letter.node.clone()),
             failed_at: Some(letter.failed_at),
-            error: mask_urls(letter.error.to_string()),
+            error: mask_message(letter.error.to_string()),
             item: None,
         }
     }
@@ -165,9 +166,7 @@ impl FlowLetter {
     /// As [`DeadLetters::get`].
     pub fn read(letters: &DeadLetters, id: &str) -> Result<Self, Error> {
         let letter = letters.get(id)?;
-        let mut item = to_json(&letter.item);
-        mask_json(&mut item);
-        Ok(Self { item: Some(item), ..Self::without_item(&letter) })
+        Ok(Self { item: Some(to_json(&mask_data(&letter.item))), ..Self::without_item(&letter) })
     }
 
     /// Replaces the item of the letter `id`. A secret that is still masked keeps its value. Blocks.
@@ -175,18 +174,16 @@ impl FlowLetter {
     /// # Errors
     /// As [`DeadLetters::edit`].
     pub fn edit(letters: &DeadLetters, id: &str, mut item: Json) -> Result<(), Error> {
-        let stored = to_json(&letters.get(id)?.item);
-        let mut shown = stored.clone();
-        mask_json(&mut shown);
-        unmask(&mut item, &shown, &stored);
+        let stored = letters.get(id)?.item;
+        unmask(&mut item, &to_json(&mask_data(&stored)), &to_json(&stored));
+
         let item = serde_json::from_value::<Value>(item);
         letters.edit(id, item.map_err(|error| Error::invalid("dead_letter.item", error.to_string()))?)
     }
 
-    /// Removes the item, and the message that may quote it, unless `caller` may read them.
+    /// Removes the message, which may quote the item, unless `caller` may read those.
     fn redact(&mut self, caller: &Caller) {
         if !caller.can_see_outputs() {
-            self.item = None;
             REDACTED_MESSAGE.clone_into(&mut self.error);
         }
     }
@@ -250,6 +247,9 @@ async fn get(
 ) -> Result<Response, Problem> {
     let mut letter = with_letters(&app, &name, move |letters| FlowLetter::read(letters, &id)).await?;
     letter.redact(&caller);
+    if check_may_tap(&app.0.host, &caller, &name).is_err() {
+        letter.item = None;
+    }
     json_response(StatusCode::OK, &letter)
 }
 

@@ -14,10 +14,10 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{flow_in_path, is_placed};
+use super::{flow_in_path, is_placed, tap::check_may_tap};
 use crate::{
     access::Visibility::ByWorkflow,
-    caller::{Caller, denied},
+    caller::Caller,
     path::{PathParams, parse_query},
     problem::Problem,
     route::Route,
@@ -59,9 +59,8 @@ async fn record(
     params: Result<Query<RecordingQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let RecordingQuery { from } = parse_query(params)?;
-    if !caller.can_see_outputs() {
-        return Err(denied("key.outputs", "this API key may not see the items of a flow".to_owned()));
-    }
+    check_may_tap(&app.0.host, &caller, &name)?;
+
     let outputs: Vec<String> = from.split_terminator(',').map(str::to_owned).collect();
     let host = &app.0.host;
     let control = match outputs.first() {

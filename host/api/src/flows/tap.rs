@@ -9,7 +9,7 @@ use axum::{
 use futures_util::stream;
 use kailash_core::{Text, Value, exec::Timestamp};
 use kailash_host::lifecycle::Host;
-use kailash_host_base::keys::Scope::{Manage, Read};
+use kailash_host_base::keys::Scope::Read;
 use kailash_runtime::{FlowControl, TappedItem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use super::{flow_in_path, is_placed};
 use crate::{
     access::Visibility::ByWorkflow,
-    caller::{Caller, denied},
+    caller::Caller,
     events::{event_stream, returns_stream, sent_event_schema},
     path::{PathParams, parse_query},
     problem::Problem,
@@ -109,18 +109,14 @@ pub(super) fn control_of(host: &Host, name: &str, node: &str) -> Result<FlowCont
 
 /// Checks that `caller` may see the items of the flow `name`.
 pub(super) fn check_may_tap(host: &Host, caller: &Caller, name: &str) -> Result<(), Problem> {
-    if !caller.can_see_outputs() {
-        return Err(denied("key.outputs", "this API key may not see the items of a flow".to_owned()));
-    }
+    // A key that may see nothing learns nothing about the flow either.
+    caller.check_may_see_values(false)?;
+
     let declares_outputs = if is_placed(host, name) {
         host.placement.definition(name).is_none_or(|(document, _)| document.get("outputs").is_some())
     } else {
         let version = host.workflows.version(name, host.flows.get(name)?.version).ok();
         version.is_none_or(|version| version.workflow.outputs().is_some())
     };
-    // Declared outputs promise that the other values stay on the host.
-    if declares_outputs {
-        caller.require(Manage)?;
-    }
-    Ok(())
+    caller.check_may_see_values(declares_outputs)
 }

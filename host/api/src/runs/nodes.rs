@@ -6,7 +6,7 @@ use axum::{
     response::Response,
 };
 use kailash_core::{Error, Map, Text, Value, Workflow, exec::Timestamp};
-use kailash_host_base::keys::Scope::{Manage, Read};
+use kailash_host_base::keys::Scope::Read;
 use kailash_runtime::TimelineEntry;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -166,8 +166,7 @@ async fn nodes(
     let mut selected = selected.skip(from);
     let mut entries: Vec<TimelineEntry> = selected.by_ref().take(limit).collect();
     let next = selected.next().map(|_| from.saturating_add(limit));
-    // Declared outputs promise that the other values stay on the host.
-    let may_see = |workflow: &Workflow| workflow.outputs().is_none() || caller.allows(Manage);
+    let may_see = |workflow: &Workflow| caller.check_may_see_values(workflow.outputs().is_some()).is_ok();
     let shows_values = caller.can_see_outputs() && runs.add_values(run, &mut entries, may_see).await?;
     let mut nodes: Vec<RunNode> = entries.into_iter().map(RunNode::from).collect();
     if !shows_values {

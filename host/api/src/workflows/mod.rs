@@ -16,14 +16,12 @@ use futures_util::FutureExt;
 use kailash_core::{
     Error, Text,
     format::{Syntax, write},
-    workflow::{Dialect, Document, OpenInputs},
+    workflow::{Dialect, Document},
 };
-use kailash_host_base::{
-    caller_params::InputRights,
-    keys::Scope::{self, Manage, Read},
-};
+use kailash_host_base::keys::Scope::{self, Manage, Read};
 use kailash_host_runs::workflows::Version;
 use kailash_nodes::pipeline::{self, Includes};
+use kailash_runtime::task;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -200,7 +198,7 @@ async fn put(
 /// allowed to see them.
 fn parse_document(content: &RequestBody) -> Result<Document, Problem> {
     let (text, syntax) = content.document()?;
-    Ok(pipeline::read(text, syntax, &Includes::new())?)
+    Ok(task::compute_in_place(|| pipeline::read(text, syntax, &Includes::new()))?)
 }
 
 async fn register_document(
@@ -261,8 +259,10 @@ async fn schema(
     params: Result<Query<VersionQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let workflow = find_version(&app, &name, parse_query(params)?)?.workflow;
-    let only_open = caller.allows(Scope::Execute) && caller.input_rights(&app.0.config) == InputRights::Open;
-    let mut schema = if only_open { OpenInputs::of(&workflow).schema() } else { workflow.input_schema() };
+    let mut schema = match caller.input_rights(&app.0.config).open_inputs(&workflow) {
+        Some(open) if caller.allows(Scope::Execute) => open.schema(),
+        _ => workflow.input_schema(),
+    };
     if workflow.outputs().is_some() {
         schema["$defs"]["outputs"] = subschema(workflow.output_schema());
     }

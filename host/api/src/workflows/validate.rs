@@ -12,6 +12,7 @@ use kailash_core::{
     validate::{Issue, Severity},
 };
 use kailash_host_base::keys::Scope::Manage;
+use kailash_runtime::task;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -91,6 +92,7 @@ async fn validate(
     }
 
     let line = |issue: &Issue| Some(locate(text, syntax, issue.place.as_deref()?)?.line);
-    let lines = editor.then(|| issues.iter().take(MAX_LOCATED_ISSUES).map(line).collect());
+    let lines =
+        editor.then(|| task::compute_in_place(|| issues.iter().take(MAX_LOCATED_ISSUES).map(line).collect()));
     json_response(StatusCode::OK, &ValidationResponse { valid, issues, lines, layout, name })
 }

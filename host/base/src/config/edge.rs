@@ -90,6 +90,11 @@ impl DeviceKey {
         Self(key.into())
     }
 
+    /// Returns where the key is stored, unless the config holds it.
+    pub(super) fn reference(&self) -> Option<SecretRef> {
+        SecretRef::parse(&self.0)
+    }
+
     /// Returns this if it is a reference, and otherwise a mask to show in its place.
     #[must_use]
     pub fn masked(&self) -> Self {

@@ -92,6 +92,10 @@ pub struct FlowsSection {
     /// The config key is `flows.node_command`; `flows.part` is its former name.
     #[serde(alias = "node_command", skip_serializing_if = "Vec::is_empty")]
     pub part: Vec<String>,
+    /// Maximum memory in bytes that the nodes of one flow hold together, such as their state by key and their open
+    /// windows. The default is half of the memory that the host may use, and at most 16 GiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_memory_bytes: Option<u64>,
 }
 
 /// Resource data in addition to the usage that nodes record.
@@ -156,6 +160,9 @@ pub struct HttpSection {
     /// Whether keys with the scope `execute` may also set inputs that a document connects or configures. If enabled,
     /// such a key can replace a query, a path or a URL in every registered workflow.
     pub execute_overrides_config: bool,
+    /// Whether keys with the scope `execute` may set only plain data. If enabled, such a key cannot choose a file, an
+    /// address, a topic, a recipient or a statement, unless the document declares that input under `inputs`.
+    pub execute_only_data: bool,
     /// HTTP status of a run that fails. With `by_kind` it follows from the kind of the error, so a file that a node
     /// cannot find is a 404. With `500` every failure of a node is a 500, or a 422 if the workflow rejects its input.
     pub failed_run_status: FailedRunStatus,
@@ -331,6 +338,7 @@ impl Default for HttpSection {
             body_timeout_s: 30,
             rate_per_s: 0,
             execute_overrides_config: false,
+            execute_only_data: false,
             failed_run_status: FailedRunStatus::default(),
         }
     }

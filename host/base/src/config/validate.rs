@@ -29,6 +29,7 @@ impl Config {
             ("journal.cluster_bytes", usize::from(self.journal.cluster_bytes > 0)),
             ("runs.max_running", self.runs.max_running),
             ("runs.max_concurrency", self.runs.max_concurrency),
+            ("flows.max_memory_bytes", usize::from(self.flows.max_memory_bytes != Some(0))),
             ("runs.max_value_bytes", usize::from(self.runs.max_value_bytes != Some(0))),
         ];
         let zeros: Vec<&str> = zeros.iter().filter(|(_, value)| *value == 0).map(|(key, _)| *key).collect();

@@ -56,8 +56,8 @@ pub struct Scheduler {
     pub(super) workflows: Workflows,
     functions: SyncBox<Functions>,
     started: Instant,
-    /// `http.execute_overrides_config`.
-    execute_overrides_config: bool,
+    /// The rights that keys with the scope `execute` have by the present config.
+    execute_rights: InputRights,
 }
 
 impl Scheduler {
@@ -77,7 +77,7 @@ impl Scheduler {
             workflows: workflows.clone(),
             functions: SyncBox::new(functions.clone()),
             started: Instant::now(),
-            execute_overrides_config: config.http.execute_overrides_config,
+            execute_rights: InputRights::of_execute_keys(&config.http),
         }
     }
 
@@ -151,11 +151,8 @@ impl Scheduler {
         };
         let inputs = definition.inputs()?;
         let version = self.workflows.newest(workflow)?;
-        let rights = match owner.map_or(InputRights::All, |owner| owner.rights) {
-            // The key had this right from a setting, which may have changed since.
-            InputRights::AllButCode if !self.execute_overrides_config => InputRights::Open,
-            rights => rights,
-        };
+        // The key had its rights from settings, which may have changed since.
+        let rights = owner.map_or(InputRights::All, |owner| owner.rights.limited_by(self.execute_rights));
         Ok(Request {
             params: caller_params::params(&version.workflow, inputs, rights)?,
             workflow: version.workflow,

@@ -12,8 +12,8 @@ use kailash_core::{
 };
 use kailash_nodes_kit::{policy::NodePolicy, temporary::TemporaryFolder};
 use kailash_runtime::{
-    DiskWrites, FlowChange, FlowControl, FlowRuntime, IsolatedControl, IsolatedRuntime, ItemAges, NodeHealth,
-    NodeStats,
+    DiskWrites, FlowChange, FlowControl, FlowRuntime, IsolatedControl, IsolatedRuntime, ItemAges,
+    MemoryLimits, NodeHealth, NodeStats,
 };
 
 /// The settings for spawning node processes.
@@ -25,6 +25,7 @@ pub(super) struct IsolationConfig {
     pub(super) folder: Option<PathBuf>,
     /// The resources that the nodes may access.
     pub(super) policy: NodePolicy,
+    pub(super) memory: MemoryLimits,
 }
 
 /// Starts a flow. The supervisor reuses it for each restart.
@@ -147,6 +148,7 @@ impl IsolationConfig {
         // The output of nodes goes to the log.
         command.args(&self.command[1..]).stdout(Stdio::from(std::io::stderr()));
         self.policy.pass_to(&mut command);
+        self.memory.pass_to(&mut command);
         if let Some(folder) = &self.folder {
             command.current_dir(folder);
         }

@@ -111,7 +111,7 @@ impl Flows {
         let folder = config.host.folder.clone();
         let policy = kailash_nodes_kit::policy::NodePolicy::of(&services);
         let redis = config.distributed.clone();
-        let isolation = IsolationConfig { command, folder, policy };
+        let isolation = IsolationConfig { command, folder, policy, memory: config.memory_limits() };
         Self(Arc::new(SyncBox::new(Inner {
             workflows,
             services,

@@ -36,16 +36,21 @@ impl RedisPeers {
     /// Returns the protection of the Redis that the config names, or `None` if it names none.
     pub(super) fn configured(server: &DistributedSection) -> Option<RedisSecurity> {
         let secrets = std::iter::once(&server.redis).chain(&server.payload);
-        let urls = secrets.map(|url| url.read_blocking("broker.none").ok()).collect::<Option<Vec<_>>>()?;
+        let urls =
+            secrets.map(|url| url.read_address_blocking("broker.none").ok()).collect::<Option<Vec<_>>>()?;
         let is_encrypted = urls.iter().all(|url| url.starts_with("rediss://"));
         Some(if is_encrypted { RedisSecurity::Tls } else { RedisSecurity::Plain })
     }
 
     async fn sockets(&self) -> Result<&RedisSockets> {
         let connect = || async {
-            let control = self.server.redis.read_blocking("broker.none")?;
-            let payload =
-                self.server.payload.as_ref().map(|url| url.read_blocking("broker.none")).transpose()?;
+            let control = self.server.redis.read_address_blocking("broker.none")?;
+            let payload = self
+                .server
+                .payload
+                .as_ref()
+                .map(|url| url.read_address_blocking("broker.none"))
+                .transpose()?;
             RedisSockets::connect(&control, payload.as_deref(), &self.prefix).await
         };
         self.sockets.get_or_try_init(connect).await

@@ -122,7 +122,7 @@ impl Workflows {
     /// # Errors
     /// Every problem of the document.
     pub fn build(&self, document: Document) -> Result<Workflow, Issues> {
-        WorkflowBuilder::from(document).build(&self.0.registry)
+        task::compute_in_place(|| WorkflowBuilder::from(document).build(&self.0.registry))
     }
 
     /// Registers a workflow under its name as a new version, unless it equals the newest one. Also returns whether the

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, Weak};
 
 use kailash_core::{
-    Error, Result, RunId, UnitId,
+    Error, MemoryBudget, Result, RunId, UnitId,
     event::EventKind,
     exec::Clock,
     locks::MutexExt,
@@ -17,6 +17,8 @@ use crate::flow::scope::FlowScope;
 pub(in crate::flow) struct SourceScope {
     clock: Arc<dyn Clock>,
     tokio: Handle,
+    /// The budget that the source uses while no version runs it.
+    first_memory: MemoryBudget,
     /// The id that the source has while no version runs it.
     first_unit: UnitId,
     binding: Mutex<Binding>,
@@ -37,6 +39,7 @@ impl SourceScope {
         Self {
             clock: Arc::clone(&flow.clock),
             tokio: flow.tokio.clone(),
+            first_memory: flow.memory.clone(),
             first_unit: flow.unit_id(unit),
             binding: Mutex::new(Binding { flow: Arc::downgrade(flow), node: unit.node, connection: None }),
         }
@@ -83,6 +86,17 @@ impl RunScope for SourceScope {
 
     fn clock(&self) -> &dyn Clock {
         &*self.clock
+    }
+
+    fn max_value_bytes(&self) -> u64 {
+        self.first_memory.limit()
+    }
+
+    fn memory_budget(&self) -> MemoryBudget {
+        match self.flow() {
+            Some(flow) => flow.memory.clone(),
+            None => self.first_memory.clone(),
+        }
     }
 
     fn flow_start(&self) -> Option<RunId> {

@@ -14,6 +14,7 @@ use tokio::{
 };
 
 use super::ipc::{ChildEvent, NODE_VAR, NodeReport, ParentCommand, SOCKET_FOLDER_VAR, control_socket_name};
+use crate::MemoryLimits;
 use crate::{
     flow::{
         Flow, FlowControl, FlowRuntime, PeerConnector, SocketFolder,
@@ -58,6 +59,7 @@ impl FlowPart {
         let ParentCommand::Start { document, params, folder, drain } = read(&mut commands).await?.0 else {
             return Err(Error::internal("the first command from the parent process is not a start command"));
         };
+        let services = services.overlaid(MemoryLimits::of(&services).with_inherited());
         let failure = match self.start_flow(registry, services, (document, params), folder, drain) {
             Ok((flow, listeners)) => {
                 let control = flow.control();

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kailash_core::{
-    Result, RunId, Text,
+    MemoryBudget, Result, RunId, Text,
     node::{BoxFuture, Outputs},
     validate::Issues,
 };
@@ -14,6 +14,7 @@ use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use super::FlowRuntime;
 use crate::{
+    MemoryLimits,
     flow::{
         chain::run_chained,
         change::{FlowChange, FlowLayout, Handover},
@@ -65,6 +66,7 @@ impl FlowRuntime {
         let counters = plan.members.iter().map(|member| Arc::new(NodeCounters::new(&clock, member.has_peer)));
         let scope = Arc::new(FlowScope {
             id: RunId::generate(),
+            memory: MemoryBudget::for_flow(MemoryLimits::of(&self.services).flow_bytes),
             durable_id,
             is_movable,
             hold: self.folder.as_deref().map(ItemHold::in_folder),

@@ -3,8 +3,8 @@
 use kailash_core::{
     Kind, Result, Value, from_value,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
-    value,
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Setup, Spec},
+    ports, value,
 };
 use serde::Deserialize;
 
@@ -15,11 +15,6 @@ use super::{
     types::invalid_request,
 };
 
-const PROMPT: usize = 2;
-const MESSAGES: usize = 3;
-const SYSTEM_PROMPT: usize = 4;
-const GENERATION_CONFIG: usize = 5;
-
 model_node_config! {
     /// Asks a language model to answer a prompt or a conversation.
     ///
@@ -28,47 +23,42 @@ model_node_config! {
     pub struct LlmAgent {}
 }
 
+ports! {
+    inputs In {
+        PROVIDER as Data: optional(
+            Kind::Text,
+            "ollama, openai or llamacpp. The default is that of the host, or ollama.",
+        ),
+        MODEL as Data: optional(
+            Kind::Text,
+            "The name of the model, or a GGUF file. The default is that of the host, or llama2 for Ollama.",
+        ),
+        PROMPT as Data: optional(Kind::Text, "A message of the user, which follows `messages`."),
+        MESSAGES as Data: optional(
+            Kind::List,
+            "The conversation, as maps of `role` (system, user or assistant) and `content` (text).",
+        ),
+        SYSTEM_PROMPT as Data: optional(Kind::Text, "Instructions that precede the conversation."),
+        GENERATION_CONFIG as Data: optional(
+            Kind::Map,
+            "The settings to send; for all others, the server's defaults apply. Among them are max_tokens, \
+             temperature, top_p, top_k, stop, seed, num_ctx, think, format, response_format and keep_alive.",
+        ),
+    }
+    outputs Out {
+        CONTENT: new(Kind::Text, "The text of the answer, without the reasoning."),
+        RESPONSE: new(Kind::Map, "A map of content, reasoning, role, model, finish_reason and usage."),
+        USAGE: new(Kind::Map, "A map of prompt_tokens, completion_tokens and total_tokens."),
+        METADATA: new(Kind::Map, "A map of provider, model and latency_ms."),
+        SUCCESS: new(Kind::Bool, "Always true, because a failed request fails the node."),
+    }
+}
+
 impl NodeType for LlmAgent {
     fn spec() -> Spec {
-        let inputs = [
-            Input::optional(
-                "provider",
-                Kind::Text,
-                "ollama, openai or llamacpp. The default is that of the host, or ollama.",
-            ),
-            Input::optional(
-                "model",
-                Kind::Text,
-                "The name of the model, or a GGUF file. The default is that of the host, or llama2 for Ollama.",
-            ),
-            Input::optional("prompt", Kind::Text, "A message of the user, which follows `messages`."),
-            Input::optional(
-                "messages",
-                Kind::List,
-                "The conversation, as maps of `role` (system, user or assistant) and `content` (text).",
-            ),
-            Input::optional("system_prompt", Kind::Text, "Instructions that precede the conversation."),
-            Input::optional(
-                "generation_config",
-                Kind::Map,
-                "The settings to send; for all others, the server's defaults apply. Among them are max_tokens, \
-                 temperature, top_p, top_k, stop, seed, num_ctx, think, format, response_format and keep_alive.",
-            ),
-        ];
-        let outputs = [
-            Output::new("content", Kind::Text, "The text of the answer, without the reasoning."),
-            Output::new(
-                "response",
-                Kind::Map,
-                "A map of content, reasoning, role, model, finish_reason and usage.",
-            ),
-            Output::new("usage", Kind::Map, "A map of prompt_tokens, completion_tokens and total_tokens."),
-            Output::new("metadata", Kind::Map, "A map of provider, model and latency_ms."),
-            Output::new("success", Kind::Bool, "Always true, because a failed request fails the node."),
-        ];
         Spec::new("LLMAgent", "llm", "Asks a language model to answer a prompt or a conversation.")
-            .inputs(inputs)
-            .outputs(outputs)
+            .ports(In)
+            .ports(Out)
             // `Effectful` would fail a run that crashed while it waited, although no answer was received.
             .effect(Effect::Idempotent)
             .host_local()
@@ -120,7 +110,7 @@ impl NodeType for LlmAgent {
         let server = self.server()?;
         Ok(Body::future(move |inputs, cx| {
             let models = models.clone();
-            let choice = node_config::choice(&server, &inputs);
+            let choice = node_config::choice(&server, &inputs, [In::PROVIDER, In::MODEL]);
             async move { answer(&models, &choice, &inputs, &cx).await.map(Into::into) }
         }))
     }
@@ -135,10 +125,10 @@ async fn answer(
     let message = |role, index| {
         text(inputs, index).filter(|text| !text.is_empty()).map(|text| ChatMessage::new(role, text))
     };
-    let mut conversation = Vec::from_iter(message(ChatRole::System, SYSTEM_PROMPT));
-    conversation.extend(messages(inputs.get(MESSAGES))?);
-    conversation.extend(message(ChatRole::User, PROMPT));
-    let config = generation_config(inputs.get(GENERATION_CONFIG))?;
+    let mut conversation = Vec::from_iter(message(ChatRole::System, In::SYSTEM_PROMPT));
+    conversation.extend(messages(inputs.get(In::MESSAGES))?);
+    conversation.extend(message(ChatRole::User, In::PROMPT));
+    let config = generation_config(inputs.get(In::GENERATION_CONFIG))?;
     let selected = models.select(choice, ModelTask::Generation)?;
     let result = models.chat_with(&selected, &conversation, &config).await?;
     let content =
@@ -164,7 +154,13 @@ async fn answer(
     let provider = selected.backend.name();
     let latency_ms = result.latency.as_secs_f64() * 1e3;
     let metadata = value!({"provider": provider, "model": model, "latency_ms": latency_ms});
-    Ok([content, response, usage, metadata, true.into()].into_iter().map(Some).collect())
+    Ok(Outputs::of([
+        (Out::CONTENT, content),
+        (Out::RESPONSE, response),
+        (Out::USAGE, usage),
+        (Out::METADATA, metadata),
+        (Out::SUCCESS, true.into()),
+    ]))
 }
 
 /// A message as a document writes it.

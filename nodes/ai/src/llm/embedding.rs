@@ -5,8 +5,8 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Result, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
-    value,
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Setup, Spec},
+    ports, value,
 };
 use kailash_nodes_kit::operation::{missing_input, unknown_operation, validate_configured};
 
@@ -17,12 +17,6 @@ use super::{
     similarity::{SimilarityMetric, normalize},
     types::invalid_request,
 };
-
-const OPERATION: usize = 2;
-const INPUT_TEXT: usize = 3;
-const INPUT_TEXTS: usize = 4;
-const EMBEDDING_1: usize = 5;
-const EMBEDDING_2: usize = 6;
 
 const MAX_BATCH_SIZE: usize = 2048;
 
@@ -74,47 +68,46 @@ impl EmbeddingOperation {
     }
 }
 
+ports! {
+    inputs In {
+        PROVIDER as Selector: optional(
+            Kind::Text,
+            "ollama, openai, llamacpp, or local (also huggingface) for a model inside the process. The default is \
+             that of the host, or ollama.",
+        ),
+        MODEL as Selector: optional(
+            Kind::Text,
+            "The name of the model. The default is the host's embedding model.",
+        ),
+        OPERATION as Data: with_default(
+            Kind::Text,
+            "embed_text",
+            "embed_text, embed_batch or calculate_similarity",
+        ),
+        INPUT_TEXT as Data: optional(Kind::Text, "The text for embed_text."),
+        INPUT_TEXTS as Data: optional(
+            Kind::List,
+            "The texts for embed_batch, or two texts that calculate_similarity embeds and compares.",
+        ),
+        EMBEDDING_1 as Data: optional(Kind::List, "The first vector for calculate_similarity."),
+        EMBEDDING_2 as Data: optional(Kind::List, "The second vector for calculate_similarity."),
+    }
+    outputs Out {
+        EMBEDDING: new(Kind::List, "The vector of embed_text."),
+        EMBEDDINGS: new(Kind::List, "The vectors of embed_batch, in the order of the texts."),
+        SIMILARITY: new(Kind::Number, "The result of calculate_similarity."),
+        DIMENSIONS: new(Kind::Int, "The length of each vector; 0 if there are none."),
+        MODEL: new(Kind::Text, "The model that computed the vectors, if one was called."),
+        USAGE: new(Kind::Map, "A map of total_tokens."),
+        SUCCESS: new(Kind::Bool, "Always true, because a failed request fails the node."),
+    }
+}
+
 impl NodeType for Embedding {
     fn spec() -> Spec {
-        let inputs = [
-            Input::optional(
-                "provider",
-                Kind::Text,
-                "ollama, openai, llamacpp, or local (also huggingface) for a model inside the process. The default is \
-                 that of the host, or ollama.",
-            ),
-            Input::optional(
-                "model",
-                Kind::Text,
-                "The name of the model. The default is the host's embedding model.",
-            ),
-            Input::with_default(
-                "operation",
-                Kind::Text,
-                "embed_text",
-                "embed_text, embed_batch or calculate_similarity",
-            ),
-            Input::optional("input_text", Kind::Text, "The text for embed_text."),
-            Input::optional(
-                "input_texts",
-                Kind::List,
-                "The texts for embed_batch, or two texts that calculate_similarity embeds and compares.",
-            ),
-            Input::optional("embedding_1", Kind::List, "The first vector for calculate_similarity."),
-            Input::optional("embedding_2", Kind::List, "The second vector for calculate_similarity."),
-        ];
-        let outputs = [
-            Output::new("embedding", Kind::List, "The vector of embed_text."),
-            Output::new("embeddings", Kind::List, "The vectors of embed_batch, in the order of the texts."),
-            Output::new("similarity", Kind::Number, "The result of calculate_similarity."),
-            Output::new("dimensions", Kind::Int, "The length of each vector; 0 if there are none."),
-            Output::new("model", Kind::Text, "The model that computed the vectors, if one was called."),
-            Output::new("usage", Kind::Map, "A map of total_tokens."),
-            Output::new("success", Kind::Bool, "Always true, because a failed request fails the node."),
-        ];
         Spec::new("Embedding", "llm", "Converts texts to vectors, or computes the similarity of two.")
-            .inputs(inputs)
-            .outputs(outputs)
+            .ports(In)
+            .ports(Out)
             .effect(Effect::Idempotent)
             .host_local()
             .aliases(&["EmbeddingGenerator"])
@@ -178,14 +171,14 @@ struct EmbeddingRunner {
 
 impl EmbeddingRunner {
     async fn run(&self, mut inputs: Inputs, cx: &Context) -> Result<Outputs> {
-        let name = inputs.text(OPERATION)?;
+        let name = inputs.text(In::OPERATION)?;
         let operation = EmbeddingOperation::parse(&name)?;
         let is_set = |index| inputs.get(index).is_some_and(|value| !value.is_null());
         let missing = |input| missing_input("llm.input", &name, input);
         let compares_vectors = operation == EmbeddingOperation::Similarity
-            && (is_set(EMBEDDING_1) || is_set(EMBEDDING_2) || !is_set(INPUT_TEXTS));
+            && (is_set(In::EMBEDDING_1) || is_set(In::EMBEDDING_2) || !is_set(In::INPUT_TEXTS));
         if compares_vectors {
-            let ports = [(EMBEDDING_1, "embedding_1"), (EMBEDDING_2, "embedding_2")];
+            let ports = [(In::EMBEDDING_1, "embedding_1"), (In::EMBEDDING_2, "embedding_2")];
             if let Some((_, input)) = ports.into_iter().find(|(index, _)| !is_set(*index)) {
                 return Err(missing(input));
             }
@@ -200,16 +193,20 @@ impl EmbeddingRunner {
             ));
         }
         let texts = match operation {
-            EmbeddingOperation::Text => vec![text(&inputs, INPUT_TEXT).ok_or_else(|| missing("input_text"))?],
-            _ if !is_set(INPUT_TEXTS) => return Err(missing("input_texts")),
-            _ => strings(&inputs.list(INPUT_TEXTS)?)?,
+            EmbeddingOperation::Text => {
+                vec![text(&inputs, In::INPUT_TEXT).ok_or_else(|| missing("input_text"))?]
+            }
+            _ if !is_set(In::INPUT_TEXTS) => return Err(missing("input_texts")),
+            _ => strings(&inputs.list(In::INPUT_TEXTS)?)?,
         };
         if operation == EmbeddingOperation::Similarity && texts.len() != 2 {
             return Err(
                 invalid_request(format!("a similarity needs 2 texts, not {}", texts.len())).at("input_texts")
             );
         }
-        let result = self.embed(&node_config::choice(&self.server, &inputs), &texts, cx).await?;
+        let result = self
+            .embed(&node_config::choice(&self.server, &inputs, [In::PROVIDER, In::MODEL]), &texts, cx)
+            .await?;
         let mut vectors: Vec<Vec<f64>> = Vec::with_capacity(texts.len());
         for vector in &result.vectors {
             vectors.push(self.finish(vector)?);

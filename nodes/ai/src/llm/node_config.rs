@@ -12,10 +12,6 @@ use super::{
     service::{is_local, unbound_key},
 };
 
-/// The first two inputs of both nodes.
-const PROVIDER: usize = 0;
-const MODEL: usize = 1;
-
 const MAX_RETRIES: u32 = 100;
 
 /// Declares the config of a node with the parameters of the server. `serde(flatten)` would accept unknown keys.
@@ -26,6 +22,7 @@ macro_rules! model_node_config {
         #[serde(deny_unknown_fields)]
         pub struct $name {
             /// The URL of the model server. The default is the server of the host, or `OLLAMA_HOST`.
+            #[schemars(transform = kailash_core::node::Role::Url)]
             base_url: Option<String>,
             /// The bearer token for `base_url`, as `env:NAME` or `file:PATH`. The key of the host is never sent there.
             api_key: Option<kailash_nodes_kit::secret::SecretRef>,
@@ -106,7 +103,7 @@ pub(super) fn text(inputs: &Inputs, index: usize) -> Option<String> {
     inputs.get(index).and_then(Value::as_str).map(String::from)
 }
 
-/// Completes `server` with the provider and the model of a run.
-pub(super) fn choice(server: &ModelChoice, inputs: &Inputs) -> ModelChoice {
-    ModelChoice { provider: text(inputs, PROVIDER), model: text(inputs, MODEL), ..server.clone() }
+/// Completes `server` with the provider and the model of a run, which are at these positions among its `inputs`.
+pub(super) fn choice(server: &ModelChoice, inputs: &Inputs, [provider, model]: [usize; 2]) -> ModelChoice {
+    ModelChoice { provider: text(inputs, provider), model: text(inputs, model), ..server.clone() }
 }

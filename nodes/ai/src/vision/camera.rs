@@ -11,9 +11,10 @@ use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Value,
     node::{
-        Backpressure, Body, BuildContext, Context, Effect, Emit, Input, Inputs, Item, NodeType, Output,
-        Progress, Setup, Source, Spec,
+        Backpressure, Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Progress, Setup,
+        Source, Spec,
     },
+    ports,
 };
 use kailash_nodes_kit::{
     pull::within_pull,
@@ -47,20 +48,24 @@ impl Default for MjpegCamera {
     }
 }
 
+ports! {
+    inputs In {
+        URL as Url: required(Kind::Text, "The http or https URL of the `multipart/x-mixed-replace` stream."),
+    }
+    outputs Out {
+        FRAMES: new(
+            Kind::List,
+            "JPEG files as bytes. The metadata `frame` numbers them from 0 on each connection.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for MjpegCamera {
     fn spec() -> Spec {
         Spec::new("MJPEGCamera", "vision", "Emits the frames of a camera that streams Motion JPEG over HTTP.")
-            .inputs([Input::required(
-                "url",
-                Kind::Text,
-                "The http or https URL of the `multipart/x-mixed-replace` stream.",
-            )])
-            .outputs([Output::new(
-                "frames",
-                Kind::List,
-                "JPEG files as bytes. The metadata `frame` numbers them from 0 on each connection.",
-            )
-            .streaming()])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
             .with_peer()
     }
@@ -77,8 +82,11 @@ impl NodeType for MjpegCamera {
         let client = HttpClient::from_services(cx.services);
         let idle_timeout = seconds(self.timeout_s)?;
         Ok(Body::source(move |mut inputs: Inputs, _: &Context| {
-            let camera =
-                CameraClient { client: client.clone(), url: parse_url(&inputs.text(0)?)?, idle_timeout };
+            let camera = CameraClient {
+                client: client.clone(),
+                url: parse_url(&inputs.text(In::URL)?)?,
+                idle_timeout,
+            };
             Ok(Box::new(CameraSource { camera, connection: None }) as Box<dyn Source>)
         }))
     }
@@ -172,7 +180,7 @@ impl Source for CameraSource {
         let pictures =
             connection.pictures(&chunk).map_err(|error| error.at(error::redacted_url(&camera.url)))?;
         if !pictures.is_empty() {
-            out.emit(0, pictures).await?;
+            out.emit(Out::FRAMES, pictures).await?;
             connection.last_frame_at = Instant::now();
         }
         Ok(Progress::More)

@@ -3,9 +3,9 @@
 use kailash_core::{
     Error, Kind, Result, Value,
     node::{
-        Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
-        StreamAdapter,
+        Body, BuildContext, Context, Inputs, NodeType, Outcome, Outputs, Role, Setup, Spec, StreamAdapter,
     },
+    ports,
 };
 use kailash_nodes_kit::policy::FileAccess;
 use schemars::JsonSchema;
@@ -24,6 +24,7 @@ use super::{
 pub struct FaceDetector {
     /// Path of the UltraFace model file `version-RFB-320.onnx`
     /// (github.com/Linzaer/Ultra-Light-Fast-Generic-Face-Detector-1MB). It is loaded when the workflow is prepared.
+    #[schemars(transform = Role::ReadFile)]
     model_path: String,
     /// Minimum score of a face, from 0 to 1.
     #[serde(default = "min_score")]
@@ -45,21 +46,22 @@ fn overlap() -> f32 {
     0.3
 }
 
+ports! {
+    inputs In {
+        IMAGE as Data: required(Kind::Bytes, "A JPEG or PNG file of at most 50 megapixels.").streaming(),
+    }
+    outputs Out {
+        FACES: new(
+            Kind::List,
+            "Maps of `x0`, `y0`, `x1`, `y1` (corners, as fractions of width and height) and `score`, best first.",
+        ).streaming(),
+        PICTURE: new(Kind::Bytes, "With `draw`: the image with a box around each face, as JPEG.").streaming(),
+    }
+}
+
 impl NodeType for FaceDetector {
     fn spec() -> Spec {
-        Spec::new("FaceDetector", "vision", "Detects faces in an image.")
-            .inputs([Input::required("image", Kind::Bytes, "A JPEG or PNG file of at most 50 megapixels.")
-                .streaming()])
-            .outputs([
-                Output::new(
-                    "faces",
-                    Kind::List,
-                    "Maps of `x0`, `y0`, `x1`, `y1` (corners, as fractions of width and height) and `score`, best first.",
-                )
-                .streaming(),
-                Output::new("picture", Kind::Bytes, "With `draw`: the image with a box around each face, as JPEG.")
-                    .streaming(),
-            ])
+        Spec::new("FaceDetector", "vision", "Detects faces in an image.").ports(In).ports(Out)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -76,14 +78,14 @@ impl NodeType for FaceDetector {
             .and_then(|file| PictureModel::new(Network::load(&file, DEFAULT_THREADS)?, settings))
             .map_err(|error| model_error(error).at("model_path"))?;
         let frames = codec::frames_of(cx.services);
-        let body = Body::compute(move |mut inputs: Inputs, _: &Context| {
-            let mut picture = picture::from_array(&*frames.pixels(&inputs.value(0)?)?)?;
+        let body = Body::compute(move |mut inputs: Inputs, cx: &Context| {
+            let (mut picture, _memory) = picture::of_frame(&frames, &inputs.value(In::IMAGE)?, cx)?;
             let faces = model.detect(&picture).map_err(model_error)?;
-            let mut outputs = Outputs::none(2);
-            outputs.set(0, faces.iter().map(|face| Value::from(face.to_map())).collect::<Value>());
+            let mut outputs = Outputs::none(Out::LEN);
+            outputs.set(Out::FACES, faces.iter().map(|face| Value::from(face.to_map())).collect::<Value>());
             if draw {
                 faces.iter().for_each(|face| draw_outline(&mut picture, face));
-                outputs.set(1, picture::into_frame(picture, true)?);
+                outputs.set(Out::PICTURE, picture::into_frame(picture, true)?);
             }
             Ok(Outcome::Done(outputs))
         });

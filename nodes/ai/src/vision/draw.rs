@@ -3,7 +3,8 @@
 use image::{Rgb, RgbImage};
 use kailash_core::{
     Kind, Result, Value,
-    node::{Body, BuildContext, Context, Input, Inputs, NodeType, Output, Outputs, Spec, StreamAdapter},
+    node::{Body, BuildContext, Context, Inputs, NodeType, Outputs, Spec, StreamAdapter},
+    ports,
 };
 use kailash_nodes_kit::frames::is_frame;
 use schemars::JsonSchema;
@@ -37,29 +38,34 @@ impl Default for DrawBoxes {
     }
 }
 
+ports! {
+    inputs In {
+        ANNOTATED as Data: required(
+            Kind::Any,
+            "A map of a frame `image` and a list `boxes`, as ONNXModel emits it. A box has `x0`, `y0`, `x1` and \
+             `y1` as fractions of the image, and may have `class`, `label` and `score`.",
+        ).streaming(),
+    }
+    outputs Out {
+        IMAGE: new(Kind::Any, "The frame with its boxes.").streaming(),
+    }
+}
+
 impl NodeType for DrawBoxes {
     fn spec() -> Spec {
-        Spec::new("DrawBoxes", "vision", "Draws the boxes of a detector on their frame.")
-            .inputs([Input::required(
-                "annotated",
-                Kind::Any,
-                "A map of a frame `image` and a list `boxes`, as ONNXModel emits it. A box has `x0`, `y0`, `x1` and \
-                 `y1` as fractions of the image, and may have `class`, `label` and `score`.",
-            )
-            .streaming()])
-            .outputs([Output::new("image", Kind::Any, "The frame with its boxes.").streaming()])
+        Spec::new("DrawBoxes", "vision", "Draws the boxes of a detector on their frame.").ports(In).ports(Out)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let Self { captions, jpeg } = *self;
         let frames = codec::frames_of(cx.services);
-        let body = Body::compute(move |mut inputs: Inputs, _: &Context| {
-            let item = inputs.value(0)?;
+        let body = Body::compute(move |mut inputs: Inputs, cx: &Context| {
+            let item = inputs.value(In::ANNOTATED)?;
             let (image, boxes) = split_annotated(&item)?;
             if boxes.is_empty() && is_frame(image) {
                 return Ok(Outputs::one(if jpeg { frames.jpeg(image)? } else { image.clone() }).into());
             }
-            let mut picture = picture::from_array(&*frames.pixels(image)?)?;
+            let (mut picture, _memory) = picture::of_frame(&frames, image, cx)?;
             // The best box comes first, and must lie on top.
             for value in boxes.iter().rev() {
                 let detection = Detection::parse(value)?;

@@ -4,9 +4,8 @@ use async_trait::async_trait;
 use image::RgbImage;
 use kailash_core::{
     Kind, Result,
-    node::{
-        Body, BuildContext, Context, Emit, Input, Inputs, Item, NodeType, Output, Outputs, Setup, Spec, Stage,
-    },
+    node::{Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Outputs, Setup, Spec, Stage},
+    ports,
 };
 use kailash_nodes_kit::frames::Frames;
 use schemars::JsonSchema;
@@ -36,16 +35,23 @@ impl Default for MotionFilter {
     }
 }
 
+ports! {
+    inputs In {
+        FRAMES as Data: required(Kind::List, "JPEG or PNG files, or arrays of pixels.").streaming(),
+    }
+    outputs Out {
+        FRAMES: new(
+            Kind::List,
+            "The frames with motion, unchanged. The metadata `motion` is the share of the picture that changed.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for MotionFilter {
     fn spec() -> Spec {
         Spec::new("MotionFilter", "vision", "Passes only the frames in which something has moved.")
-            .inputs([Input::required("frames", Kind::List, "JPEG or PNG files, or arrays of pixels.").streaming()])
-            .outputs([Output::new(
-                "frames",
-                Kind::List,
-                "The frames with motion, unchanged. The metadata `motion` is the share of the picture that changed.",
-            )
-            .streaming()])
+            .ports(In)
+            .ports(Out)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -76,8 +82,9 @@ impl Stage for MotionStage {
         for item in items {
             let frames = self.frames.clone();
             let frame = item.value.clone();
+            let call = cx.clone();
             let grid =
-                cx.blocking(move || Ok(brightness_grid(&picture::from_array(&*frames.pixels(&frame)?)?)));
+                cx.blocking(move || Ok(brightness_grid(&picture::of_frame(&frames, &frame, &call)?.0)));
             let grid = match grid.await {
                 Ok(grid) => grid,
                 Err(error) => {
@@ -92,7 +99,7 @@ impl Stage for MotionStage {
             });
             if area >= self.limits.min_area {
                 self.reference = Some(grid);
-                out.emit(0, vec![item.with_meta("motion", area)]).await?;
+                out.emit(Out::FRAMES, vec![item.with_meta("motion", area)]).await?;
             }
         }
         Ok(())
@@ -104,7 +111,7 @@ impl Stage for MotionStage {
     }
 
     async fn finish(&mut self, _: &Context, _: &mut dyn Emit) -> Result<Outputs> {
-        Ok(Outputs::none(1))
+        Ok(Outputs::none(Out::LEN))
     }
 }
 

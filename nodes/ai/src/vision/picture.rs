@@ -6,7 +6,8 @@ use image::{
     DynamicImage, ImageDecoder, ImageError, ImageFormat, ImageReader, RgbImage, codecs::jpeg::JpegEncoder,
     guess_format,
 };
-use kailash_core::{Array, Error, ErrorKind, Numbers, Result, Retry, Value};
+use kailash_core::{Array, Error, ErrorKind, Numbers, Reservation, Result, Retry, Value, node::Context};
+use kailash_nodes_kit::frames::Frames;
 
 /// The maximum number of pixels in an image. The library itself allocates at most 512 MiB per image.
 const MAX_PIXELS: u64 = 50_000_000;
@@ -34,6 +35,31 @@ pub(super) fn decode(file: &[u8]) -> Result<RgbImage> {
     let (width, height) = decoder.dimensions();
     check_size(width.into(), height.into())?;
     Ok(DynamicImage::from_decoder(decoder).map_err(damaged)?.into_rgb8())
+}
+
+/// Returns the picture in `frame`, with the part of the budget that it takes. That is reserved before a file is decoded.
+///
+/// # Errors
+/// As [`decode`] and [`from_array`], and that of the budget.
+pub(super) fn of_frame(frames: &Frames, frame: &Value, cx: &Context) -> Result<(RgbImage, Reservation)> {
+    let memory = cx.reserve("the picture", working_bytes(frame).unwrap_or(0))?;
+    Ok((from_array(&*frames.pixels(frame)?)?, memory))
+}
+
+/// Returns the memory for reading `frame`: its pixels as the file has them, in RGB, and their copy. Returns `None` if
+/// reading it will fail with a better message.
+fn working_bytes(frame: &Value) -> Option<u64> {
+    if let Value::Array(array) = frame {
+        return Some(array.len() as u64);
+    }
+
+    let file = Cursor::new(frame.as_bytes()?);
+    let decoder = ImageReader::new(file).with_guessed_format().ok()?.into_decoder().ok()?;
+    let (width, height) = decoder.dimensions();
+    check_size(width.into(), height.into()).ok()?;
+
+    let rgb_bytes = 3 * u64::from(width) * u64::from(height);
+    Some(rgb_bytes + rgb_bytes.max(decoder.total_bytes()))
 }
 
 /// Encodes `picture` as a JPEG file.

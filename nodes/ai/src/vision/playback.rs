@@ -21,6 +21,7 @@ use kailash_core::{
 use kailash_nodes_kit::{fingerprint::Fingerprint, policy::NodePolicy};
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
+use super::reader::Out;
 use super::{
     avi::AviReader,
     ffmpeg::{self, FileDecoder},
@@ -112,7 +113,7 @@ impl VideoSource {
         let Some(frame) = frame else { return Ok(Progress::End) };
         self.store_position([number + 1, plays, avi.offset()], fingerprint);
         self.video = Some(OpenVideo::Avi(avi));
-        out.emit(0, vec![Item::from(Value::bytes(frame)).with_meta("frame", number)]).await?;
+        out.emit(Out::FRAMES, vec![Item::from(Value::bytes(frame)).with_meta("frame", number)]).await?;
         Ok(Progress::More)
     }
 
@@ -134,7 +135,7 @@ impl VideoSource {
         match frame? {
             Some(frame) => {
                 self.store_position([number + 1, plays, decoder.offset()], fingerprint);
-                out.emit(0, vec![Item::from(frame).with_meta("frame", number)]).await?;
+                out.emit(Out::FRAMES, vec![Item::from(frame).with_meta("frame", number)]).await?;
             }
             None if self.repeat > 0 && plays + 1 >= self.repeat => return Ok(Progress::End),
             None => {
@@ -223,8 +224,8 @@ impl Source for VideoSource {
 
     async fn finish(&mut self, _: &Context) -> Result<Outputs> {
         let [frames, ..] = self.stored_position();
-        let mut outputs = Outputs::none(2);
-        outputs.set(1, frames);
+        let mut outputs = Outputs::none(Out::LEN);
+        outputs.set(Out::FRAMES_READ, frames);
         Ok(outputs)
     }
 

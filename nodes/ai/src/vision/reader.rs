@@ -4,7 +4,8 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use kailash_core::{
     Kind, Result, Value,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Setup, Source, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Role, Setup, Source, Spec},
+    ports,
     validate::Issue,
 };
 use kailash_nodes_kit::{
@@ -33,10 +34,12 @@ pub struct VideoInput {
     repeat: u64,
     /// A network camera to read instead of a file: `rtsp://USER@HOST:PORT/PATH`. The video travels over TCP, and
     /// redirects are not followed. A flow reconnects after a failure, unless the camera refuses the password.
+    #[schemars(transform = Role::Url)]
     url: Option<String>,
     /// The password for the user in `url`: `env:NAME` or `file:PATH`.
     password: Option<SecretRef>,
     /// A USB camera to read instead of a file, such as `/dev/video0` (Video4Linux). A flow waits while it is unplugged.
+    #[schemars(transform = Role::Device)]
     device: Option<PathBuf>,
     /// The width and height to ask `device` for. Defaults to its present setting.
     resolution: Option<[u16; 2]>,
@@ -72,25 +75,34 @@ impl VideoInput {
     }
 }
 
+ports! {
+    inputs In {
+        FILE_PATH as ReadFile: required(
+            Kind::Text,
+            "The file to read, unless `url` or `device` is set: AVI, MP4, MOV, Matroska, WebM, MPEG, FLV, Ogg, \
+             ASF, or a raw H.264 or H.265 stream. Playlists are refused.",
+        ),
+    }
+    pub(super) outputs Out {
+        FRAMES: new(
+            Kind::List,
+            "JPEG files as bytes. The metadata `frame` numbers them from 0, for a camera on each connection.",
+        ).streaming(),
+        FRAMES_READ: new(Kind::Int, "The number of frames read; of a camera, since it last connected."),
+    }
+}
+
 impl NodeType for VideoInput {
     fn spec() -> Spec {
-        Spec::new("VideoReader", "vision", "Reads the frames of a video file, an RTSP camera or a USB camera.")
-            .inputs([Input::required(
-                "file_path",
-                Kind::Text,
-                "The file to read, unless `url` or `device` is set: AVI, MP4, MOV, Matroska, WebM, MPEG, FLV, Ogg, \
-                 ASF, or a raw H.264 or H.265 stream. Playlists are refused.",
-            )])
-            .outputs([
-                Output::new(
-                    "frames",
-                    Kind::List,
-                    "JPEG files as bytes. The metadata `frame` numbers them from 0, for a camera on each connection.",
-                )
-                .streaming(),
-                Output::new("frames_read", Kind::Int, "The number of frames read; of a camera, since it last connected."),
-            ])
-            .effect(Effect::Idempotent)
+        Spec::new(
+            "VideoReader",
+            "vision",
+            "Reads the frames of a video file, an RTSP camera or a USB camera.",
+        )
+        .ports(In)
+        .checks_access()
+        .ports(Out)
+        .effect(Effect::Idempotent)
         .with_peer()
     }
 
@@ -101,6 +113,12 @@ impl NodeType for VideoInput {
             setup.issues.push(issue.at("config.fps"));
         }
         check_seconds(setup, "timeout_s", self.timeout_s);
+        for (key, is_set) in [("url", self.url.is_some()), ("device", self.device.is_some())] {
+            if is_set {
+                setup.check_access(key, Role::Command, "ffmpeg");
+            }
+        }
+
         let file = setup.config.get("file_path").and_then(Value::as_str);
         if [file.is_some(), self.url.is_some(), self.device.is_some()]
             .iter()
@@ -153,7 +171,7 @@ impl NodeType for VideoInput {
             None => None,
         };
         Ok(Body::source(move |mut inputs: Inputs, _: &Context| {
-            let file = inputs.text(0)?;
+            let file = inputs.text(In::FILE_PATH)?;
             let source =
                 VideoSource::new(files.readable(&file)?, file, frame_time, repeat, files.policy.clone());
             Ok(Box::new(source) as Box<dyn Source>)

@@ -8,9 +8,8 @@ use image::{
 };
 use kailash_core::{
     Kind, Result,
-    node::{
-        Body, BuildContext, Context, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter,
-    },
+    node::{Body, BuildContext, Context, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
+    ports,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -33,16 +32,20 @@ pub struct CropImage {
     jpeg: bool,
 }
 
+ports! {
+    inputs CropIn {
+        IMAGE as Data: required(
+            Kind::Any,
+            "With `region`, a frame. Otherwise a map of `image` and `boxes`, as ONNXModel emits it. Or a list of \
+             those.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for CropImage {
     fn spec() -> Spec {
         Spec::new("CropImage", "vision", "Cuts a region, or each box of a detector, out of a frame.")
-            .inputs([Input::required(
-                "image",
-                Kind::Any,
-                "With `region`, a frame. Otherwise a map of `image` and `boxes`, as ONNXModel emits it. Or a list of \
-                 those.",
-            )
-            .streaming()])
+            .ports(CropIn)
             .outputs([Output::new("images", Kind::List, "The parts, each as a frame.").streaming()])
     }
 
@@ -63,7 +66,8 @@ impl NodeType for CropImage {
         let frames = codec::frames_of(cx.services);
         let body = Body::compute(move |mut inputs: Inputs, cx: &Context| {
             let mut parts = Vec::new();
-            for item in inputs.value(0)?.into_list().unwrap_or_else(|item| vec![item]) {
+            let mut bytes = 0;
+            for item in inputs.value(CropIn::IMAGE)?.into_list().unwrap_or_else(|item| vec![item]) {
                 let (image, areas) = match region {
                     Some(corners) => (&item, vec![Detection::new(0, 1.0, corners)]),
                     None => {
@@ -74,8 +78,7 @@ impl NodeType for CropImage {
                 if areas.is_empty() {
                     continue;
                 }
-                let picture = picture::from_array(&*frames.pixels(image)?)?;
-                let mut bytes = 0;
+                let (picture, _memory) = picture::of_frame(&frames, image, cx)?;
                 for area in &areas {
                     let part = crop(&picture, area);
                     bytes += part.len() as u64;
@@ -113,16 +116,23 @@ pub struct ResizeImage {
     jpeg: bool,
 }
 
+ports! {
+    inputs ResizeIn {
+        IMAGE as Data: required(
+            Kind::Any,
+            "A frame: a JPEG or PNG file, or an array of pixels.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for ResizeImage {
     fn spec() -> Spec {
-        Spec::new("ResizeImage", "vision", "Scales a frame.")
-            .inputs([Input::required(
-                "image",
-                Kind::Any,
-                "A frame: a JPEG or PNG file, or an array of pixels.",
-            )
-            .streaming()])
-            .outputs([Output::new("image", Kind::Any, "The scaled frame.").streaming()])
+        Spec::new("ResizeImage", "vision", "Scales a frame.").ports(ResizeIn).outputs([Output::new(
+            "image",
+            Kind::Any,
+            "The scaled frame.",
+        )
+        .streaming()])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -135,8 +145,8 @@ impl NodeType for ResizeImage {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let Self { width, height, jpeg } = *self;
         let frames = codec::frames_of(cx.services);
-        let body = Body::compute(move |mut inputs: Inputs, _: &Context| {
-            let picture = picture::from_array(&*frames.pixels(&inputs.value(0)?)?)?;
+        let body = Body::compute(move |mut inputs: Inputs, cx: &Context| {
+            let (picture, _memory) = picture::of_frame(&frames, &inputs.value(ResizeIn::IMAGE)?, cx)?;
             let scale =
                 |new: Option<NonZeroU16>, old: u32| new.map(|new| f64::from(new.get()) / f64::from(old));
             let horizontal = scale(width, picture.width());
@@ -146,6 +156,9 @@ impl NodeType for ResizeImage {
             };
             let new_width = scaled(picture.width(), horizontal.or(vertical));
             let new_height = scaled(picture.height(), vertical.or(horizontal));
+
+            picture::check_size(new_width.into(), new_height.into())?;
+            let _scaler = cx.reserve("the scaled picture", resize_bytes(&picture, new_width, new_height))?;
             Ok(Outputs::one(picture::into_frame(smooth_resize(&picture, new_width, new_height)?, jpeg)?)
                 .into())
         });
@@ -158,9 +171,29 @@ impl NodeType for ResizeImage {
 /// # Errors
 /// Code `picture.size`.
 pub(super) fn smooth_resize(picture: &RgbImage, width: u32, height: u32) -> Result<RgbImage> {
-    // The library scales the height first, at the old width.
-    picture::check_size(width.max(picture.width()).into(), height.into())?;
+    picture::check_size(width.into(), height.into())?;
+
+    if scales_width_first(picture, width, height) {
+        let narrow = resize(picture, width, picture.height(), FilterType::Triangle);
+        return Ok(resize(&narrow, width, height, FilterType::Triangle));
+    }
     Ok(resize(picture, width, height, FilterType::Triangle))
+}
+
+/// The library scales the height first, at the old width. For a wide and low picture, that step would be far larger than
+/// both the picture and the result.
+fn scales_width_first(picture: &RgbImage, width: u32, height: u32) -> bool {
+    picture.width() / 4 > width && height / 4 > picture.height()
+}
+
+/// Returns the memory of [`smooth_resize`]. Between its two steps, the library holds four floats for each pixel.
+fn resize_bytes(picture: &RgbImage, width: u32, height: u32) -> u64 {
+    let pixels = |width: u32, height: u32| u64::from(width) * u64::from(height);
+    let between = match scales_width_first(picture, width, height) {
+        true => pixels(picture.width(), picture.height()).max(pixels(width, height)),
+        false => pixels(picture.width(), height),
+    };
+    16 * between + 3 * pixels(width, height)
 }
 
 #[cfg(test)]
@@ -169,6 +202,15 @@ mod tests {
     use kailash_core::{Services, Value, testing::NodeTest, value};
 
     use super::{super::detection::annotated, *};
+
+    #[test]
+    fn wide_and_low_picture_takes_no_more_memory_than_its_result() {
+        let line = RgbImage::from_pixel(100_000, 1, Rgb([7, 8, 9]));
+        assert!(resize_bytes(&line, 64, 480) < 2 << 20);
+
+        let scaled = smooth_resize(&line, 64, 480).unwrap();
+        assert_eq!(scaled.get_pixel(63, 479).0, [7, 8, 9]);
+    }
 
     /// Red counts the columns, and green the rows.
     fn gradient() -> Value {

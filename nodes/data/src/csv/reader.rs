@@ -5,9 +5,8 @@ use std::{collections::BTreeMap, num::NonZeroUsize, path::PathBuf};
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Retry, Text, Value,
     import::SdkNode,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
-    },
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Role, Setup, Spec},
+    ports,
 };
 use kailash_nodes_kit::{
     files::{self, DEFAULT_MAX_BYTES},
@@ -44,12 +43,15 @@ pub(crate) struct CsvReader {
     types: BTreeMap<String, ColumnType>,
     /// The sheet to read from a workbook. Defaults to the first visible sheet that contains a table.
     /// A cover sheet of one or two lines of text is skipped.
+    #[schemars(transform = Role::Data)]
     sheet: Option<String>,
     /// The decimal separator of typed numbers: `.` or `,`. Detected if not set.
+    #[schemars(transform = Role::Data)]
     decimal: Option<char>,
     /// The thousands separator of typed numbers: `,`, `.`, a space or `'`. Detected if not set. Detection
     /// accepts one beside decimals, and in a column of three or more numbers unless all are grouped alike, as
     /// codes and addresses are.
+    #[schemars(transform = Role::Data)]
     thousands: Option<char>,
     /// The date format of `time` columns. Detected if not set.
     dates: Option<DateFormat>,
@@ -57,6 +59,7 @@ pub(crate) struct CsvReader {
     /// Use an offset for a clock that ignores summer time. With `infer_types` and no `time` in `types`, it
     /// gives that type to the columns with both a date and a time of day. A column of zones is ignored with a
     /// warning, and ambiguous abbreviations such as `CST` are refused.
+    #[schemars(transform = Role::Data)]
     timezone: Option<String>,
     /// Which pass of the repeated hour at the end of summer time is meant, where the order of the rows does not show it.
     /// Without it, such a row fails. Finding the order, oldest or newest first, reads the file once more, so
@@ -81,6 +84,7 @@ pub(crate) struct CsvReader {
     /// glob, such as `logs/*.csv`.
     follow: bool,
     /// With `follow`, the field that gets the name of each row's file.
+    #[schemars(transform = Role::Data)]
     file_field: Option<String>,
     /// The maximum file size in bytes, unless the rows are sent over a stream connection. It also limits the
     /// decompressed size of a compressed file, which is 64 MiB if not set. By default, the rows may take 256
@@ -100,57 +104,46 @@ fn default_max_bytes() -> u64 {
 const DEFAULT_MAX_DECOMPRESSED_BYTES: u64 = 64 << 20;
 const MEMORY_PER_BYTE: u64 = DEFAULT_MAX_BYTES / DEFAULT_MAX_DECOMPRESSED_BYTES;
 
-const FILE_PATH: usize = 0;
-const HEADERS: usize = 1;
-const DELIMITER: usize = 2;
-const ENCODING: usize = 3;
-const INDEX_COLUMN: usize = 4;
+ports! {
+    inputs In {
+        FILE_PATH as ReadFile: required(Kind::Text, "The file to read."),
+        HEADERS: with_default(
+            Kind::Bool,
+            true,
+            "Whether the first line names the columns. If so, each row is a map, otherwise a list.",
+        ),
+        DELIMITER as Data: optional(Kind::Text, "The field delimiter. Detected if not set."),
+        ENCODING as Data: optional(
+            Kind::Text,
+            "The text encoding, such as utf-8, utf-16 or windows-1252. Detected if not set.",
+        ),
+        INDEX_COLUMN as Data: optional(
+            Kind::Text,
+            "The column whose text is the key of `data_indexed`. Requires headers.",
+        ),
+    }
+    outputs Out {
+        DATA: new(
+            Kind::List,
+            "The rows: maps from column name to text, or lists of text without headers.",
+        ).streaming(),
+        DATA_INDEXED: new(
+            Kind::Map,
+            "The rows keyed by `index_column`, if that is set. Not available over stream connections.",
+        ),
+        FORMAT: new(
+            Kind::Text,
+            "Detected format details that differ from the defaults, such as the encoding. Not available over stream connections.",
+        ),
+    }
+}
 
 impl NodeType for CsvReader {
     fn spec() -> Spec {
         Spec::new("CSVReader", "data", "Reads the rows of a CSV file or a workbook sheet.")
-            .inputs([
-                Input::required("file_path", Kind::Text, "The file to read."),
-                Input::with_default(
-                    "headers",
-                    Kind::Bool,
-                    true,
-                    "Whether the first line names the columns. If so, each row is a map, otherwise a list.",
-                ),
-                Input::optional(
-                    "delimiter",
-                    Kind::Text,
-                    "The field delimiter. Detected if not set.",
-                ),
-                Input::optional(
-                    "encoding",
-                    Kind::Text,
-                    "The text encoding, such as utf-8, utf-16 or windows-1252. Detected if not set.",
-                ),
-                Input::optional(
-                    "index_column",
-                    Kind::Text,
-                    "The column whose text is the key of `data_indexed`. Requires headers.",
-                ),
-            ])
-            .outputs([
-                Output::new(
-                    "data",
-                    Kind::List,
-                    "The rows: maps from column name to text, or lists of text without headers.",
-                )
-                .streaming(),
-                Output::new(
-                    "data_indexed",
-                    Kind::Map,
-                    "The rows keyed by `index_column`, if that is set. Not available over stream connections.",
-                ),
-                Output::new(
-                    "format",
-                    Kind::Text,
-                    "Detected format details that differ from the defaults, such as the encoding. Not available over stream connections.",
-                ),
-            ])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
     }
 
@@ -261,16 +254,17 @@ struct CsvReadRequest {
 
 impl CsvReadRequest {
     fn new(mut inputs: Inputs, dir: &FileAccess, mut settings: TableSettings) -> Result<Self> {
-        let file_path = inputs.text(FILE_PATH)?;
+        let file_path = inputs.text(In::FILE_PATH)?;
         let path = dir.readable(&file_path)?;
         let mut text = |input: usize| match inputs.get(input) {
             None | Some(Value::Null) => Ok(None),
             Some(_) => inputs.text(input).map(|text| Some(text.as_str().to_owned())),
         };
-        let index = text(INDEX_COLUMN)?;
-        settings.delimiter = text(DELIMITER)?.map(|text| parse_delimiter(&text)).transpose()?.map(char::from);
-        settings.encoding = text(ENCODING)?;
-        settings.headers = inputs.bool(HEADERS)?.unwrap_or(true);
+        let index = text(In::INDEX_COLUMN)?;
+        settings.delimiter =
+            text(In::DELIMITER)?.map(|text| parse_delimiter(&text)).transpose()?.map(char::from);
+        settings.encoding = text(In::ENCODING)?;
+        settings.headers = inputs.bool(In::HEADERS)?.unwrap_or(true);
         settings.check()?;
         Ok(Self { file_path, path, settings, index })
     }
@@ -309,13 +303,13 @@ impl CsvReadRequest {
                 read_indexed(rows, &index, skip, cx).map(|(data, indexed)| (data, Some(indexed)))?
             }
         };
-        let mut outputs = Outputs::none(3);
-        outputs.set(0, data);
+        let mut outputs = Outputs::none(Out::LEN);
+        outputs.set(Out::DATA, data);
         if let Some(indexed) = indexed {
-            outputs.set(1, indexed);
+            outputs.set(Out::DATA_INDEXED, indexed);
         }
         if !format.is_empty() {
-            outputs.set(2, format);
+            outputs.set(Out::FORMAT, format);
         }
         Ok(outputs.into())
     }

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use kailash_core::{
     Error, Kind, Result, Text, Value,
     import::SdkNode,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Setup, Spec, Stage, TextSyntax,
-    },
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Role, Setup, Spec, Stage},
+    ports,
 };
 use kailash_nodes_kit::{files::create_parent_dirs, policy::FileAccess};
 use schemars::JsonSchema;
@@ -22,7 +21,7 @@ use super::{
 use crate::{
     appending::{Appender, writer_body},
     blocking_rows::{BlockingHandle, FileStage, RowWriter, write_rows, writer_outputs},
-    columns::{self, ColumnsConfig},
+    columns::ColumnsConfig,
     encoding::Encoding,
     growing_file::GrowingFile,
     static_input,
@@ -54,42 +53,37 @@ pub(crate) struct CsvWriter {
     /// Whether to write numbers with a decimal comma, as spreadsheets in many locales expect.
     decimal_comma: bool,
     /// The text encoding, such as utf-8-sig (with a byte order mark, for Excel), utf-16 or windows-1252 [default: utf-8].
+    #[schemars(transform = Role::Data)]
     encoding: Option<String>,
 }
 
-const DATA: usize = 0;
-const FILE_PATH: usize = 1;
-const HEADERS: usize = 2;
-const DELIMITER: usize = 3;
+ports! {
+    inputs In {
+        DATA as Data: required(
+            Kind::List,
+            "The rows: maps, whose keys are the columns, or lists.",
+        ).streaming(),
+        FILE_PATH as WriteFile: required(Kind::Text, "The file to write."),
+        HEADERS: with_default(Kind::Bool, true, "Whether to write a header line when the rows are maps."),
+        DELIMITER as Data: with_default(Kind::Text, ",", "The field delimiter."),
+    }
+    outputs Out {
+        FILE_PATH: new(Kind::Text, "The `file_path` input, unchanged."),
+        ROWS_WRITTEN: new(Kind::Int, "The number of rows written, excluding the header."),
+    }
+}
 
 impl NodeType for CsvWriter {
     fn spec() -> Spec {
         Spec::new("CSVWriter", "data", "Writes rows to a CSV file.")
-            .inputs([
-                Input::required("data", Kind::List, "The rows: maps, whose keys are the columns, or lists.")
-                    .streaming(),
-                Input::required("file_path", Kind::Text, "The file to write."),
-                Input::with_default(
-                    "headers",
-                    Kind::Bool,
-                    true,
-                    "Whether to write a header line when the rows are maps.",
-                ),
-                Input::with_default("delimiter", Kind::Text, ",", "The field delimiter."),
-            ])
-            .outputs([
-                Output::new("file_path", Kind::Text, "The `file_path` input, unchanged."),
-                Output::new("rows_written", Kind::Int, "The number of rows written, excluding the header."),
-            ])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
     }
 
     fn sdk(_: &str) -> SdkNode {
         SdkNode::new().set("line_ending", "crlf").set("create_directories", true).ignored(&["columns"])
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        columns::syntax(parameter)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -112,7 +106,7 @@ impl NodeType for CsvWriter {
         let stage = this.clone();
         let appender = self.append.then(|| CsvAppender { writer: self.clone(), dir: dir.clone() });
         let write_all = move |mut inputs: Inputs, cx: Context| {
-            let rows = inputs.list(DATA);
+            let rows = inputs.list(In::DATA);
             let request = this.request(inputs, &dir);
             async move {
                 let request = request?;
@@ -154,11 +148,11 @@ impl Appender for CsvAppender {
     type Encoder = CsvEncoder;
 
     fn rows(&self, inputs: &mut Inputs) -> Result<(Text, Vec<Value>)> {
-        Ok((inputs.text(FILE_PATH)?, inputs.list(DATA)?))
+        Ok((inputs.text(In::FILE_PATH)?, inputs.list(In::DATA)?))
     }
 
     fn file(&self, file_path: &Text, mut inputs: Inputs) -> Result<GrowingFile<CsvEncoder>> {
-        inputs.set(FILE_PATH, file_path.clone().into());
+        inputs.set(In::FILE_PATH, file_path.clone().into());
         self.writer.request(inputs, &self.dir)?.growing_file()
     }
 
@@ -166,7 +160,7 @@ impl Appender for CsvAppender {
         if obstacle.code() != NEW_COLUMN {
             return Err(obstacle);
         }
-        inputs.set(FILE_PATH, file_path.clone().into());
+        inputs.set(In::FILE_PATH, file_path.clone().into());
         let mut file = self.writer.request(inputs, &self.dir)?.create()?;
         rows.iter().try_for_each(|row| file.write_row(row))?;
         file.finish().map(drop)
@@ -207,14 +201,14 @@ impl CsvWriter {
     }
 
     fn request(&self, mut inputs: Inputs, dir: &FileAccess) -> Result<CsvRequest> {
-        let file_path = inputs.text(FILE_PATH)?;
+        let file_path = inputs.text(In::FILE_PATH)?;
         let rows = RowFormat {
-            delimiter: parse_delimiter(&inputs.text(DELIMITER)?)?,
+            delimiter: parse_delimiter(&inputs.text(In::DELIMITER)?)?,
             line_ending: self.line_ending,
             has_decimal_comma: self.decimal_comma,
             for_spreadsheets: self.for_spreadsheets,
         };
-        let headers = inputs.bool(HEADERS)?.unwrap_or(true);
+        let headers = inputs.bool(In::HEADERS)?.unwrap_or(true);
         let Self { append, extra, create_directories, .. } = *self;
         let options =
             CsvWriteOptions { headers, append, extra, encoding: self.encoding()?, rows, create_directories };

@@ -6,17 +6,17 @@ use kailash_core::{
     from_value,
     import::SdkNode,
     node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup,
-        Source, Spec,
+        Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Role, Setup, Source, Spec,
     },
+    ports,
     validate::Issue,
 };
+use kailash_nodes_kit::glob::check_configured;
 use kailash_nodes_kit::policy::FileAccess;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    pattern::check_configured,
     reader::read_patterns,
     scan::DirectoryQuery,
     search::{DiscoverySource, FileFilter, FilteredWalk},
@@ -36,6 +36,7 @@ pub(crate) struct FileDiscovery {
     /// The maximum file size in bytes.
     max_size_bytes: Option<u64>,
     /// The kinds of files to find, such as csv, json or image. An empty list matches all kinds.
+    #[schemars(transform = Role::Data)]
     types: Vec<String>,
     /// Whether to detect the kind of a file from its first bytes. Otherwise, or if they are not recognized, the
     /// extension decides.
@@ -58,42 +59,38 @@ impl Default for FileDiscovery {
     }
 }
 
-const DIRECTORY_PATH: usize = 0;
-const PATTERNS: usize = 1;
-const EXCLUDE_PATTERNS: usize = 2;
-const MODIFIED_AFTER: usize = 3;
-const MODIFIED_BEFORE: usize = 4;
+ports! {
+    inputs In {
+        DIRECTORY_PATH as ReadFile: required(Kind::Text, "The directory to search."),
+        PATTERNS as Pattern: with_default(
+            Kind::List,
+            Value::list(Vec::new()),
+            "Glob patterns, such as `*.csv`; a file's name must match one. A pattern with `/` matches the relative path, such as `2026/**/*.csv`.",
+        ),
+        EXCLUDE_PATTERNS as Pattern: with_default(
+            Kind::List,
+            Value::list(Vec::new()),
+            "Glob patterns of files to exclude.",
+        ),
+        MODIFIED_AFTER as Data: optional(Kind::Text, "Only files modified at or after this time (RFC 3339)."),
+        MODIFIED_BEFORE as Data: optional(Kind::Text, "Only files modified before this time (RFC 3339)."),
+    }
+    pub(super) outputs Out {
+        FILES: new(
+            Kind::List,
+            "The files, sorted by path: maps of path, name, size (bytes), modified (RFC 3339) and type.",
+        ).streaming(),
+        COUNT: new(Kind::Int, "The number of files."),
+        TOTAL_SIZE: new(Kind::Int, "The total size of the files in bytes."),
+    }
+}
 
 impl NodeType for FileDiscovery {
     fn spec() -> Spec {
         Spec::new("FileDiscovery", "data", "Finds files under a directory by name, size, age and kind.")
-            .inputs([
-                Input::required("directory_path", Kind::Text, "The directory to search."),
-                Input::with_default(
-                    "patterns",
-                    Kind::List,
-                    Value::list(Vec::new()),
-                    "Glob patterns, such as `*.csv`; a file's name must match one. A pattern with `/` matches the relative path, such as `2026/**/*.csv`.",
-                ),
-                Input::with_default(
-                    "exclude_patterns",
-                    Kind::List,
-                    Value::list(Vec::new()),
-                    "Glob patterns of files to exclude.",
-                ),
-                Input::optional("modified_after", Kind::Text, "Only files modified at or after this time (RFC 3339)."),
-                Input::optional("modified_before", Kind::Text, "Only files modified before this time (RFC 3339)."),
-            ])
-            .outputs([
-                Output::new(
-                    "files",
-                    Kind::List,
-                    "The files, sorted by path: maps of path, name, size (bytes), modified (RFC 3339) and type.",
-                )
-                .streaming(),
-                Output::new("count", Kind::Int, "The number of files."),
-                Output::new("total_size", Kind::Int, "The total size of the files in bytes."),
-            ])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
     }
 
@@ -173,20 +170,20 @@ impl FileDiscovery {
     fn parse_inputs(&self, mut inputs: Inputs, dir: &FileAccess) -> Result<(DirectoryQuery, FileFilter)> {
         let input = |index: usize| inputs.get(index).filter(|value| !value.is_null());
         let filter = FileFilter {
-            after: input(MODIFIED_AFTER).map(parse_time).transpose()?,
-            before: input(MODIFIED_BEFORE).map(parse_time).transpose()?,
+            after: input(In::MODIFIED_AFTER).map(parse_time).transpose()?,
+            before: input(In::MODIFIED_BEFORE).map(parse_time).transpose()?,
             min_bytes: self.min_size_bytes,
             max_bytes: self.max_size_bytes.unwrap_or(u64::MAX),
             types: self.types.clone(),
             detect_content: self.detect_content,
         };
         let query = DirectoryQuery {
-            directory: dir.readable(&inputs.text(DIRECTORY_PATH)?)?,
+            directory: dir.readable(&inputs.text(In::DIRECTORY_PATH)?)?,
             depth: self.max_depth.unwrap_or(usize::MAX),
             include_hidden: self.include_hidden,
-            patterns: read_patterns(&mut inputs, PATTERNS)?,
+            patterns: read_patterns(&mut inputs, In::PATTERNS)?,
             patterns_input: "patterns",
-            exclude: read_patterns(&mut inputs, EXCLUDE_PATTERNS)?,
+            exclude: read_patterns(&mut inputs, In::EXCLUDE_PATTERNS)?,
             max_files: self.max_files,
             policy: dir.policy.clone(),
         };

@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 use fast_glob::glob_match;
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Retry, Value,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
-    },
-    path_text,
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Setup, Spec},
+    path_text, ports,
 };
+use kailash_nodes_kit::glob::check_configured;
 use kailash_nodes_kit::policy::{FileAccess, NodePolicy};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -19,7 +18,6 @@ use walkdir::WalkDir;
 
 use super::{
     file_details::{self, FileAge},
-    pattern::check_configured,
     reader::read_patterns,
     summary::{ScanCounts, summary},
 };
@@ -61,39 +59,34 @@ impl Default for FileSearch {
     }
 }
 
+ports! {
+    inputs In {
+        SEARCH_PATHS as ReadFile: required(Kind::List, "The directories to search."),
+        FILE_PATTERNS as Pattern: with_default(
+            Kind::List,
+            Value::list(Vec::new()),
+            "Glob patterns; a file's name must match one.",
+        ),
+        EXCLUDE_PATTERNS as Pattern: with_default(
+            Kind::List,
+            Value::list(Vec::new()),
+            "Glob patterns of file names to exclude.",
+        ),
+    }
+    outputs Out {
+        DISCOVERED_FILES: new(Kind::List, "Maps of path, name, directory, size_bytes and more."),
+        DISCOVERY_SUMMARY: new(Kind::Map, "Sizes, and counts by extension, MIME type and size."),
+        DISCOVERY_STATS: new(Kind::Map, "The numbers of directories and files scanned."),
+        TOTAL_FILES: new(Kind::Int, "The number of matching files."),
+    }
+}
+
 impl NodeType for FileSearch {
     fn spec() -> Spec {
-        let none = || Value::list(Vec::new());
         Spec::new("FileSearch", "data", "Finds files under several directories, with details and a summary.")
-            .inputs([
-                Input::required("search_paths", Kind::List, "The directories to search."),
-                Input::with_default(
-                    "file_patterns",
-                    Kind::List,
-                    none(),
-                    "Glob patterns; a file's name must match one.",
-                ),
-                Input::with_default(
-                    "exclude_patterns",
-                    Kind::List,
-                    none(),
-                    "Glob patterns of file names to exclude.",
-                ),
-            ])
-            .outputs([
-                Output::new(
-                    "discovered_files",
-                    Kind::List,
-                    "Maps of path, name, directory, size_bytes and more.",
-                ),
-                Output::new(
-                    "discovery_summary",
-                    Kind::Map,
-                    "Sizes, and counts by extension, MIME type and size.",
-                ),
-                Output::new("discovery_stats", Kind::Map, "The numbers of directories and files scanned."),
-                Output::new("total_files", Kind::Int, "The number of matching files."),
-            ])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
     }
 
@@ -110,15 +103,15 @@ impl NodeType for FileSearch {
             let this = this.clone();
             async move {
                 let mut roots = Vec::new();
-                for root in inputs.list(0)? {
+                for root in inputs.list(In::SEARCH_PATHS)? {
                     let Some(name) = root.as_str() else {
                         let message = format!("a search path must be text, not {}", root.kind());
                         return Err(Error::invalid("directory.path", message).at("search_paths"));
                     };
                     roots.push((path_text::decode(name), dir.readable(name)?));
                 }
-                let include = read_patterns(&mut inputs, 1)?;
-                let exclude = read_patterns(&mut inputs, 2)?;
+                let include = read_patterns(&mut inputs, In::FILE_PATTERNS)?;
+                let exclude = read_patterns(&mut inputs, In::EXCLUDE_PATTERNS)?;
                 let task_cx = cx.clone();
                 cx.blocking(move || this.search(&roots, &include, &exclude, &dir.policy, &task_cx)).await
             }
@@ -182,8 +175,13 @@ impl FileSearch {
         counts.matching = files.len();
         let total = files.len();
         let summary = summary(&files, &counts);
-        let outputs = [Value::list(files), summary, counts.to_value(), total.into()];
-        Ok(Outcome::Done(outputs.into_iter().map(Some).collect::<Outputs>()))
+        let outputs = [
+            (Out::DISCOVERED_FILES, Value::list(files)),
+            (Out::DISCOVERY_SUMMARY, summary),
+            (Out::DISCOVERY_STATS, counts.to_value()),
+            (Out::TOTAL_FILES, total.into()),
+        ];
+        Ok(Outcome::Done(Outputs::of(outputs)))
     }
 
     /// Returns the details of a file if its size and age pass the filters.

@@ -4,7 +4,6 @@ mod discovery;
 mod file_details;
 mod file_search;
 mod magic;
-mod pattern;
 mod reader;
 mod scan;
 mod search;
@@ -13,6 +12,5 @@ mod watch;
 
 pub(super) use discovery::FileDiscovery;
 pub(super) use file_search::FileSearch;
-pub(super) use pattern::validate_pattern;
 pub(super) use reader::DirectoryReader;
 pub(super) use scan::{DirectoryQuery, matches_glob, modified_time};

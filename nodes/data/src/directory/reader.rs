@@ -5,12 +5,10 @@ use std::path::PathBuf;
 use kailash_core::{
     Error, Kind, Map, Result, Value,
     import::SdkNode,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup,
-        Source, Spec,
-    },
-    value,
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Setup, Source, Spec},
+    ports, value,
 };
+use kailash_nodes_kit::glob::{check_configured, validate_pattern};
 use kailash_nodes_kit::{
     policy::FileAccess,
     seconds::{SECOND, Seconds},
@@ -19,7 +17,6 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    pattern::{check_configured, validate_pattern},
     scan::{DirectoryQuery, FileEntry},
     watch::{WatchSource, WatchTimes},
 };
@@ -58,49 +55,47 @@ impl Default for DirectoryReader {
     }
 }
 
-const DIRECTORY_PATH: usize = 0;
-const RECURSIVE: usize = 1;
-const FILE_PATTERNS: usize = 2;
-const EXCLUDE_PATTERNS: usize = 3;
-const INCLUDE_HIDDEN: usize = 4;
-const PATTERN: usize = 5;
+ports! {
+    inputs In {
+        DIRECTORY_PATH as ReadFile: required(Kind::Text, "The directory to list."),
+        RECURSIVE: with_default(Kind::Bool, false, "Whether to list subdirectories too."),
+        FILE_PATTERNS as Pattern: with_default(
+            Kind::List,
+            Value::list(Vec::new()),
+            "Glob patterns with `*`, `?`, `[a-z]` and `{a,b}`, such as `*.csv`; a file's name must match one. A pattern with `/` matches the relative path.",
+        ),
+        EXCLUDE_PATTERNS as Pattern: with_default(
+            Kind::List,
+            Value::list(Vec::new()),
+            "Glob patterns of files to exclude.",
+        ),
+        INCLUDE_HIDDEN: with_default(
+            Kind::Bool,
+            false,
+            "Whether to list files and directories whose names start with a dot.",
+        ),
+        PATTERN as Pattern: optional(Kind::Text, "A single pattern that is added to `file_patterns`."),
+    }
+    outputs Out {
+        DISCOVERED_FILES: new(
+            Kind::List,
+            "The files, sorted by path: maps of file_path, file_name, file_type, file_extension, file_size (bytes) \
+             and modified_time (RFC 3339).",
+        ),
+        FILES_BY_TYPE: new(Kind::Map, "The same maps, grouped into lists by `file_type`."),
+        DIRECTORY_STATS: new(
+            Kind::Map,
+            "A map of total_files, total_size (bytes), file_types, files_by_type_count, directory_path and recursive.",
+        ),
+    }
+}
 
 impl NodeType for DirectoryReader {
     fn spec() -> Spec {
-        let patterns = "Glob patterns with `*`, `?`, `[a-z]` and `{a,b}`, such as `*.csv`; a file's name must match one. A pattern with `/` matches the relative path.";
         Spec::new("DirectoryReader", "data", "Lists the files of a directory, or watches it for new ones.")
-            .inputs([
-                Input::required("directory_path", Kind::Text, "The directory to list."),
-                Input::with_default("recursive", Kind::Bool, false, "Whether to list subdirectories too."),
-                Input::with_default("file_patterns", Kind::List, Value::list(Vec::new()), patterns),
-                Input::with_default(
-                    "exclude_patterns",
-                    Kind::List,
-                    Value::list(Vec::new()),
-                    "Glob patterns of files to exclude.",
-                ),
-                Input::with_default(
-                    "include_hidden",
-                    Kind::Bool,
-                    false,
-                    "Whether to list files and directories whose names start with a dot.",
-                ),
-                Input::optional("pattern", Kind::Text, "A single pattern that is added to `file_patterns`."),
-            ])
-            .outputs([
-                Output::new(
-                    "discovered_files",
-                    Kind::List,
-                    "The files, sorted by path: maps of file_path, file_name, file_type, file_extension, file_size (bytes) \
-                     and modified_time (RFC 3339).",
-                ),
-                Output::new("files_by_type", Kind::Map, "The same maps, grouped into lists by `file_type`."),
-                Output::new(
-                    "directory_stats",
-                    Kind::Map,
-                    "A map of total_files, total_size (bytes), file_types, files_by_type_count, directory_path and recursive.",
-                ),
-            ])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
     }
 
@@ -132,7 +127,7 @@ impl NodeType for DirectoryReader {
             return Ok(Body::inline(|_, _| Err(needs_flow_error("watch"))).with_source(source));
         }
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
-            let directory_path = inputs.get(DIRECTORY_PATH).cloned().unwrap_or_default();
+            let directory_path = inputs.get(In::DIRECTORY_PATH).cloned().unwrap_or_default();
             let listing = this.listing(&mut inputs, &dir);
             async move {
                 let listing = listing?;
@@ -149,17 +144,17 @@ impl NodeType for DirectoryReader {
 
 impl DirectoryReader {
     fn listing(self, inputs: &mut Inputs, dir: &FileAccess) -> Result<Listing> {
-        let mut patterns = read_patterns(inputs, FILE_PATTERNS)?;
-        if let Some(value @ Value::Str(_)) = inputs.get(PATTERN) {
+        let mut patterns = read_patterns(inputs, In::FILE_PATTERNS)?;
+        if let Some(value @ Value::Str(_)) = inputs.get(In::PATTERN) {
             patterns.push(validate_pattern(value)?.to_owned());
         }
         let query = DirectoryQuery {
-            directory: dir.readable(inputs.value(DIRECTORY_PATH)?.as_str().unwrap_or_default())?,
-            depth: if inputs.bool(RECURSIVE)?.unwrap_or(false) { usize::MAX } else { 1 },
-            include_hidden: inputs.bool(INCLUDE_HIDDEN)?.unwrap_or(false),
+            directory: dir.readable(inputs.value(In::DIRECTORY_PATH)?.as_str().unwrap_or_default())?,
+            depth: if inputs.bool(In::RECURSIVE)?.unwrap_or(false) { usize::MAX } else { 1 },
+            include_hidden: inputs.bool(In::INCLUDE_HIDDEN)?.unwrap_or(false),
             patterns,
             patterns_input: "file_patterns",
-            exclude: read_patterns(inputs, EXCLUDE_PATTERNS)?,
+            exclude: read_patterns(inputs, In::EXCLUDE_PATTERNS)?,
             max_files: self.max_files,
             policy: dir.policy.clone(),
         };
@@ -221,7 +216,11 @@ fn outputs(entries: &[FileEntry], directory: Value, recursive: bool) -> Outputs 
     });
     let files: Value = entries.iter().map(|file| file.info.clone()).collect();
     let by_type: Map = types.into_iter().map(|(kind, files)| (kind.into(), files.into())).collect();
-    [Some(files), Some(by_type.into()), Some(stats)].into_iter().collect()
+    Outputs::of([
+        (Out::DISCOVERED_FILES, files),
+        (Out::FILES_BY_TYPE, by_type.into()),
+        (Out::DIRECTORY_STATS, stats),
+    ])
 }
 
 #[cfg(test)]

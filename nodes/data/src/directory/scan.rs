@@ -75,7 +75,7 @@ impl DirectoryQuery {
         let policy = self.policy.clone();
         let is_visible: EntryFilter = Box::new(move |entry: &DirEntry| {
             (entry.depth() == 0 || include_hidden || !is_hidden(entry))
-                && policy.check_read(entry.path()).is_ok()
+                && policy.check_use(entry.path()).is_ok()
         });
         let entries = walk.sort_by_file_name().into_iter().filter_entry(is_visible);
         Ok(DirectoryWalk { query: self, entries, count: 0 })
@@ -125,7 +125,7 @@ impl DirectoryWalk {
     ) -> Result<Option<FileEntry>> {
         let mut visited = 0_usize;
         loop {
-            if visited.is_multiple_of(1024) {
+            if visited.is_multiple_of(16) {
                 cx.check()?;
             }
             visited += 1;

@@ -8,6 +8,7 @@ use kailash_core::{
     path_text, value,
 };
 
+use super::discovery::Out;
 use super::{
     magic,
     scan::{DirectoryWalk, FileEntry},
@@ -116,9 +117,9 @@ impl Source for DiscoverySource {
     }
 
     async fn finish(&mut self, _: &Context) -> Result<Outputs> {
-        let mut outputs = Outputs::none(3);
-        outputs.set(1, self.count);
-        outputs.set(2, self.size);
+        let mut outputs = Outputs::none(Out::LEN);
+        outputs.set(Out::COUNT, self.count);
+        outputs.set(Out::TOTAL_SIZE, self.size);
         Ok(outputs)
     }
 }

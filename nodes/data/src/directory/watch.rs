@@ -5,7 +5,7 @@ use std::{collections::HashMap, path::Path, time::Duration};
 use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Result, Text, Value,
-    node::{Context, Emit, Item, Progress, Source, StageState},
+    node::{Context, Emit, Item, MAIN_PORT, Progress, Source, StageState},
     path_text, value,
 };
 use kailash_nodes_kit::{fingerprint, pull::within_pull};
@@ -149,7 +149,7 @@ impl Source for WatchSource {
             Ok((folder, files)) => {
                 let limit = out.room().max(MIN_FILES_PER_LISTING);
                 let ready = self.take_ready(&folder, files, limit, now, cx.clock().now().unix_millis());
-                out.emit(0, Item::all(ready)).await?;
+                out.emit(MAIN_PORT, Item::all(ready)).await?;
             }
             Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
             // The source stays open, because without a durable link it would forget what it has emitted.

@@ -8,9 +8,8 @@ use std::{
 
 use kailash_core::{
     Kind, Result, Value,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
-    },
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Role, Setup, Spec},
+    ports,
 };
 use kailash_nodes_kit::{files::DEFAULT_MAX_BYTES, policy::FileAccess};
 use schemars::JsonSchema;
@@ -41,6 +40,7 @@ pub(crate) struct JsonLinesReader {
     /// glob, such as `logs/*.jsonl`.
     follow: bool,
     /// With `follow`, the field that gets the name of each row's file. A value that is not a map is then in the field `value`.
+    #[schemars(transform = Role::Data)]
     file_field: Option<String>,
 }
 
@@ -56,15 +56,24 @@ impl Default for JsonLinesReader {
     }
 }
 
+ports! {
+    inputs In {
+        FILE_PATH as ReadFile: required(
+            Kind::Text,
+            "The file to read, in UTF-8 or UTF-16. Empty lines are skipped.",
+        ),
+    }
+    outputs Out {
+        DATA: new(Kind::List, "The values, one per line.").streaming(),
+    }
+}
+
 impl NodeType for JsonLinesReader {
     fn spec() -> Spec {
         Spec::new("JSONLinesReader", "data", "Reads a file with one JSON value per line.")
-            .inputs([Input::required(
-                "file_path",
-                Kind::Text,
-                "The file to read, in UTF-8 or UTF-16. Empty lines are skipped.",
-            )])
-            .outputs([Output::new("data", Kind::List, "The values, one per line.").streaming()])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
     }
 
@@ -92,7 +101,7 @@ impl NodeType for JsonLinesReader {
             file_field: self.file_field.as_deref().map(Into::into),
         };
         let read_all = move |mut inputs: Inputs, cx: Context| {
-            let path = inputs.text(0).and_then(|path| dir.readable(&path));
+            let path = inputs.text(In::FILE_PATH).and_then(|path| dir.readable(&path));
             async move {
                 let path = path?;
                 let task_cx = cx.clone();
@@ -104,7 +113,7 @@ impl NodeType for JsonLinesReader {
             }
         };
         let source = move |mut inputs: Inputs, cx: &Context| {
-            let name = inputs.text(0)?;
+            let name = inputs.text(In::FILE_PATH)?;
             let open = move |file: &FileSegment| {
                 open_lines(file.open()?, &file.path, skip.incomplete && file.may_end_early())
             };

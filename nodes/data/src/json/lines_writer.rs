@@ -7,9 +7,8 @@ use std::{
 
 use kailash_core::{
     Error, Kind, Result, Text, Value,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Setup, Spec, Stage, TextSyntax,
-    },
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Setup, Spec, Stage},
+    ports,
 };
 use kailash_nodes_kit::{atomic::AtomicFile, policy::FileAccess};
 use schemars::JsonSchema;
@@ -19,7 +18,7 @@ use super::writer::serialize_error;
 use crate::{
     appending::{Appender, writer_body},
     blocking_rows::{BlockingHandle, FileStage, RowWriter, write_rows, writer_outputs},
-    columns::{self, ColumnsConfig},
+    columns::ColumnsConfig,
     growing_file::{GrowingFile, RowEncoder},
 };
 
@@ -33,26 +32,27 @@ pub(crate) struct JsonLinesWriter {
     append: bool,
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The values, one per line.").streaming(),
+        FILE_PATH as WriteFile: required(
+            Kind::Text,
+            "The file to write. It is replaced atomically, unless it grows.",
+        ),
+    }
+    outputs Out {
+        FILE_PATH: new(Kind::Text, "The `file_path` input, unchanged."),
+        ROWS_WRITTEN: new(Kind::Int, "The number of lines written."),
+    }
+}
+
 impl NodeType for JsonLinesWriter {
     fn spec() -> Spec {
         Spec::new("JSONLinesWriter", "data", "Writes values to a file, one JSON value per line.")
-            .inputs([
-                Input::required("data", Kind::List, "The values, one per line.").streaming(),
-                Input::required(
-                    "file_path",
-                    Kind::Text,
-                    "The file to write. It is replaced atomically, unless it grows.",
-                ),
-            ])
-            .outputs([
-                Output::new("file_path", Kind::Text, "The `file_path` input, unchanged."),
-                Output::new("rows_written", Kind::Int, "The number of lines written."),
-            ])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        columns::syntax(parameter)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -70,8 +70,8 @@ impl NodeType for JsonLinesWriter {
         let write_all = move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
-                let rows = inputs.list(0)?;
-                let file_path = inputs.text(1)?;
+                let rows = inputs.list(In::DATA)?;
+                let file_path = inputs.text(In::FILE_PATH)?;
                 let path = dir.writable(&file_path)?;
                 if append {
                     let count = rows.len() as u64;
@@ -82,7 +82,7 @@ impl NodeType for JsonLinesWriter {
             }
         };
         let stage = move |mut inputs: Inputs, cx: &Context| {
-            let file_path = inputs.text(1)?;
+            let file_path = inputs.text(In::FILE_PATH)?;
             let path = stage_dir.writable(&file_path)?;
             if append || cx.is_behind_durable_link() {
                 return Ok(GrowingFile::new(path, JsonEncoder).into_stage(file_path, !append));
@@ -100,7 +100,7 @@ impl Appender for JsonAppender {
     type Encoder = JsonEncoder;
 
     fn rows(&self, inputs: &mut Inputs) -> Result<(Text, Vec<Value>)> {
-        Ok((inputs.text(1)?, inputs.list(0)?))
+        Ok((inputs.text(In::FILE_PATH)?, inputs.list(In::DATA)?))
     }
 
     fn file(&self, file_path: &Text, _: Inputs) -> Result<GrowingFile<JsonEncoder>> {

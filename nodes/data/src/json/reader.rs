@@ -4,7 +4,8 @@ use std::path::Path;
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Spec},
+    ports,
 };
 use kailash_nodes_kit::{files::DEFAULT_MAX_BYTES, policy::FileAccess};
 use schemars::JsonSchema;
@@ -26,11 +27,21 @@ impl Default for JsonReader {
     }
 }
 
+ports! {
+    inputs In {
+        FILE_PATH as ReadFile: required(Kind::Text, "The file to read, in UTF-8 or UTF-16."),
+    }
+    outputs Out {
+        DATA: new(Kind::Any, "The value in the file."),
+    }
+}
+
 impl NodeType for JsonReader {
     fn spec() -> Spec {
         Spec::new("JSONReader", "data", "Reads the value in a JSON file.")
-            .inputs([Input::required("file_path", Kind::Text, "The file to read, in UTF-8 or UTF-16.")])
-            .outputs([Output::new("data", Kind::Any, "The value in the file.")])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
     }
 
@@ -42,7 +53,7 @@ impl NodeType for JsonReader {
         let dir = FileAccess::of(cx);
         let max_bytes = self.max_bytes;
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
-            let path = inputs.text(0).and_then(|path| dir.readable(&path));
+            let path = inputs.text(In::FILE_PATH).and_then(|path| dir.readable(&path));
             async move {
                 let path = path?;
                 let data = cx.blocking(move || read(&path, max_bytes)).await?;

@@ -5,7 +5,8 @@ use std::path::Path;
 use kailash_core::{
     Error, Kind, Result, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Spec},
+    ports,
 };
 use kailash_nodes_kit::{atomic::AtomicFile, files::create_parent_dirs, policy::FileAccess};
 use schemars::JsonSchema;
@@ -22,20 +23,27 @@ pub(crate) struct JsonWriter {
 
 const MAX_INDENT: i64 = 16;
 
+ports! {
+    inputs In {
+        FILE_PATH as WriteFile: required(Kind::Text, "The file to write. It is replaced atomically."),
+        DATA as Data: required(Kind::Any, "The value to write."),
+        INDENT: with_default(
+            Kind::Int,
+            2,
+            "The number of spaces per indentation level, 0 to 16. 0 writes a single line.",
+        ),
+    }
+    outputs Out {
+        FILE_PATH: new(Kind::Text, "The `file_path` input, unchanged."),
+    }
+}
+
 impl NodeType for JsonWriter {
     fn spec() -> Spec {
         Spec::new("JSONWriter", "data", "Writes a value to a JSON file.")
-            .inputs([
-                Input::required("file_path", Kind::Text, "The file to write. It is replaced atomically."),
-                Input::required("data", Kind::Any, "The value to write."),
-                Input::with_default(
-                    "indent",
-                    Kind::Int,
-                    2,
-                    "The number of spaces per indentation level, 0 to 16. 0 writes a single line.",
-                ),
-            ])
-            .outputs([Output::new("file_path", Kind::Text, "The `file_path` input, unchanged.")])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
     }
 
@@ -53,10 +61,10 @@ impl NodeType for JsonWriter {
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
-                let file_path = inputs.text(0)?;
+                let file_path = inputs.text(In::FILE_PATH)?;
                 let path = dir.writable(&file_path)?;
-                let data = inputs.value(1)?;
-                let indent = validate_indent(inputs.int(2)?)?;
+                let data = inputs.value(In::DATA)?;
+                let indent = validate_indent(inputs.int(In::INDENT)?)?;
                 let written = cx.blocking(move || {
                     if create_directories {
                         create_parent_dirs(&path)?;

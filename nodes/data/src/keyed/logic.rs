@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use async_trait::async_trait;
 use jiff::tz::TimeZone;
 use kailash_core::{
-    Map, Result, Value,
+    Map, Reservation, Result, Size, Value,
     comparison::display_value,
     from_value,
     node::{Context, Item},
@@ -104,8 +104,12 @@ pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
     /// Called when no further item follows, before the last timers fire.
     fn on_input_end(&self, _cx: &Context) {}
 
-    /// Takes an item. After an error, the state must be unchanged and nothing may have been emitted.
+    /// Takes an item. After an error, the state must be unchanged and nothing may have been emitted. A state
+    /// that accumulates asks [`Emitted::check_room`] before it grows.
     fn on_item(&self, slot: &mut Option<Self::State>, event: Event<'_>, out: &mut Emitted) -> Result<()>;
+
+    /// Estimates the memory that `state` holds outside itself. This is called after each change, so it must be quick.
+    fn state_bytes(&self, state: &Self::State) -> u64;
 
     /// Returns when [`KeyedLogic::on_timer`] is next due for `state`.
     fn due(&self, _state: &Self::State) -> Option<Micros> {
@@ -156,6 +160,11 @@ pub(crate) fn decode<T: DeserializeOwned>(stored: &Value) -> Option<T> {
     from_value(stored).ok()
 }
 
+/// Estimates the memory of a `value` that a state holds.
+pub(crate) fn value_bytes(value: &Value) -> u64 {
+    Size::of(value, u64::MAX).bytes
+}
+
 /// The items that a node has emitted, by output.
 pub(crate) struct Emitted {
     pub(super) ports: Vec<Vec<Item>>,
@@ -166,6 +175,8 @@ pub(crate) struct Emitted {
     pub(super) shift: Micros,
     /// Whether the last item has come too late.
     pub(super) is_late: bool,
+    /// The part of the budget that the states of the node take, from its start on.
+    pub(super) memory: Option<Reservation>,
     /// The last two times with their texts. The windows of all keys have the same bounds.
     recent_times: RefCell<[(Micros, Value); 2]>,
 }
@@ -173,12 +184,21 @@ pub(crate) struct Emitted {
 impl Emitted {
     pub(super) fn new(zone: TimeZone) -> Self {
         let recent_times = RefCell::new([0; 2].map(|time| (time, time_value(time, &zone))));
-        Self { ports: Vec::new(), zone, skew: 0, shift: 0, is_late: false, recent_times }
+        Self { ports: Vec::new(), zone, skew: 0, shift: 0, is_late: false, memory: None, recent_times }
     }
 
     /// Returns one without items, which formats the times of a key with `shift`.
     pub(super) fn for_times(&self, shift: Micros) -> Self {
         Self { skew: self.skew, shift, ..Self::new(self.zone.clone()) }
+    }
+
+    /// Checks that the states may take `bytes` more.
+    #[inline]
+    pub(crate) fn check_room(&self, bytes: u64) -> Result<()> {
+        match &self.memory {
+            Some(memory) => memory.check(bytes),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn push(&mut self, port: usize, item: impl Into<Item>) {

@@ -27,7 +27,10 @@ pub(crate) use kailash_nodes_kit::key::{Key, KeyConfig, KeyReader};
 
 pub(crate) use self::{
     gaps::{count_gap, eval_unless_gap, finds_gap, is_bad_reading, is_gap, is_spoiled},
-    logic::{Emitted, Event, KeyedLogic, OldItems, StateConverter, an_item_of, decode, encode, with_fields},
+    logic::{
+        Emitted, Event, KeyedLogic, OldItems, StateConverter, an_item_of, decode, encode, value_bytes,
+        with_fields,
+    },
     settings::KeyedSettings,
     stage::report_leftovers,
     time::{Micros, Seconds, seconds_value},
@@ -57,9 +60,11 @@ macro_rules! keyed_config {
             /// An expression for the time of an item: text such as RFC 3339, or a number since 1970. If omitted, it is
             /// the time at which the node takes the item.
             #[serde(default)]
+            #[schemars(transform = kailash_core::node::Role::Expression)]
             time: Option<String>,
             /// The time zone of times without an offset, and of those that the node adds. Defaults to UTC.
             #[serde(default)]
+            #[schemars(transform = kailash_core::node::Role::Data)]
             timezone: Option<String>,
             /// The time without an item after which a key is forgotten. If omitted, keys stay.
             #[serde(default)]
@@ -92,14 +97,4 @@ pub(crate) fn state_spec(settings: impl IntoIterator<Item = StateSetting>) -> St
 
 pub(crate) fn default_max_keys() -> usize {
     1_000_000
-}
-
-/// Returns the syntax of a keyed node's `parameter`. `expressions` lists those that only this type has.
-pub(crate) fn syntax(parameter: &str, expressions: &[&str]) -> kailash_core::node::TextSyntax {
-    use kailash_core::node::TextSyntax;
-    if matches!(parameter, "key" | "time") || expressions.contains(&parameter) {
-        TextSyntax::Expression
-    } else {
-        TextSyntax::Plain
-    }
 }

@@ -107,6 +107,9 @@ impl<L: KeyedLogic> KeyedStage<L> {
             self.update_initial_keys()?;
         }
 
+        // A new version of the flow has a budget of its own.
+        self.join_budget(cx);
+
         let now = self.read_clock(cx);
         self.timeline.start(&now);
         self.quiet_until = now.steady + RESTART_GRACE;

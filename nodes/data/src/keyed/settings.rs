@@ -6,7 +6,7 @@ use jiff::tz::TimeZone;
 use kailash_core::{
     Error, Result,
     expr::Expr,
-    node::{Body, Context, Inputs, Setup, Stage, StageFactory},
+    node::{Body, Context, Inputs, MAIN_PORT, Setup, Stage, StageFactory},
     validate::Issue,
 };
 
@@ -89,7 +89,7 @@ impl KeyedSettings {
                     return Err(error
                         .with_hint("set `time` to the field with the time of an item, or run it as a flow"));
                 }
-                collect_outputs(stage, inputs.list(0)?, outputs, &cx).await.map(Into::into)
+                collect_outputs(stage, inputs.list(MAIN_PORT)?, outputs, &cx).await.map(Into::into)
             }
         };
         if has_one_input { Body::future(on_list).with_stage(factory) } else { Body::stage(factory) }

@@ -105,8 +105,21 @@ impl<L: KeyedLogic> KeyedStage<L> {
             if self.timeline.is_steady() {
                 self.add_initial_keys(now.steady);
             }
+            self.join_budget(cx);
         }
         now
+    }
+
+    /// Counts the states in the budget of `cx` from now on. Those that exist are kept, however large they are.
+    pub(super) fn join_budget(&mut self, cx: &Context) {
+        self.emitted.memory = Some(cx.reservation("the state of the keys"));
+        self.update_budget();
+    }
+
+    fn update_budget(&mut self) {
+        if let Some(memory) = &mut self.emitted.memory {
+            memory.set(self.table.bytes());
+        }
     }
 
     fn add_initial_keys(&mut self, start: Micros) {
@@ -184,6 +197,8 @@ impl<L: KeyedLogic> KeyedStage<L> {
             self.table.fire_own(key, (own_limit, offset), &mut self.emitted);
         }
 
+        // Timers may have freed memory since the last item.
+        self.update_budget();
         let added = self.table.add(Event { item, port, key, time, watermark }, offset, &mut self.emitted);
         if std::mem::take(&mut self.emitted.is_late) && self.late_cause.is_none() {
             self.late_cause = Some(self.timeline.explain_lateness(key, time));
@@ -193,6 +208,8 @@ impl<L: KeyedLogic> KeyedStage<L> {
     }
 
     async fn emit(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        self.update_budget();
+
         let late_cause = self.late_cause.take();
         for (port, items) in self.emitted.ports.iter_mut().enumerate() {
             if items.is_empty() {

@@ -11,7 +11,7 @@ use std::{
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, Registry, Result, RunId, Services, Text, UnitId, Value,
+    Error, MemoryBudget, Registry, Result, RunId, Services, Text, UnitId, Value,
     event::EventKind,
     exec::{Clock, ManualClock, Monotonic, Timestamp},
     locks::MutexExt,
@@ -38,6 +38,7 @@ struct ManualFlow {
     /// For each lane on which items wait, since when, and how far a stage must look to see them.
     held_up: Mutex<HashMap<usize, (Monotonic, Reach)>>,
     warnings: Mutex<Vec<Error>>,
+    memory: Mutex<Option<MemoryBudget>>,
 }
 
 impl Clock for ManualFlow {
@@ -79,6 +80,10 @@ impl RunScope for ManualFlow {
 
     fn clock(&self) -> &dyn Clock {
         self
+    }
+
+    fn memory_budget(&self) -> MemoryBudget {
+        self.memory.locked().get_or_insert_with(|| MemoryBudget::for_flow(u64::MAX)).clone()
     }
 
     fn is_behind_durable_link(&self, _: UnitKey) -> bool {
@@ -190,6 +195,13 @@ impl DrivenStage {
             Self { factory, inputs, stage, flow, cx, saved: HashMap::new(), recording: Recording::default() };
         driven.crash().await;
         driven
+    }
+
+    /// Restarts the stage in a flow that may hold `bytes`. Returns the budget of that flow.
+    pub(crate) async fn restart_with_memory(&mut self, bytes: u64) -> MemoryBudget {
+        *self.flow.memory.locked() = Some(MemoryBudget::for_flow(bytes));
+        self.crash().await;
+        self.flow.memory_budget()
     }
 
     /// Replaces the stage with one that resumes from the last checkpoint.

@@ -2,8 +2,8 @@
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, Result, Value,
-    node::{Context, Emit, Item, Outputs, Stage},
+    Error, Reservation, Result, Value, memory_of,
+    node::{Context, Emit, Item, MAIN_PORT, Outputs, Stage},
 };
 use kailash_nodes_kit::field::at_item;
 
@@ -17,11 +17,16 @@ pub(crate) async fn collect_outputs(
     outputs: usize,
     cx: &Context,
 ) -> Result<Outputs> {
-    let mut lists = CollectedLists { ports: vec![Vec::new(); outputs], batch: Vec::new(), first_index: 0 };
+    let mut lists = CollectedLists {
+        ports: vec![Vec::new(); outputs],
+        batch: Vec::new(),
+        first_index: 0,
+        memory: cx.reservation("the collected items"),
+    };
     for batch in values.chunks(BATCH_SIZE) {
         cx.check()?;
         lists.batch = batch.to_vec();
-        stage.process(0, Item::all(batch.iter().cloned()), cx, &mut lists).await?;
+        stage.process(MAIN_PORT, Item::all(batch.iter().cloned()), cx, &mut lists).await?;
         lists.first_index += batch.len();
         tokio::task::yield_now().await;
     }
@@ -34,11 +39,13 @@ struct CollectedLists {
     /// The current batch and its position in the list, for errors.
     batch: Vec<Value>,
     first_index: usize,
+    memory: Reservation,
 }
 
 #[async_trait]
 impl Emit for CollectedLists {
     async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
+        self.memory.grow(memory_of(items.iter().map(|item| &item.value), u64::MAX))?;
         self.ports[port].extend(Item::values(items));
         Ok(())
     }

@@ -8,9 +8,10 @@ use kailash_core::{
     Error, Kind, Result, Value,
     columns::{Columns, segments},
     node::{
-        Body, BuildContext, Context, Emit, Input, Inputs, Item, NodeType, Outcome, Output, Outputs, Setup,
-        Spec, Stage, StateSetting, StateSpec,
+        Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Outcome, Outputs, Role, Setup, Spec,
+        Stage, StateSetting, StateSpec,
     },
+    ports,
 };
 use kailash_nodes_kit::field::{CANCEL_CHECK_ITEMS, UnseenFields};
 use schemars::JsonSchema;
@@ -28,6 +29,7 @@ use super::{
 pub(crate) struct AggregateNode {
     /// The fields or dot paths to group by. Without them, all items form one group.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     group_by: Vec<String>,
     /// The metrics, keyed by result name: `{"total": {"op": "sum", "field": "price"}}`. A metric that a new
     /// version of a flow adds is null in the groups that already exist.
@@ -45,15 +47,23 @@ fn default_max_groups() -> usize {
     1_000_000
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items.").streaming(),
+    }
+    outputs Out {
+        RESULT: new(
+            Kind::List,
+            "One map per group, in order of first appearance: the group's fields, then its metrics.",
+        ),
+    }
+}
+
 impl NodeType for AggregateNode {
     fn spec() -> Spec {
         Spec::new("Aggregate", "data", "Computes counts, sums, means and extremes over groups of items.")
-            .inputs([Input::required("data", Kind::List, "The items.").streaming()])
-            .outputs([Output::new(
-                "result",
-                Kind::List,
-                "One map per group, in order of first appearance: the group's fields, then its metrics.",
-            )])
+            .ports(In)
+            .ports(Out)
             .state(
                 StateSpec::new(&["group/"])
                     .shaped_by([StateSetting::Fixed("group_by"), StateSetting::Entries("metrics")]),
@@ -74,7 +84,7 @@ impl NodeType for AggregateNode {
         let optional = self.optional;
         let aggregate_list = move |mut inputs: Inputs, cx: &Context| {
             let mut groups = GroupTable::default();
-            let data = inputs.value(0)?;
+            let data = inputs.value(In::DATA)?;
             if let (Some(items), false) = (data.as_list(), optional) {
                 plan.fields().try_for_each(|field| field.check_present(items, cx))?;
             }

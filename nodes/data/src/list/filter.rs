@@ -6,9 +6,10 @@ use kailash_core::{
     comparison::Comparison,
     import::SdkNode,
     node::{
-        Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Run, Setup, Spec,
+        Body, BuildContext, Context, Inputs, NodeType, Outcome, Outputs, Role, Run, Setup, Spec,
         StreamAdapter,
     },
+    ports,
 };
 use kailash_nodes_kit::{
     compare::{Operator, matches_by},
@@ -26,6 +27,7 @@ use crate::static_input;
 pub(crate) struct FilterNode {
     /// An expression over the item's keys and `item` that must also be true: `age >= 18 and country in ['DE', 'FR']`.
     /// Without a comparison, it is the only test.
+    #[schemars(transform = Role::Expression)]
     condition: Option<String>,
     /// How `field` and `value` are compared: `number` treats numeric text as a number, and `text` compares text only
     /// with text.
@@ -34,39 +36,36 @@ pub(crate) struct FilterNode {
     optional: bool,
 }
 
-const DATA: usize = 0;
-const FIELD: usize = 1;
-const OPERATOR: usize = 2;
-const VALUE: usize = 3;
-
 /// If fewer than one in this many rows of a batch pass, they are copied so that they do not keep the batch in memory.
 const SPARSE_RATIO: usize = 16;
+
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items.").streaming(),
+        FIELD as Data: optional(
+            Kind::Text,
+            "The field or dot path to compare. A missing field is null. If not set, the item itself is compared.",
+        ),
+        OPERATOR as Data: with_default(
+            Kind::Text,
+            "==",
+            "One of == != > < >= <= contains in not_in starts_with ends_with is_null not_null.",
+        ),
+        VALUE as Data: optional(
+            Kind::Any,
+            "The value to compare with. A number also compares with numeric text.",
+        ),
+    }
+    outputs Out {
+        FILTERED_DATA: new(Kind::List, "The matching items, in input order.").streaming(),
+    }
+}
 
 impl NodeType for FilterNode {
     fn spec() -> Spec {
         Spec::new("Filter", "data", "Keeps the items of a list that satisfy a comparison.")
-            .inputs([
-                Input::required("data", Kind::List, "The items.").streaming(),
-                Input::optional(
-                    "field",
-                    Kind::Text,
-                    "The field or dot path to compare. A missing field is null. If not set, the item itself is compared.",
-                ),
-                Input::with_default(
-                    "operator",
-                    Kind::Text,
-                    "==",
-                    "One of == != > < >= <= contains in not_in starts_with ends_with is_null not_null.",
-                ),
-                Input::optional(
-                    "value",
-                    Kind::Any,
-                    "The value to compare with. A number also compares with numeric text.",
-                ),
-            ])
-            .outputs([
-                Output::new("filtered_data", Kind::List, "The matching items, in input order.").streaming(),
-            ])
+            .ports(In)
+            .ports(Out)
     }
 
     fn sdk(_: &str) -> SdkNode {
@@ -123,7 +122,7 @@ impl FilterBody {
 
 impl Run for FilterBody {
     fn run(&self, mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
-        let data = inputs.value(DATA)?;
+        let data = inputs.value(In::DATA)?;
         let predicate = FilterPredicate::new(&inputs, self.condition.as_ref(), self.compare)?;
 
         let selected = match data {
@@ -218,13 +217,13 @@ struct FilterPredicate<'a> {
 
 impl<'a> FilterPredicate<'a> {
     fn new(inputs: &Inputs, condition: Option<&'a ItemExpr>, compare: Comparison) -> Result<Self> {
-        let field = Field::from_input(inputs, FIELD);
-        let operator: Operator = match inputs.get(OPERATOR) {
+        let field = Field::from_input(inputs, In::FIELD);
+        let operator: Operator = match inputs.get(In::OPERATOR) {
             Some(Value::Str(operator)) => operator.parse()?,
             // This reports an input that is absent or no text.
-            _ => inputs.clone().text(OPERATOR)?.parse()?,
+            _ => inputs.clone().text(In::OPERATOR)?.parse()?,
         };
-        let value = inputs.get(VALUE).cloned();
+        let value = inputs.get(In::VALUE).cloned();
         let compares = field.is_some() || value.is_some() || operator != Operator::default();
         let condition_only = condition.is_some() && !compares;
         let comparison = (!condition_only).then(|| (operator, value.unwrap_or_default()));

@@ -6,9 +6,10 @@ use kailash_core::{
     comparison::{as_number, not_a_number},
     data_warnings::reporting,
     node::{
-        Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Run, Setup, Spec,
+        Body, BuildContext, Context, Inputs, NodeType, Outcome, Outputs, Role, Run, Setup, Spec,
         StreamAdapter,
     },
+    ports,
 };
 use kailash_nodes_kit::field::{CANCEL_CHECK_ITEMS, Field, at_item, record_columns, with_streamed_item};
 use schemars::JsonSchema;
@@ -23,44 +24,41 @@ use crate::static_input;
 pub(crate) struct MapNode {
     /// An expression over the item's keys and `item` that computes the new value, instead of `operation`: `price *
     /// 1.19`.
+    #[schemars(transform = Role::Expression)]
     expression: Option<String>,
     /// Whether to accept a `field` that no item has.
     optional: bool,
 }
 
-const DATA: usize = 0;
-const FIELD: usize = 1;
-const NEW_FIELD: usize = 2;
-const OPERATION: usize = 3;
-const VALUE: usize = 4;
-
 /// If the new values of a column batch exceed this size, its rows are processed as items, which use smaller batches.
 const MAX_BATCH_BYTES: u64 = 8 << 20;
 
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items.").streaming(),
+        FIELD as Data: optional(
+            Kind::Text,
+            "The field or dot path that the operation reads. If not set, map items are unchanged.",
+        ),
+        NEW_FIELD as Data: optional(
+            Kind::Text,
+            "The field that receives the result. Defaults to `field`. With neither, an expression replaces the whole item.",
+        ),
+        OPERATION as Data: with_default(
+            Kind::Text,
+            "identity",
+            "One of identity upper lower multiply add string. Null stays null. multiply and add accept numbers and numeric text, and return doubles. add concatenates two texts.",
+        ),
+        VALUE as Data: optional(Kind::Any, "The operand of multiply or add."),
+    }
+    outputs Out {
+        MAPPED_DATA: new(Kind::List, "The transformed items, in input order.").streaming(),
+    }
+}
+
 impl NodeType for MapNode {
     fn spec() -> Spec {
-        Spec::new("Map", "data", "Transforms each item of a list.")
-            .inputs([
-                Input::required("data", Kind::List, "The items.").streaming(),
-                Input::optional(
-                    "field",
-                    Kind::Text,
-                    "The field or dot path that the operation reads. If not set, map items are unchanged.",
-                ),
-                Input::optional(
-                    "new_field",
-                    Kind::Text,
-                    "The field that receives the result. Defaults to `field`. With neither, an expression replaces the whole item.",
-                ),
-                Input::with_default(
-                    "operation",
-                    Kind::Text,
-                    "identity",
-                    "One of identity upper lower multiply add string. Null stays null. multiply and add accept numbers and numeric text, and return doubles. add concatenates two texts.",
-                ),
-                Input::optional("value", Kind::Any, "The operand of multiply or add."),
-            ])
-            .outputs([Output::new("mapped_data", Kind::List, "The transformed items, in input order.").streaming()])
+        Spec::new("Map", "data", "Transforms each item of a list.").ports(In).ports(Out)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -90,7 +88,7 @@ struct MapBody {
 
 impl MapBody {
     fn map_list(&self, mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
-        let mut items = inputs.list(DATA)?;
+        let mut items = inputs.list(In::DATA)?;
         let transform = MapTransform::new(&mut inputs, self.expression.as_ref())?;
         let required = transform.field.as_ref().filter(|_| !self.optional && transform.expression.is_none());
         required.map_or(Ok(()), |field| field.check_present(&items, cx))?;
@@ -152,11 +150,11 @@ struct MapTransform<'a> {
 
 impl<'a> MapTransform<'a> {
     fn new(inputs: &mut Inputs, expression: Option<&'a ItemExpr>) -> Result<Self> {
-        let field = Field::from_input(inputs, FIELD);
-        let new_field = Field::from_input(inputs, NEW_FIELD);
+        let field = Field::from_input(inputs, In::FIELD);
+        let new_field = Field::from_input(inputs, In::NEW_FIELD);
         let target = new_field.as_ref().or(field.as_ref()).map(|field| Text::from(field.name()));
-        let operation = MapOperation::parse(&inputs.text(OPERATION)?)?;
-        let value = inputs.take(VALUE).unwrap_or_default();
+        let operation = MapOperation::parse(&inputs.text(In::OPERATION)?)?;
+        let value = inputs.take(In::VALUE).unwrap_or_default();
         if expression.is_none() && operation.needs_value() && value.is_null() {
             let error = Error::missing("map.value", "`multiply` and `add` need a `value`");
             return Err(error.with_hint("set `value` in the config or as a run parameter"));

@@ -15,6 +15,7 @@ use kailash_core::{
         Comparison, SortKey, as_number, display_value, is_missing_marker, parse_number, plain_number,
     },
     data_warnings::record,
+    node::Role,
     order_check::{READING_HINT, record_unreadable, resembles_measure},
 };
 use kailash_nodes_kit::field::Field;
@@ -58,6 +59,7 @@ pub(super) struct MetricConfig {
     pub(super) op: MetricOp,
     /// The field or dot path. Required except for `count` and `list`. Null, missing values and empty text are skipped.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     pub(super) field: Option<String>,
 }
 

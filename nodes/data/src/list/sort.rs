@@ -6,7 +6,8 @@ use kailash_core::{
     Kind, Result, Value,
     comparison::{Comparison, SortKey},
     import::SdkNode,
-    node::{Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Spec},
+    node::{Body, BuildContext, Context, Inputs, NodeType, Outcome, Outputs, Spec},
+    ports,
 };
 use kailash_nodes_kit::field::{Field, comparing};
 use schemars::JsonSchema;
@@ -25,24 +26,27 @@ pub(crate) struct SortNode {
     optional: bool,
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(
+            Kind::List,
+            "The items. Kinds sort in this order: booleans, numbers (including numeric text), times, other text (by code points), bytes, lists, maps.",
+        ),
+        FIELD as Data: optional(Kind::Text, "The field or dot path to sort map items by."),
+        REVERSE: with_default(
+            Kind::Bool,
+            false,
+            "Whether to sort in descending order. Numbers and times then come first. Null and missing fields always come last.",
+        ),
+    }
+    outputs Out {
+        SORTED_DATA: new(Kind::List, "The sorted items."),
+    }
+}
+
 impl NodeType for SortNode {
     fn spec() -> Spec {
-        Spec::new("Sort", "data", "Sorts a list.")
-            .inputs([
-                Input::required(
-                    "data",
-                    Kind::List,
-                    "The items. Kinds sort in this order: booleans, numbers (including numeric text), times, other text (by code points), bytes, lists, maps.",
-                ),
-                Input::optional("field", Kind::Text, "The field or dot path to sort map items by."),
-                Input::with_default(
-                    "reverse",
-                    Kind::Bool,
-                    false,
-                    "Whether to sort in descending order. Numbers and times then come first. Null and missing fields always come last.",
-                ),
-            ])
-            .outputs([Output::new("sorted_data", Kind::List, "The sorted items.")])
+        Spec::new("Sort", "data", "Sorts a list.").ports(In).ports(Out)
     }
 
     fn sdk(_: &str) -> SdkNode {
@@ -57,9 +61,9 @@ impl NodeType for SortNode {
         let comparison = self.compare;
         let optional = self.optional;
         Ok(Body::compute(move |mut inputs: Inputs, cx: &Context| {
-            let items = inputs.list(0)?;
-            let field = Field::from_input(&inputs, 1);
-            let reverse = inputs.bool(2)?.unwrap_or(false);
+            let items = inputs.list(In::DATA)?;
+            let field = Field::from_input(&inputs, In::FIELD);
+            let reverse = inputs.bool(In::REVERSE)?.unwrap_or(false);
             let sorted = match field {
                 None => {
                     let order = comparing(None, cx, || sorted_indices(&items, comparison, reverse));

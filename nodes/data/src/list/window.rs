@@ -20,10 +20,10 @@ use jiff::SignedDuration;
 use kailash_core::{
     Error, Kind, Result, Value,
     node::{
-        Body, BuildContext, Context, Emit, Input, Inputs, Item, NodeType, Outcome, Output, Outputs, Setup,
-        Spec, Stage, StateSetting, StateSpec, TextSyntax,
+        Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Outcome, Output, Outputs, Role, Setup,
+        Spec, Stage, StateSetting, StateSpec,
     },
-    value,
+    ports, value,
 };
 use kailash_nodes_kit::field::CANCEL_CHECK_ITEMS;
 
@@ -35,7 +35,7 @@ use self::{
     spans::{CalendarUnit, Spans},
 };
 use super::metric::{MetricConfig, MetricOp, Metrics};
-use crate::keyed::{self, KeyedSettings, Seconds, TimeBase, keyed_config};
+use crate::keyed::{KeyedSettings, Seconds, TimeBase, keyed_config};
 
 keyed_config! {
     /// Splits items into windows. Set one of `size`, `length`, `calendar` and `gap`.
@@ -58,6 +58,7 @@ keyed_config! {
         /// Windows that follow the clocks of `timezone`: `hour`, `day`, `week` (from Monday), `month`, `year`, or an
         /// equal part of a day such as `8h`.
         #[serde(default)]
+        #[schemars(transform = Role::Data)]
         calendar: Option<String>,
         /// By how much the windows of `length` or `calendar` start later, such as `6h` for a day from 06:00.
         #[serde(default)]
@@ -109,27 +110,32 @@ fn state_spec() -> StateSpec {
     state.shaped_by([StateSetting::Converted("step"), StateSetting::Entries("metrics")])
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(
+            Kind::List,
+            "The items. One whose key is null only advances the time.",
+        ).streaming(),
+    }
+    outputs Out {
+        WINDOWS: new(
+            Kind::List,
+            "The windows: maps of the key's fields, the metrics, and `start` and `end`. Those of `size` have `index` \
+             (from 0) and `items` instead. With `time` there is a second output, `late`.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for WindowNode {
     fn spec() -> Spec {
-        let windows = "The windows: maps of the key's fields, the metrics, and `start` and `end`. Those of `size` have `index` \
-                       (from 0) and `items` instead. With `time` there is a second output, `late`.";
         Spec::new(
             "Window",
             "data",
             "Splits items into windows by count or by time, and computes their metrics.",
         )
-        .inputs([Input::required(
-            "data",
-            Kind::List,
-            "The items. One whose key is null only advances the time.",
-        )
-        .streaming()])
-        .outputs([Output::new("windows", Kind::List, windows).streaming()])
+        .ports(In)
+        .ports(Out)
         .state(state_spec())
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        keyed::syntax(parameter, &[])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -166,7 +172,7 @@ impl NodeType for WindowNode {
             return Ok(if is_plain {
                 count.body()
             } else {
-                settings.body(CountWindows { count, key, metrics }, 1)
+                settings.body(CountWindows { count, key, metrics }, Out::LEN)
             });
         }
         let shape = self.shape(&settings)?;
@@ -182,8 +188,10 @@ impl NodeType for WindowNode {
         let count = || Metrics(vec![("count".into(), MetricConfig { op: MetricOp::Count, field: None })]);
         let metrics = metrics.unwrap_or_else(|| Arc::new(WindowMetrics::new(&count())));
         let has_event_time = self.time.is_some();
-        Ok(settings
-            .body(TimeWindows { shape, key, metrics, has_event_time }, 1 + usize::from(has_event_time)))
+        Ok(settings.body(
+            TimeWindows { shape, key, metrics, has_event_time },
+            Out::LEN + usize::from(has_event_time),
+        ))
     }
 }
 
@@ -264,7 +272,7 @@ impl WindowCount {
         let split_list = move |mut inputs: Inputs, cx: &Context| {
             let mut buffer = WindowBuffer::new(self);
             let mut windows = Vec::new();
-            for (index, item) in inputs.list(0)?.into_iter().enumerate() {
+            for (index, item) in inputs.list(In::DATA)?.into_iter().enumerate() {
                 if index % CANCEL_CHECK_ITEMS == 0 {
                     cx.check()?;
                 }
@@ -349,12 +357,12 @@ impl Stage for WindowBuffer {
             windows.extend(self.push(item.value).map(Item::from));
             self.check_size(windows.len(), cx)?;
         }
-        if windows.is_empty() { Ok(()) } else { out.emit(0, windows).await }
+        if windows.is_empty() { Ok(()) } else { out.emit(Out::WINDOWS, windows).await }
     }
 
     async fn finish(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Outputs> {
         if let Some(window) = self.partial_window() {
-            out.emit(0, vec![window.into()]).await?;
+            out.emit(Out::WINDOWS, vec![window.into()]).await?;
         }
         Ok(Outputs::default())
     }

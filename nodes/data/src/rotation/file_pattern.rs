@@ -3,10 +3,11 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use kailash_core::{Result, Value, node::Context, path_text};
+use kailash_nodes_kit::glob::validate_pattern;
 use kailash_nodes_kit::policy::FileAccess;
 
 use super::segments::is_rotation_suffix;
-use crate::directory::{DirectoryQuery, matches_glob, validate_pattern};
+use crate::directory::{DirectoryQuery, matches_glob};
 
 const MAX_FILES: usize = 10_000;
 

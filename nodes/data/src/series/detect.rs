@@ -5,7 +5,8 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Result, Value,
     expr::PartialExpr,
-    node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
+    node::{Body, BuildContext, NodeType, Role, Setup, Spec, StateSetting},
+    ports,
 };
 use kailash_insights::anomaly::{Detector, DetectorQuality, DetectorSettings};
 use kailash_nodes_kit::item_time::read_time;
@@ -15,8 +16,6 @@ use serde::Deserialize;
 use super::{logged_model::LoggedModel, on_wall_clock, read_number};
 use crate::keyed::{self, Emitted, Event, KeyedLogic, keyed_config, with_fields};
 
-const ALARMS: usize = 0;
-const SCORED: usize = 1;
 /// The field that marks an item as feedback, and the one that names its alarm.
 const NO_PROBLEM: &str = "no_problem";
 const ALARM_AT: &str = "alarm_at";
@@ -25,6 +24,7 @@ keyed_config! {
     /// Scores each value against the earlier ones of its key, as `kailash detect` does.
     pub(super) struct Detect {
         /// An expression for the number, such as `payload.celsius`. Null counts as a missing reading.
+        #[schemars(transform = Role::Expression)]
         value: String,
         /// The size of the model of each key. A key keeps the grade with which it started.
         #[serde(default)]
@@ -47,27 +47,36 @@ enum Grade {
     Fast,
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(
+            Kind::List,
+            "The items. One with `no_problem: true` is no reading, but dismisses an alarm of its key: that at its \
+             `alarm_at`, or else at its `time`; without the parameter `time`, the last one.",
+        ).streaming(),
+    }
+    outputs Out {
+        ALARMS: new(
+            Kind::List,
+            "The first item of each incident, as in `scored`, and with `explanation`, `since` and `alarm_at`.",
+        ).streaming(),
+        SCORED: new(
+            Kind::List,
+            "Each item with `score` (an alarm from 0.9), `rarity` (one value in that many is so unusual), and the \
+             expected range from `low` to `high`, which is null during the warm-up.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for Detect {
     fn spec() -> Spec {
-        let data = "The items. One with `no_problem: true` is no reading, but dismisses an alarm of its key: that at its \
-                    `alarm_at`, or else at its `time`; without the parameter `time`, the last one.";
-        let alarms = "The first item of each incident, as in `scored`, and with `explanation`, `since` and `alarm_at`.";
-        let scored = "Each item with `score` (an alarm from 0.9), `rarity` (one value in that many is so unusual), and the \
-                      expected range from `low` to `high`, which is null during the warm-up.";
         Spec::new("Detect", "stream", "Learns the usual values of each key, and explains unusual ones.")
-            .inputs([Input::required("data", Kind::List, data).streaming()])
-            .outputs([
-                Output::new("alarms", Kind::List, alarms).streaming(),
-                Output::new("scored", Kind::List, scored).streaming(),
-            ])
+            .ports(In)
+            .ports(Out)
             .state(keyed::state_spec([
                 StateSetting::Fixed("value"),
                 StateSetting::Converted("false_alarms_per_week"),
             ]))
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        keyed::syntax(parameter, &["value"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -94,7 +103,7 @@ impl NodeType for Detect {
             settings: DetectorSettings::new(settings.zone.clone(), self.false_alarms_per_week),
             has_event_time: self.time.is_some(),
         };
-        Ok(settings.body(logic, 2))
+        Ok(settings.body(logic, Out::LEN))
     }
 }
 
@@ -150,6 +159,13 @@ impl KeyedLogic for DetectLogic {
         true
     }
 
+    fn state_bytes(&self, _: &LoggedModel<Detector>) -> u64 {
+        match self.quality {
+            DetectorQuality::Deep => 16_000,
+            _ => 4_000,
+        }
+    }
+
     fn on_item(&self, slot: &mut Option<Self::State>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         let is_true = |flag: &Value| {
             flag.as_str().map_or(flag.is_truthy(), |text| {
@@ -176,9 +192,9 @@ impl KeyedLogic for DetectLogic {
                 ("since", out.time(alarm.since_micros)),
                 (ALARM_AT, out.time(event.time)),
             ];
-            out.push(ALARMS, event.item.with_value(with_fields(scored.clone(), fields)));
+            out.push(Out::ALARMS, event.item.with_value(with_fields(scored.clone(), fields)));
         }
-        out.push(SCORED, event.item.with_value(scored));
+        out.push(Out::SCORED, event.item.with_value(scored));
         Ok(())
     }
 

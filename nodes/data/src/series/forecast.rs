@@ -5,10 +5,8 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Map, Result, Value,
     expr::PartialExpr,
-    node::{
-        Body, BuildContext, Context, Effect, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax,
-    },
-    value,
+    node::{Body, BuildContext, Context, Effect, NodeType, Role, Setup, Spec, StateSetting},
+    ports, value,
 };
 use kailash_insights::forecast::{Calendar, ForecastError, SeriesHistory, point_count};
 use kailash_nodes_kit::{policy::FileAccess, seconds::SECOND};
@@ -19,14 +17,13 @@ use crate::{
     table::read_holidays,
 };
 
-const FORECASTS: usize = 0;
-const SKIPPED: usize = 1;
 const HOUR: Micros = 3600 * SECOND;
 
 keyed_config! {
     /// Forecasts the values of each key, as `kailash forecast` does.
     pub(super) struct Forecast {
         /// An expression for the number, such as `payload.kw`. Null counts as a missing reading.
+        #[schemars(transform = Role::Expression)]
         value: String,
         /// How far a forecast reaches, up to `7d`. Defaults to `1d`.
         #[serde(default = "one_day")]
@@ -40,6 +37,7 @@ keyed_config! {
         every: Option<Seconds>,
         /// A file with the dates of past and future holidays, which the node reads when it starts.
         #[serde(default)]
+        #[schemars(transform = Role::ReadFile)]
         holidays: Option<String>,
     }
     max_keys = "super::default_max_keys"
@@ -53,26 +51,33 @@ fn one_hour() -> Seconds {
     Seconds(HOUR)
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items.").streaming(),
+    }
+    outputs Out {
+        FORECASTS: new(
+            Kind::List,
+            "The fields of the key, the `time` of its last value, and `forecast`: a list of `time`, `expected`, and \
+             the 80 % interval from `low` to `high`.",
+        ).streaming(),
+        SKIPPED: new(
+            Kind::List,
+            "The fields of a key that has too few values for a forecast, and the `reason`.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for Forecast {
     fn spec() -> Spec {
-        let forecasts = "The fields of the key, the `time` of its last value, and `forecast`: a list of `time`, `expected`, and \
-                         the 80 % interval from `low` to `high`.";
-        let skipped = "The fields of a key that has too few values for a forecast, and the `reason`.";
         Spec::new(
             "Forecast",
             "stream",
             "Forecasts the values of each key up to a week ahead, with an interval.",
         )
-        .inputs([Input::required("data", Kind::List, "The items.").streaming()])
-        .outputs([
-            Output::new("forecasts", Kind::List, forecasts).streaming(),
-            Output::new("skipped", Kind::List, skipped).streaming(),
-        ])
+        .ports(In)
+        .ports(Out)
         .state(keyed::state_spec([StateSetting::Fixed("value")]))
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        keyed::syntax(parameter, &["value"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -104,7 +109,7 @@ impl NodeType for Forecast {
             holidays: self.holidays.clone(),
             files: FileAccess::of(cx),
         };
-        Ok(settings.body(logic, 2))
+        Ok(settings.body(logic, Out::LEN))
     }
 }
 
@@ -140,11 +145,11 @@ impl ForecastLogic {
                 });
                 let time = history.newest_at().map(|at| out.time(at));
                 out.push(
-                    FORECASTS,
+                    Out::FORECASTS,
                     with_fields(item, [("time", time.into()), ("forecast", points.collect())]),
                 );
             }
-            Err(error) => out.push(SKIPPED, with_fields(item, [("reason", error.to_string().into())])),
+            Err(error) => out.push(Out::SKIPPED, with_fields(item, [("reason", error.to_string().into())])),
         }
     }
 }
@@ -164,7 +169,7 @@ impl KeyedLogic for ForecastLogic {
     }
 
     fn leftover_output(&self, port: usize) -> Option<&'static str> {
-        (port == SKIPPED).then_some("skipped")
+        (port == Out::SKIPPED).then_some("skipped")
     }
 
     fn start(&mut self, cx: &Context) -> Result<()> {
@@ -173,6 +178,11 @@ impl KeyedLogic for ForecastLogic {
             self.calendar = self.calendar.clone().with_holidays(read_holidays(&self.files.readable(file)?)?);
         }
         Ok(())
+    }
+
+    /// A history counts with its final size, because it cannot be refused while it grows to that.
+    fn state_bytes(&self, _: &SeriesState) -> u64 {
+        100_000
     }
 
     fn on_item(&self, slot: &mut Option<SeriesState>, event: Event<'_>, _: &mut Emitted) -> Result<()> {

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Map, Result, Value,
     expr::PartialExpr,
-    node::{Body, BuildContext, Input, Item, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
-    value,
+    node::{Body, BuildContext, Item, NodeType, Role, Setup, Spec, StateSetting},
+    ports, value,
 };
 use serde::{Deserialize, Serialize};
 
@@ -20,9 +20,6 @@ use crate::keyed::{
     self, Emitted, Event, Key, KeyedLogic, Micros, OldItems, Seconds, count_gap, eval_unless_gap,
     is_bad_reading, keyed_config, seconds_value, with_fields,
 };
-
-const RAISED: usize = 0;
-const CLEARED: usize = 1;
 
 /// How many reminders a leap of the event time may make up for.
 const MAX_MISSED_REMINDERS: i64 = 1000;
@@ -32,12 +29,14 @@ keyed_config! {
     pub(super) struct Alarm {
         /// An expression that is true while something is wrong, such as `celsius > 80`.
         #[serde(default)]
+        #[schemars(transform = Role::Expression)]
         when: Option<String>,
         /// How long `when` must hold. The alarm is raised then, also if no further item comes.
         #[serde(default, rename = "for")]
         hold: Seconds,
         /// An expression that clears the alarm, such as `celsius < 75`. By default, `when` being false does.
         #[serde(default)]
+        #[schemars(transform = Role::Expression)]
         until: Option<String>,
         /// How long the reason to clear the alarm must hold.
         #[serde(default)]
@@ -48,6 +47,7 @@ keyed_config! {
         /// With `silent`, the keys that count as silent even if they never had an item.
         #[serde(default)]
         #[schemars(with = "Vec<serde_json::Value>")]
+        #[schemars(transform = Role::Data)]
         expect: Vec<Value>,
         /// The interval at which an alarm that lasts is raised again. By default it is raised once.
         #[serde(default)]
@@ -59,6 +59,19 @@ keyed_config! {
     }
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items.").streaming(),
+    }
+    outputs Out {
+        RAISED: new(
+            Kind::List,
+            "The last item of the key, with `key`, `since` (a time) and `seconds`.",
+        ).streaming(),
+        CLEARED: new(Kind::List, "The same, when the alarm ends.").streaming(),
+    }
+}
+
 impl NodeType for Alarm {
     fn spec() -> Spec {
         Spec::new(
@@ -66,23 +79,11 @@ impl NodeType for Alarm {
             "stream",
             "Reports once when a condition has held for some time, or when a key is silent.",
         )
-        .inputs([Input::required("data", Kind::List, "The items.").streaming()])
-        .outputs([
-            Output::new(
-                "raised",
-                Kind::List,
-                "The last item of the key, with `key`, `since` (a time) and `seconds`.",
-            )
-            .streaming(),
-            Output::new("cleared", Kind::List, "The same, when the alarm ends.").streaming(),
-        ])
+        .ports(In)
+        .ports(Out)
         .state(keyed::state_spec([StateSetting::Mode("silent")]).shaped_by(
             ["when", "for", "until", "clear_after", "expect", "repeat"].map(StateSetting::Converted),
         ))
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        keyed::syntax(parameter, &["when", "until"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -98,7 +99,7 @@ impl NodeType for Alarm {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        Ok(self.keyed_settings()?.with_idle(self.idle)?.body(self.logic()?, 2))
+        Ok(self.keyed_settings()?.with_idle(self.idle)?.body(self.logic()?, Out::LEN))
     }
 }
 
@@ -186,10 +187,10 @@ impl AlarmLogic {
         // With event time, an input that has waited gives the same reminders as one that has not.
         let is_reminder_first = self.has_event_time && raises_at.is_some() && raises_at < clears_at;
         if let (Some(since), Some(_), false) = (state.clearing_since, clears_at, is_reminder_first) {
-            out.push(CLEARED, cause.with_value(state.report(key, since, out)));
+            out.push(Out::CLEARED, cause.with_value(state.report(key, since, out)));
             *slot = None;
         } else if let Some(due) = raises_at {
-            out.push(RAISED, cause.with_value(state.report(key, due, out)));
+            out.push(Out::RAISED, cause.with_value(state.report(key, due, out)));
             state.raised_at = Some(self.last_reminder(due, now));
         }
     }
@@ -213,7 +214,7 @@ impl AlarmLogic {
 
         if let Some(state) = slot.as_mut().filter(|state| state.raised_at.is_some()) {
             state.item = item.clone();
-            out.push(CLEARED, event.item.with_value(state.report(event.key, event.time, out)));
+            out.push(Out::CLEARED, event.item.with_value(state.report(event.key, event.time, out)));
         }
         *slot = Some(AlarmState::pending(item.clone(), event.time));
     }
@@ -238,6 +239,10 @@ impl KeyedLogic for AlarmLogic {
 
     fn initial(&self, now: Micros) -> Vec<(Key, AlarmState)> {
         self.expected.iter().map(|key| (key.clone(), AlarmState::pending(Map::new().into(), now))).collect()
+    }
+
+    fn state_bytes(&self, state: &AlarmState) -> u64 {
+        keyed::value_bytes(&state.item)
     }
 
     fn on_item(&self, slot: &mut Option<AlarmState>, event: Event<'_>, out: &mut Emitted) -> Result<()> {

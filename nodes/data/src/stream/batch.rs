@@ -8,10 +8,10 @@ use async_trait::async_trait;
 use kailash_core::{
     Error, Kind, Result, Size, Value,
     node::{
-        Body, BuildContext, Context, Emit, Input, Inputs, Item, NodeType, Output, Outputs, Setup, Spec,
-        Stage, StageState, StateSetting, StateSpec, Timers,
+        Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Outputs, Setup, Spec, Stage, StageState,
+        StateSetting, StateSpec, Timers,
     },
-    value,
+    ports, value,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -41,13 +41,20 @@ fn default_size() -> usize {
     1000
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items.").streaming(),
+    }
+    outputs Out {
+        BATCHES: new(Kind::List, "Maps of `items`, a list, and their `count`.").streaming(),
+    }
+}
+
 impl NodeType for Batch {
     fn spec() -> Spec {
         Spec::new("Batch", "stream", "Collects items into batches, by count or time.")
-            .inputs([Input::required("data", Kind::List, "The items.").streaming()])
-            .outputs([
-                Output::new("batches", Kind::List, "Maps of `items`, a list, and their `count`.").streaming()
-            ])
+            .ports(In)
+            .ports(Out)
             .state(StateSpec::new(&["item/"]).shaped_by(["size", "within"].map(StateSetting::Converted)))
     }
 
@@ -71,7 +78,7 @@ impl NodeType for Batch {
                 as Box<dyn Stage>
         };
         let on_list = move |mut inputs: Inputs, cx: Context| async move {
-            collect_outputs(open(), inputs.list(0)?, 1, &cx).await.map(Into::into)
+            collect_outputs(open(), inputs.list(In::DATA)?, 1, &cx).await.map(Into::into)
         };
         Ok(Body::future(on_list).with_stage(move |_: Inputs, _: &Context| Ok(open())))
     }
@@ -155,7 +162,7 @@ impl Stage for BatchStage {
             }
         }
         self.save(cx);
-        out.emit(0, batches).await
+        out.emit(Out::BATCHES, batches).await
     }
 
     fn next_wake(&mut self, cx: &Context) -> Option<Duration> {
@@ -164,7 +171,7 @@ impl Stage for BatchStage {
     }
 
     async fn wake(&mut self, _: &Context, out: &mut dyn Emit) -> Result<()> {
-        out.emit(0, self.close().into_iter().collect()).await
+        out.emit(Out::BATCHES, self.close().into_iter().collect()).await
     }
 
     fn state(&mut self) -> Option<&mut StageState> {

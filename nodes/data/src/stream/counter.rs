@@ -4,9 +4,10 @@ use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Retry, Text, Value,
     node::{
-        Body, BuildContext, Context, Emit, Input, Inputs, Item, KeyState, KeyedState, NodeType, Outcome,
-        Output, Outputs, Setup, Spec, Stage, StageState, StateSpec, is_runtime_entry,
+        Body, BuildContext, Context, Emit, Inputs, Item, KeyState, KeyedState, NodeType, Outcome, Outputs,
+        Role, Setup, Spec, Stage, StageState, StateSpec, is_runtime_entry,
     },
+    ports,
 };
 use kailash_nodes_kit::{
     field::{CANCEL_CHECK_ITEMS, Field, UnseenFields, at_item},
@@ -22,9 +23,11 @@ pub struct Counter {
     /// The field or dot path whose values are counted separately. Items that lack it share the key null. If omitted, all
     /// items share one count.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     key: Option<String>,
     /// The name of the field that receives the count. It replaces a field of that name.
     #[serde(default = "default_field")]
+    #[schemars(transform = Role::Data)]
     field: Text,
     /// The maximum number of different keys. An item with a further key fails.
     #[serde(default = "default_max_keys")]
@@ -42,12 +45,23 @@ fn default_max_keys() -> usize {
 /// The field that holds an item which is not a map.
 const VALUE_FIELD: &str = "value";
 
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items.").streaming(),
+    }
+    outputs Out {
+        COUNTS: new(
+            Kind::List,
+            "Each item with its count, from 1. An item that is not a map becomes a map with the field `value`.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for Counter {
     fn spec() -> Spec {
-        let counts = "Each item with its count, from 1. An item that is not a map becomes a map with the field `value`.";
         Spec::new("Counter", "stream", "Adds to each item the running count of its key.")
-            .inputs([Input::required("data", Kind::List, "The items.").streaming()])
-            .outputs([Output::new("counts", Kind::List, counts).streaming()])
+            .ports(In)
+            .ports(Out)
             .state(StateSpec::new(&[""]).by_key("key"))
     }
 
@@ -76,7 +90,7 @@ impl NodeType for Counter {
         let for_streams = self.clone();
         let count_list = move |mut inputs: Inputs, cx: &Context| {
             let mut counter = CounterStage::new(&for_lists);
-            let values = inputs.list(0)?;
+            let values = inputs.list(In::DATA)?;
             if let Some(key) = &counter.key {
                 key.check_present(&values, cx)?;
             }
@@ -176,7 +190,7 @@ impl Stage for CounterStage {
                 Err(error) => out.leave_out(item, error).await?,
             }
         }
-        if counted.is_empty() { Ok(()) } else { out.emit(0, counted).await }
+        if counted.is_empty() { Ok(()) } else { out.emit(Out::COUNTS, counted).await }
     }
 
     fn state(&mut self) -> Option<&mut StageState> {

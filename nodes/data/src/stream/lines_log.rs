@@ -21,9 +21,10 @@ use kailash_core::{
     Error, Kind, Result, Text, Value,
     folders::sync_folder,
     node::{
-        Body, BuildContext, Context, Effect, Emit, Input, Inputs, Item, NodeType, Output, Outputs, Setup,
-        Spec, Stage, StageState,
+        Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Outputs, Setup, Spec, Stage,
+        StageState,
     },
+    ports,
     validate::Issue,
 };
 use kailash_nodes_kit::{fingerprint::Fingerprint, policy::FileAccess};
@@ -48,19 +49,26 @@ impl Default for JsonLinesLog {
     }
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items, one per line.").streaming(),
+        FOLDER as WriteFile: required(
+            Kind::Text,
+            "The folder for the files, which are named `00000001.jsonl` and so on.",
+        ),
+    }
+    outputs Out {
+        ROWS_WRITTEN: new(Kind::Int, "The number of lines written."),
+    }
+}
+
 impl NodeType for JsonLinesLog {
     fn spec() -> Spec {
         let summary = "Appends items to JSON Lines files; exactly once after a durable link. In a run, that is a side effect.";
         Spec::new("JSONLinesLog", "stream", summary)
-            .inputs([
-                Input::required("data", Kind::List, "The items, one per line.").streaming(),
-                Input::required(
-                    "folder",
-                    Kind::Text,
-                    "The folder for the files, which are named `00000001.jsonl` and so on.",
-                ),
-            ])
-            .outputs([Output::new("rows_written", Kind::Int, "The number of lines written.")])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
     }
 
@@ -78,7 +86,7 @@ impl NodeType for JsonLinesLog {
         let dir = FileAccess::of(cx);
         let settings = *self;
         Ok(Body::stage(move |mut inputs: Inputs, _: &Context| {
-            let name = inputs.text(1)?;
+            let name = inputs.text(In::FOLDER)?;
             let files = RotatingFiles::new(dir.writable(&name)?, settings);
             Ok(Box::new(LinesLogStage { files: Some(files), name, state: StageState::default() })
                 as Box<dyn Stage>)

@@ -7,10 +7,8 @@ use kailash_core::{
     Error, Kind, Map, Result, Text, Value,
     comparison::display_value,
     expr::EvaluationTime,
-    node::{
-        Body, BuildContext, Context, Emit, Input, Inputs, Item, NodeType, Output, Outputs, Setup, Spec,
-        Stage, TextSyntax,
-    },
+    node::{Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Outputs, Role, Setup, Spec, Stage},
+    ports,
     validate::Issue,
 };
 use schemars::JsonSchema;
@@ -38,10 +36,12 @@ pub(super) struct Lookup {
     columns: Option<KeyColumns>,
     /// The field that receives the row. If omitted, the item gets each column that it has no field for.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     field: Option<Text>,
     /// The row for keys that the table lacks. With it, there is no output `missing`.
     #[serde(default)]
     #[schemars(with = "Option<serde_json::Map<String, serde_json::Value>>")]
+    #[schemars(transform = Role::Data)]
     default: Option<Map>,
     /// How old the table may be when an item arrives. A file is read only if it has changed.
     #[serde(default = "default_refresh")]
@@ -54,6 +54,19 @@ pub(super) struct Lookup {
     source: Option<TableSource>,
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items.").streaming(),
+    }
+    outputs Out {
+        FOUND: new(Kind::List, "The items with their row.").streaming(),
+        MISSING: new(
+            Kind::List,
+            "The items without a row. In a flow they fail if no link takes them.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for Lookup {
     fn spec() -> Spec {
         Spec::new(
@@ -61,20 +74,8 @@ impl NodeType for Lookup {
             "stream",
             "Adds to each item the row of its key, from a table that refreshes itself.",
         )
-        .inputs([Input::required("data", Kind::List, "The items.").streaming()])
-        .outputs([
-            Output::new("found", Kind::List, "The items with their row.").streaming(),
-            Output::new(
-                MISSING,
-                Kind::List,
-                "The items without a row. In a flow they fail if no link takes them.",
-            )
-            .streaming(),
-        ])
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        keyed::syntax(parameter, &[])
+        .ports(In)
+        .ports(Out)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -106,7 +107,7 @@ impl NodeType for Lookup {
         let for_lists = stage.clone();
         let on_list = move |mut inputs: Inputs, cx: Context| {
             let stage = Box::new(for_lists.clone());
-            async move { collect_outputs(stage, inputs.list(0)?, outputs, &cx).await.map(Into::into) }
+            async move { collect_outputs(stage, inputs.list(In::DATA)?, outputs, &cx).await.map(Into::into) }
         };
         Ok(Body::future(on_list)
             .with_stage(move |_: Inputs, _: &Context| Ok(Box::new(stage.clone()) as Box<dyn Stage>)))
@@ -219,12 +220,12 @@ impl Stage for LookupStage {
                 Err(error) => out.leave_out(item, error).await?,
             }
         }
-        out.emit(0, found).await?;
+        out.emit(Out::FOUND, found).await?;
         if missing.is_empty() {
             return Ok(());
         }
         keyed::report_leftovers(MISSING, missing.len(), cx);
-        out.emit(1, missing).await
+        out.emit(Out::MISSING, missing).await
     }
 
     fn keeps_state(&self) -> bool {

@@ -5,10 +5,8 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Map, Result, Text, Value,
     expr::Expr,
-    node::{
-        Body, BuildContext, Context, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter,
-        TextSyntax,
-    },
+    node::{Body, BuildContext, Context, Inputs, NodeType, Outputs, Role, Setup, Spec, StreamAdapter},
+    ports,
 };
 use kailash_nodes_kit::{
     field::{Field, at_item, eval},
@@ -26,6 +24,7 @@ pub(super) struct Split {
     /// An expression for the list in an item, such as `payload.readings`. A map counts as a list of `key` and `value`,
     /// and null as an empty one. If omitted, an item that is a list is split, and any other passes.
     #[serde(default)]
+    #[schemars(transform = Role::Expression)]
     list: Option<String>,
     /// The fields or dot paths of the item that each element gets too, under their last name. An element that has such
     /// a field keeps its own, with a warning. A map such as `{order: id}` names them, and replaces fields of those names.
@@ -36,6 +35,7 @@ pub(super) struct Split {
 /// Several fields, or several by name.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected a list of fields, or a map of them by name")]
+#[schemars(transform = Role::Data)]
 enum KeptFields {
     Listed(Vec<String>),
     Named(#[schemars(with = "std::collections::BTreeMap<String, String>")] Map),
@@ -78,15 +78,18 @@ impl Split {
     }
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::Any, "The items, or a single one.").streaming(),
+    }
+    outputs Out {
+        ITEMS: new(Kind::List, "The elements, in order.").streaming(),
+    }
+}
+
 impl NodeType for Split {
     fn spec() -> Spec {
-        Spec::new("Split", "stream", "Emits each element of a list as an item.")
-            .inputs([Input::required("data", Kind::Any, "The items, or a single one.").streaming()])
-            .outputs([Output::new("items", Kind::List, "The elements, in order.").streaming()])
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        if parameter == "list" { TextSyntax::Expression } else { TextSyntax::Plain }
+        Spec::new("Split", "stream", "Emits each element of a list as an item.").ports(In).ports(Out)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -102,7 +105,7 @@ impl NodeType for Split {
         let list = self.list.as_deref().map(Expr::compile).transpose()?;
         let keep: Arc<[KeptField]> = self.kept_fields()?.into();
         let split = move |mut inputs: Inputs, cx: &Context| {
-            let items = inputs.value(0)?.into_list().unwrap_or_else(|single| vec![single]);
+            let items = inputs.value(In::DATA)?.into_list().unwrap_or_else(|single| vec![single]);
             let mut elements = Vec::with_capacity(items.len());
             for (index, item) in (cx.first_index(items.len())..).zip(items) {
                 cx.check()?;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Retry, Size, Value,
     expr::{Expr, PartialExpr},
-    node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
+    node::{Body, BuildContext, NodeType, Role, Setup, Spec, StateSetting},
+    ports,
 };
 use kailash_nodes_kit::field::ITEM;
 
@@ -21,14 +22,17 @@ keyed_config! {
     /// Updates the state of an item's key, and emits the item with it.
     pub(super) struct KeyState {
         /// An expression for the new state, over `state` and the item's fields: `state + kg`. Null forgets the key.
+        #[schemars(transform = Role::Expression)]
         update: String,
         /// The state of a key before its first item.
         #[serde(default)]
         #[schemars(with = "serde_json::Value")]
+        #[schemars(transform = Role::Data)]
         initial: Value,
         /// An expression over `state`, `previous` and the item's fields that decides whether the item is emitted. By
         /// default each one is.
         #[serde(default)]
+        #[schemars(transform = Role::Expression)]
         emit: Option<String>,
         /// Whether `update` also runs for an item in which a field that it needs is null, an empty text or a reading with
         /// the quality `bad`. By default, such an item leaves the state as it is.
@@ -37,17 +41,21 @@ keyed_config! {
     }
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items.").streaming(),
+    }
+    outputs Out {
+        STATES: new(Kind::List, "The item with `state`, the new one, and `previous`.").streaming(),
+    }
+}
+
 impl NodeType for KeyState {
     fn spec() -> Spec {
-        let states = "The item with `state`, the new one, and `previous`.";
         Spec::new("State", "stream", "Keeps a value for each key, and updates it by an expression.")
-            .inputs([Input::required("data", Kind::List, "The items.").streaming()])
-            .outputs([Output::new("states", Kind::List, states).streaming()])
+            .ports(In)
+            .ports(Out)
             .state(keyed::state_spec([StateSetting::Converted("update")]))
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        keyed::syntax(parameter, &["update", "emit"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -67,7 +75,7 @@ impl NodeType for KeyState {
             emit: self.emit.as_deref().map(Expr::compile).transpose()?.map(Arc::new),
             keeps_gaps: self.keep_gaps,
         };
-        Ok(self.keyed_settings()?.body(logic, 1))
+        Ok(self.keyed_settings()?.body(logic, Out::LEN))
     }
 }
 
@@ -109,11 +117,16 @@ impl KeyedLogic for StateLogic {
         false
     }
 
+    fn state_bytes(&self, state: &Value) -> u64 {
+        keyed::value_bytes(state)
+    }
+
     fn on_item(&self, slot: &mut Option<Value>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         let item = &event.item.value;
         let previous = slot.as_ref().unwrap_or(&self.initial).clone();
         let state = self.next_state(&previous, event)?;
-        if Size::of(&state, MAX_STATE_BYTES).bytes > MAX_STATE_BYTES {
+        let bytes = Size::of(&state, MAX_STATE_BYTES).bytes;
+        if bytes > MAX_STATE_BYTES {
             let error = Error::new(
                 ErrorKind::Limit,
                 "state.value",
@@ -123,10 +136,15 @@ impl KeyedLogic for StateLogic {
                 .with_retry(Retry::Never)
                 .with_fixed_limit("keep only the end of a list: `(state + [x])[-100:]`"));
         }
+        // The previous state is measured only when it matters, which is near the limit.
+        if out.check_room(bytes).is_err() {
+            out.check_room(bytes.saturating_sub(slot.as_ref().map_or(0, keyed::value_bytes)))?;
+        }
+
         let states = [(STATE, state.clone()), (PREVIOUS, previous)];
         let wanted = self.emit.as_ref().map(|emit| evaluate(emit, item, states.clone())).transpose()?;
         if wanted.is_none_or(|wanted| wanted.is_truthy()) {
-            out.push(0, event.item.with_value(with_fields(item.clone(), states)));
+            out.push(Out::STATES, event.item.with_value(with_fields(item.clone(), states)));
         }
         *slot = (!state.is_null()).then_some(state);
         Ok(())

@@ -9,8 +9,8 @@
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
-    value,
+    node::{Body, BuildContext, NodeType, Setup, Spec, StateSetting},
+    ports, value,
 };
 use serde::{Deserialize, Serialize};
 
@@ -35,16 +35,21 @@ keyed_config! {
     }
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items.").streaming(),
+    }
+    outputs Out {
+        PASSED: new(Kind::List, "The items that pass, unchanged.").streaming(),
+    }
+}
+
 impl NodeType for Throttle {
     fn spec() -> Spec {
         Spec::new("Throttle", "stream", "Passes one item of a key in some time, or debounces a burst.")
-            .inputs([Input::required("data", Kind::List, "The items.").streaming()])
-            .outputs([Output::new("passed", Kind::List, "The items that pass, unchanged.").streaming()])
+            .ports(In)
+            .ports(Out)
             .state(keyed::state_spec(["every", "last", "quiet"].map(StateSetting::Converted)))
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        keyed::syntax(parameter, &[])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -57,7 +62,7 @@ impl NodeType for Throttle {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        Ok(self.keyed_settings()?.with_idle(self.idle)?.body(self.logic()?, 1))
+        Ok(self.keyed_settings()?.with_idle(self.idle)?.body(self.logic()?, Out::LEN))
     }
 }
 
@@ -102,6 +107,10 @@ impl KeyedLogic for ThrottleLogic {
         true
     }
 
+    fn state_bytes(&self, pause: &Pause) -> u64 {
+        pause.held.iter().map(keyed::value_bytes).sum()
+    }
+
     fn on_item(&self, slot: &mut Option<Pause>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         // A restart postpones timers, but not the end of a pause.
         while slot.as_ref().is_some_and(|pause| pause.until <= event.time) {
@@ -119,7 +128,7 @@ impl KeyedLogic for ThrottleLogic {
             (Self::Every { keeps_last: true, .. }, Some(pause)) => pause.held = held,
             (Self::Every { .. }, Some(_)) => {}
             (Self::Every { interval, .. }, None) => {
-                out.push(0, event.item.clone());
+                out.push(Out::PASSED, event.item.clone());
                 *slot = Some(Pause { until: event.time + interval, held: Vec::new() });
             }
         }
@@ -139,7 +148,7 @@ impl KeyedLogic for ThrottleLogic {
     }
 
     fn on_end(&self, pause: Pause, _: &Key, out: &mut Emitted) {
-        pause.held.into_iter().for_each(|item| out.push(0, item));
+        pause.held.into_iter().for_each(|item| out.push(Out::PASSED, item));
     }
 
     /// Only the last item of a key is held back.

@@ -6,10 +6,10 @@ use async_trait::async_trait;
 use kailash_core::{
     Kind, Result, Value,
     node::{
-        Backpressure, Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Output, Progress, Setup,
-        Source, Spec, StageState,
+        Backpressure, Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Progress, Setup, Source,
+        Spec, StageState,
     },
-    value,
+    ports, value,
 };
 use kailash_nodes_kit::{
     pull::within_pull,
@@ -30,15 +30,18 @@ pub struct Timer {
     count: Option<u64>,
 }
 
-impl NodeType for Timer {
-    fn spec() -> Spec {
-        Spec::new("Timer", "stream", "Emits an item at a fixed interval.").outputs([Output::new(
-            "ticks",
+ports! {
+    outputs Out {
+        TICKS: new(
             Kind::List,
             "Maps of `tick`, from 1, and `at`, the time (RFC 3339). Ticks that cannot be delivered in time are skipped.",
-        )
-        .streaming()])
-            .seconds(&["every"])
+        ).streaming(),
+    }
+}
+
+impl NodeType for Timer {
+    fn spec() -> Spec {
+        Spec::new("Timer", "stream", "Emits an item at a fixed interval.").ports(Out).seconds(&["every"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -89,7 +92,7 @@ impl Source for TimerSource {
         }
         self.state.set(TICKS_KEY, tick);
         let at = cx.clock().now().to_string();
-        out.emit(0, vec![Item::from(value!({"tick": tick, "at": at}))]).await?;
+        out.emit(Out::TICKS, vec![Item::from(value!({"tick": tick, "at": at}))]).await?;
         Ok(Progress::More)
     }
 

@@ -2,7 +2,8 @@
 
 use kailash_core::{
     Kind, Result, Value,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Spec},
+    ports,
 };
 use kailash_nodes_kit::{
     files::{self, DEFAULT_MAX_BYTES},
@@ -25,11 +26,21 @@ impl Default for FileReader {
     }
 }
 
+ports! {
+    inputs In {
+        FILE_PATH as ReadFile: required(Kind::Text, "The file to read."),
+    }
+    outputs Out {
+        DATA: new(Kind::Bytes, "The content of the file."),
+    }
+}
+
 impl NodeType for FileReader {
     fn spec() -> Spec {
         Spec::new("FileReader", "data", "Reads the bytes of a file.")
-            .inputs([Input::required("file_path", Kind::Text, "The file to read.")])
-            .outputs([Output::new("data", Kind::Bytes, "The content of the file.")])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
     }
 
@@ -41,7 +52,7 @@ impl NodeType for FileReader {
         let dir = FileAccess::of(cx);
         let max_bytes = self.max_bytes;
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
-            let path = inputs.text(0).and_then(|path| dir.readable(&path));
+            let path = inputs.text(In::FILE_PATH).and_then(|path| dir.readable(&path));
             async move {
                 let path = path?;
                 let content = cx.blocking(move || files::read(&path, max_bytes)).await?;

@@ -4,7 +4,8 @@ use std::{io::Write, path::Path};
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Spec},
+    ports,
 };
 use kailash_nodes_kit::{atomic::AtomicFile, policy::FileAccess};
 use schemars::JsonSchema;
@@ -15,17 +16,23 @@ use serde::Deserialize;
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct FileWriter {}
 
+ports! {
+    inputs In {
+        FILE_PATH as WriteFile: required(Kind::Text, "The file to write. It is replaced atomically."),
+        DATA as Data: required(Kind::Bytes, "The bytes to write."),
+    }
+    outputs Out {
+        FILE_PATH: new(Kind::Text, "The `file_path` input, unchanged."),
+        BYTES_WRITTEN: new(Kind::Int, "The number of bytes written."),
+    }
+}
+
 impl NodeType for FileWriter {
     fn spec() -> Spec {
         Spec::new("FileWriter", "data", "Writes bytes to a file.")
-            .inputs([
-                Input::required("file_path", Kind::Text, "The file to write. It is replaced atomically."),
-                Input::required("data", Kind::Bytes, "The bytes to write."),
-            ])
-            .outputs([
-                Output::new("file_path", Kind::Text, "The `file_path` input, unchanged."),
-                Output::new("bytes_written", Kind::Int, "The number of bytes written."),
-            ])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
     }
 
@@ -34,11 +41,14 @@ impl NodeType for FileWriter {
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
-                let file_path = inputs.text(0)?;
+                let file_path = inputs.text(In::FILE_PATH)?;
                 let path = dir.writable(&file_path)?;
-                let data = inputs.value(1)?;
+                let data = inputs.value(In::DATA)?;
                 let bytes = Value::from(cx.blocking(move || write(&path, &data)).await?);
-                Ok(Outcome::Done([Some(file_path.into()), Some(bytes)].into_iter().collect::<Outputs>()))
+                Ok(Outcome::Done(Outputs::of([
+                    (Out::FILE_PATH, file_path.into()),
+                    (Out::BYTES_WRITTEN, bytes),
+                ])))
             }
         }))
     }

@@ -4,9 +4,8 @@ use std::{path::Path, sync::Arc};
 
 use kailash_core::{
     Error, Kind, Result, Text, Value,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
-    },
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Role, Setup, Spec},
+    ports,
 };
 use kailash_nodes_kit::{files::DEFAULT_MAX_BYTES, policy::FileAccess};
 use schemars::JsonSchema;
@@ -37,9 +36,11 @@ pub(crate) struct TextReader {
     /// glob, such as `logs/*.log`.
     follow: bool,
     /// With `follow`, the field that gets the name of each row's file. The line is then in the field `value`.
+    #[schemars(transform = Role::Data)]
     file_field: Option<String>,
     /// A regular expression with which each entry of a log begins, such as `\d{4}-`. Other lines join the one above, so
     /// that `lines` has a stack trace together with its message.
+    #[schemars(transform = Role::Data)]
     entry_start: Option<String>,
 }
 
@@ -56,29 +57,30 @@ impl Default for TextReader {
     }
 }
 
-const LINES_PORT: usize = 1;
+ports! {
+    inputs In {
+        FILE_PATH as ReadFile: required(Kind::Text, "The file to read."),
+        ENCODING as Data: with_default(
+            Kind::Text,
+            "utf-8",
+            "The text encoding, such as utf-8, utf-16 or windows-1252.",
+        ),
+    }
+    outputs Out {
+        TEXT: new(Kind::Text, "The whole text. Not available over stream connections."),
+        LINES: new(
+            Kind::Text,
+            "The lines without their line endings. Available only over stream connections.",
+        ).streaming(),
+    }
+}
 
 impl NodeType for TextReader {
     fn spec() -> Spec {
         Spec::new("TextReader", "data", "Reads a text file.")
-            .inputs([
-                Input::required("file_path", Kind::Text, "The file to read."),
-                Input::with_default(
-                    "encoding",
-                    Kind::Text,
-                    "utf-8",
-                    "The text encoding, such as utf-8, utf-16 or windows-1252.",
-                ),
-            ])
-            .outputs([
-                Output::new("text", Kind::Text, "The whole text. Not available over stream connections."),
-                Output::new(
-                    "lines",
-                    Kind::Text,
-                    "The lines without their line endings. Available only over stream connections.",
-                )
-                .streaming(),
-            ])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
     }
 
@@ -86,7 +88,7 @@ impl NodeType for TextReader {
         SourceSettings::check(self.follow, self.file_field.as_deref())?;
         self.entry_start.as_deref().map(EntryStart::new).transpose()?;
         if self.follow {
-            setup.ports.outputs = setup.ports.outputs[LINES_PORT..].into();
+            setup.ports.outputs = setup.ports.outputs[Out::LINES..].into();
         }
         static_input::validate(setup, "encoding", str::parse::<Encoding>)
     }
@@ -105,7 +107,7 @@ impl NodeType for TextReader {
         let skip = SkipPolicy { invalid: self.skip_invalid, incomplete: self.skip_incomplete };
         let settings = SourceSettings {
             access: dir.clone(),
-            port: if self.follow { 0 } else { LINES_PORT },
+            port: if self.follow { 0 } else { Out::LINES },
             skip,
             follow: self.follow,
             file_field: self.file_field.as_deref().map(Into::into),
@@ -114,19 +116,19 @@ impl NodeType for TextReader {
         let read_all = move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
-                let path = dir.readable(&inputs.text(0)?)?;
-                let encoding = inputs.text(1)?.parse()?;
+                let path = dir.readable(&inputs.text(In::FILE_PATH)?)?;
+                let encoding = inputs.text(In::ENCODING)?.parse()?;
                 let task_cx = cx.clone();
                 let text = cx.blocking(move || read(&path, encoding, max_bytes, &task_cx)).await?;
-                let mut outputs = Outputs::none(2);
-                outputs.set(0, text);
+                let mut outputs = Outputs::none(Out::LEN);
+                outputs.set(Out::TEXT, text);
                 Ok(Outcome::Done(outputs))
             }
         };
         let source = move |mut inputs: Inputs, cx: &Context| {
-            let file_path = inputs.text(0)?;
+            let file_path = inputs.text(In::FILE_PATH)?;
             let name = settings.access.dir.resolve(&file_path).display().to_string();
-            let encoding = inputs.text(1)?.parse()?;
+            let encoding = inputs.text(In::ENCODING)?.parse()?;
             let open = move |file: &FileSegment| {
                 let text = Transcoder::new(file.open()?, Some(encoding), Arc::default());
                 Ok(LineReader::new(text, &file.path, parse_line, skip.incomplete && file.may_end_early()))
@@ -190,7 +192,7 @@ mod tests {
     async fn stream_emits_lines() {
         let (_file, node) = node(b"a\r\n\ncaf\xe9");
         let result = node.stream(value!({"encoding": "latin-1"}), vec![]).await.unwrap();
-        assert_eq!(result.items[LINES_PORT], [value!("a"), value!(""), value!("café")]);
+        assert_eq!(result.items[Out::LINES], [value!("a"), value!(""), value!("café")]);
     }
 
     #[tokio::test]
@@ -199,7 +201,7 @@ mod tests {
         let text = Value::from(node.run(value!({})).await.unwrap());
         assert_eq!(text, value!({"text": "ü\n\u{b0a}\n"}));
         let result = node.stream(value!({}), vec![]).await.unwrap();
-        assert_eq!(result.items[LINES_PORT], [value!("ü"), value!("\u{b0a}")]);
+        assert_eq!(result.items[Out::LINES], [value!("ü"), value!("\u{b0a}")]);
     }
 
     #[tokio::test]

@@ -5,9 +5,8 @@ use std::{fs::OpenOptions, io::Write, path::Path};
 use kailash_core::{
     Error, Kind, Result, Text, Value,
     import::SdkNode,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
-    },
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Setup, Spec},
+    ports,
 };
 use kailash_nodes_kit::{atomic::AtomicFile, files::create_parent_dirs, policy::FileAccess};
 use schemars::JsonSchema;
@@ -31,23 +30,28 @@ pub(crate) struct TextWriter {
     create_directories: bool,
 }
 
+ports! {
+    inputs In {
+        FILE_PATH as WriteFile: required(Kind::Text, "The file to write."),
+        TEXT as Data: required(Kind::Text, "The text to write."),
+        ENCODING as Data: with_default(
+            Kind::Text,
+            "utf-8",
+            "The text encoding, such as utf-8, utf-8-sig (with a byte order mark), utf-16 or windows-1252.",
+        ),
+    }
+    outputs Out {
+        FILE_PATH: new(Kind::Text, "The `file_path` input, unchanged."),
+        BYTES_WRITTEN: new(Kind::Int, "The number of bytes written."),
+    }
+}
+
 impl NodeType for TextWriter {
     fn spec() -> Spec {
         Spec::new("TextWriter", "data", "Writes a text to a file, or appends it.")
-            .inputs([
-                Input::required("file_path", Kind::Text, "The file to write."),
-                Input::required("text", Kind::Text, "The text to write."),
-                Input::with_default(
-                    "encoding",
-                    Kind::Text,
-                    "utf-8",
-                    "The text encoding, such as utf-8, utf-8-sig (with a byte order mark), utf-16 or windows-1252.",
-                ),
-            ])
-            .outputs([
-                Output::new("file_path", Kind::Text, "The `file_path` input, unchanged."),
-                Output::new("bytes_written", Kind::Int, "The number of bytes written."),
-            ])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Idempotent)
     }
 
@@ -74,10 +78,10 @@ impl NodeType for TextWriter {
         let write = move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
-                let file_path = inputs.text(0)?;
-                let text = inputs.text(1)?;
+                let file_path = inputs.text(In::FILE_PATH)?;
+                let text = inputs.text(In::TEXT)?;
                 let path = dir.writable(&file_path)?;
-                let encoding: Encoding = inputs.text(2)?.parse()?;
+                let encoding: Encoding = inputs.text(In::ENCODING)?.parse()?;
                 let bytes = cx.blocking(move || {
                     let content = encoding.encode(&text)?;
                     if create_directories {
@@ -90,7 +94,10 @@ impl NodeType for TextWriter {
                     }
                 });
                 let bytes = Value::from(bytes.await?);
-                Ok(Outcome::Done([Some(file_path.into()), Some(bytes)].into_iter().collect::<Outputs>()))
+                Ok(Outcome::Done(Outputs::of([
+                    (Out::FILE_PATH, file_path.into()),
+                    (Out::BYTES_WRITTEN, bytes),
+                ])))
             }
         };
         Ok(writer_body(write, appender))
@@ -106,7 +113,7 @@ impl Appender for TextAppender {
     type Encoder = Encoding;
 
     fn rows(&self, inputs: &mut Inputs) -> Result<(Text, Vec<Value>)> {
-        Ok((inputs.text(0)?, vec![inputs.text(1)?.into()]))
+        Ok((inputs.text(In::FILE_PATH)?, vec![inputs.text(In::TEXT)?.into()]))
     }
 
     fn file(&self, file_path: &Text, mut inputs: Inputs) -> Result<GrowingFile<Encoding>> {
@@ -114,7 +121,7 @@ impl Appender for TextAppender {
         if self.create_directories {
             create_parent_dirs(&path)?;
         }
-        Ok(GrowingFile::new(path, inputs.text(2)?.parse()?))
+        Ok(GrowingFile::new(path, inputs.text(In::ENCODING)?.parse()?))
     }
 }
 

@@ -6,8 +6,8 @@ mod tests;
 
 use kailash_core::{
     Kind, Result, Value,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Spec, TextSyntax},
-    path_text,
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Output, Outputs, Role, Spec},
+    path_text, ports,
 };
 use kailash_nodes_kit::policy::FileAccess;
 use schemars::JsonSchema;
@@ -36,16 +36,29 @@ pub(super) struct CopyFile {
 #[serde(deny_unknown_fields)]
 pub(super) struct DeleteFile {}
 
-fn file_input() -> Input {
-    let doc = "The path of the file, or a map with its `file_path`. With a map from `DirectoryReader`, the node fails \
-               instead of touching a file that has changed since the listing.";
-    Input::required("file", Kind::Any, doc)
+const FILE_DOC: &str = "The path of the file, or a map with its `file_path`. With a map from `DirectoryReader`, the node fails \
+                        instead of touching a file that has changed since the listing.";
+
+ports! {
+    inputs TransferIn {
+        FILE: required(Kind::Any, FILE_DOC),
+        TO as WriteFile: required(
+            Kind::Text,
+            "The new path. If it ends with `/` or is a folder, the file keeps its name. Missing folders are created.",
+        ),
+    }
+    inputs DeleteIn {
+        FILE as WriteFile: required(Kind::Any, FILE_DOC),
+    }
 }
 
-fn transfer_spec(name: &'static str, summary: &'static str) -> Spec {
-    let to = "The new path. If it ends with `/` or is a folder, the file keeps its name. Missing folders are created.";
+/// Returns the spec of a node that uses its `file` in the role `source`.
+fn transfer_spec(name: &'static str, summary: &'static str, source: Role) -> Spec {
     Spec::new(name, "data", summary)
-        .inputs([file_input(), Input::required("to", Kind::Text, to)])
+        .ports(TransferIn)
+        .role("file", source)
+        .role("file.file_path", source)
+        .checks_access()
         .outputs([Output::new("file_path", Kind::Text, "The new path, absolute.")])
         .effect(Effect::Idempotent)
 }
@@ -64,18 +77,15 @@ fn blocking_body(
 
 impl NodeType for MoveFile {
     fn spec() -> Spec {
-        transfer_spec("MoveFile", "Moves or renames a file.")
-    }
-
-    fn syntax(_: &str) -> TextSyntax {
-        TextSyntax::Levels
+        transfer_spec("MoveFile", "Moves or renames a file.", Role::WriteFile)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let if_exists = self.if_exists;
         Ok(blocking_body(cx, move |mut inputs, access| {
-            let source = SourceFile::new(&inputs.value(0)?, access)?;
-            let target = Transfer::new(source, &inputs.text(1)?, if_exists, access)?.move_file()?;
+            let source = SourceFile::new(&inputs.value(TransferIn::FILE)?, access)?;
+            let target =
+                Transfer::new(source, &inputs.text(TransferIn::TO)?, if_exists, access)?.move_file()?;
             Ok(path_text::encode(&target).as_ref().into())
         }))
     }
@@ -83,18 +93,15 @@ impl NodeType for MoveFile {
 
 impl NodeType for CopyFile {
     fn spec() -> Spec {
-        transfer_spec("CopyFile", "Copies a file.")
-    }
-
-    fn syntax(_: &str) -> TextSyntax {
-        TextSyntax::Levels
+        transfer_spec("CopyFile", "Copies a file.", Role::ReadFile)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let if_exists = self.if_exists;
         Ok(blocking_body(cx, move |mut inputs, access| {
-            let source = SourceFile::new(&inputs.value(0)?, access)?;
-            let target = Transfer::new(source, &inputs.text(1)?, if_exists, access)?.copy_file()?;
+            let source = SourceFile::new(&inputs.value(TransferIn::FILE)?, access)?;
+            let target =
+                Transfer::new(source, &inputs.text(TransferIn::TO)?, if_exists, access)?.copy_file()?;
             Ok(path_text::encode(&target).as_ref().into())
         }))
     }
@@ -103,18 +110,16 @@ impl NodeType for CopyFile {
 impl NodeType for DeleteFile {
     fn spec() -> Spec {
         Spec::new("DeleteFile", "data", "Deletes a file.")
-            .inputs([file_input()])
+            .ports(DeleteIn)
+            .role("file.file_path", Role::WriteFile)
+            .checks_access()
             .outputs([Output::new("deleted", Kind::Bool, "Whether the file existed.")])
             .effect(Effect::Idempotent)
     }
 
-    fn syntax(_: &str) -> TextSyntax {
-        TextSyntax::Levels
-    }
-
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         Ok(blocking_body(cx, |mut inputs, access| {
-            SourceFile::new(&inputs.value(0)?, access)?.delete(access).map(Value::from)
+            SourceFile::new(&inputs.value(DeleteIn::FILE)?, access)?.delete(access).map(Value::from)
         }))
     }
 }

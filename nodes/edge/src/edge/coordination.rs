@@ -6,7 +6,8 @@ use kailash_core::{
     Error, ErrorKind, Kind, Result, Text, Value,
     exec::Timestamp,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    ports,
 };
 use kailash_edge::coordination::{
     AppliedCommand, Consistency, Coordination, Coordinator,
@@ -35,12 +36,6 @@ pub struct EdgeCoordination {
     fail_on_error: bool,
 }
 
-const OPERATION: usize = 0;
-const GROUP_NAME: usize = 1;
-const NODE_ID: usize = 2;
-const PROPOSAL: usize = 4;
-const EVENTS: usize = 5;
-
 /// How long a leader must have held office before the SDK reports it as stable.
 const SDK_STABLE_AFTER: Duration = Duration::from_secs(5);
 /// The supported operations, separated by spaces.
@@ -66,35 +61,35 @@ impl CoordinationOperation {
     }
 }
 
+ports! {
+    inputs In {
+        OPERATION as Data: required(Kind::Text, "One of elect_leader, get_leader, propose and global_order."),
+        COORDINATION_GROUP as Data: with_default(
+            Kind::Text,
+            "default",
+            "The group. Each group has its own leader, proposals and event order.",
+        ),
+        NODE_ID as Data: optional(
+            Kind::Text,
+            "The id of the candidate or proposer. Defaults to the host's id.",
+        ),
+        PEERS as Data: optional(
+            Kind::List,
+            "Accepted for compatibility and ignored: the participants are the host's cluster.",
+        ),
+        PROPOSAL as Data: optional(Kind::Any, "The proposed value; for propose."),
+        EVENTS as Data: optional(
+            Kind::List,
+            "The events to order; for global_order. A map may have `id`, which deduplicates repeated events, \
+             and `depends_on`, the ids of the events that must precede it.",
+        ),
+    }
+}
+
 impl NodeType for EdgeCoordination {
     fn spec() -> Spec {
         Spec::new("EdgeCoordination", "edge", "Elects leaders, commits proposals and orders events across the cluster.")
-            .inputs([
-                Input::required("operation", Kind::Text, "One of elect_leader, get_leader, propose and global_order."),
-                Input::with_default(
-                    "coordination_group",
-                    Kind::Text,
-                    "default",
-                    "The group. Each group has its own leader, proposals and event order.",
-                ),
-                Input::optional(
-                    "node_id",
-                    Kind::Text,
-                    "The id of the candidate or proposer. Defaults to the host's id.",
-                ),
-                Input::optional(
-                    "peers",
-                    Kind::List,
-                    "Accepted for compatibility and ignored: the participants are the host's cluster.",
-                ),
-                Input::optional("proposal", Kind::Any, "The proposed value; for propose."),
-                Input::optional(
-                    "events",
-                    Kind::List,
-                    "The events to order; for global_order. A map may have `id`, which deduplicates repeated events, \
-                     and `depends_on`, the ids of the events that must precede it.",
-                ),
-            ])
+            .ports(In)
             .open_inputs()
             .outputs([
                 Output::new("success", Kind::Bool, "Whether a majority of the members confirmed the operation."),
@@ -210,8 +205,8 @@ async fn run(
     mut inputs: Inputs,
     cx: &Context,
 ) -> Result<Outputs> {
-    let operation = CoordinationOperation::parse(&inputs.text(OPERATION)?)?;
-    let group = inputs.text(GROUP_NAME)?;
+    let operation = CoordinationOperation::parse(&inputs.text(In::OPERATION)?)?;
+    let group = inputs.text(In::COORDINATION_GROUP)?;
     if group.is_empty() {
         return Err(
             Error::invalid("coordination.group", "the group name must not be empty").at("coordination_group")
@@ -220,20 +215,20 @@ async fn run(
     let coordinator = &coordination.coordinator().await?.on_behalf_of(cx);
     let result = match operation {
         CoordinationOperation::ElectLeader => {
-            elect_leader(coordinator, &group, operation::optional_text(&mut inputs, NODE_ID)).await
+            elect_leader(coordinator, &group, operation::optional_text(&mut inputs, In::NODE_ID)).await
         }
         CoordinationOperation::GetLeader => get_leader(coordinator, &group, form, cx.clock().now()).await,
         CoordinationOperation::Propose => {
             let proposal = inputs
-                .take(PROPOSAL)
+                .take(In::PROPOSAL)
                 .ok_or_else(|| operation::missing_input("coordination.input", "propose", "proposal"))?;
             let proposer =
-                operation::optional_text(&mut inputs, NODE_ID).unwrap_or_else(|| coordinator.host());
+                operation::optional_text(&mut inputs, In::NODE_ID).unwrap_or_else(|| coordinator.host());
             propose(coordinator, group, proposer, &proposal, cx).await
         }
         CoordinationOperation::GlobalOrder => {
             let events = inputs
-                .take(EVENTS)
+                .take(In::EVENTS)
                 .ok_or_else(|| operation::missing_input("coordination.input", "global_order", "events"))?;
             let events = EventBatch::parse(events.as_list().unwrap_or_default(), &cx.idempotency_key())?;
             let ordered = global_order(coordinator, group, &events).await;

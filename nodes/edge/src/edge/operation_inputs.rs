@@ -5,7 +5,7 @@ use std::time::Duration;
 use kailash_core::{
     Error, Result, Text, Value,
     comparison::as_number,
-    node::{Inputs, Ports},
+    node::{Inputs, MAIN_PORT, Ports},
 };
 use kailash_nodes_kit::{output_form::OutputForm, seconds::seconds};
 
@@ -53,7 +53,7 @@ impl OperationInputs {
         codes: &'static InputErrorCodes,
         mut inputs: Inputs,
     ) -> Result<Self> {
-        Ok(Self { operation: inputs.text(0)?, form, codes, ports: ports.clone(), inputs })
+        Ok(Self { operation: inputs.text(MAIN_PORT)?, form, codes, ports: ports.clone(), inputs })
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&Value> {

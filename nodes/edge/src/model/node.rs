@@ -2,7 +2,8 @@
 
 use kailash_core::{
     Error, Kind, Map, Result, Value, from_value,
-    node::{Body, BuildContext, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Effect, Inputs, NodeType, Outputs, Setup, Spec},
+    ports,
 };
 use kailash_edge::data::DataService;
 use kailash_nodes_kit::operation;
@@ -14,15 +15,6 @@ use super::{DynamicModel, ModelQuery, ModelSchema, ModelService};
 
 /// The supported operations, separated by spaces.
 const OPERATIONS: &str = "create read update delete query count";
-
-/// The positions of the inputs.
-const OPERATION: usize = 0;
-const KEY: usize = 1;
-const RECORD: usize = 2;
-const FILTER: usize = 3;
-const ORDER_BY: usize = 4;
-const LIMIT: usize = 5;
-const OFFSET: usize = 6;
 
 /// Creates, reads, updates, deletes, queries and counts the records of a model.
 ///
@@ -40,42 +32,43 @@ pub struct EdgeModelNode {
     connection_string: Option<Address>,
 }
 
+ports! {
+    inputs In {
+        OPERATION as Data: required(Kind::Text, "One of create, read, update, delete, query and count."),
+        KEY as Data: optional(
+            Kind::Any,
+            "The key of the record; for read, update and delete. The default is the key in `record`.",
+        ),
+        RECORD as Data: optional(Kind::Map, "The record, for create; the fields to change, for update."),
+        FILTER as Data: optional(
+            Kind::Map,
+            "Conditions for query and count: `{field: value}`, `{field: {operator: value}}`, `$and`, `$or` and \
+             `$not`. The operators are eq, ne, lt, lte, gt, gte, in, starts_with and contains.",
+        ),
+        ORDER_BY as Data: optional(Kind::List, "The fields to sort by, with `-` before a descending one."),
+        LIMIT: optional(
+            Kind::Int,
+            "The most records of a query, up to 10000. Without it, a query that matches more fails.",
+        ),
+        OFFSET: optional(Kind::Int, "The number of records that a query skips."),
+    }
+    outputs Out {
+        RECORD: new(Kind::Any, "The record, null if there is none; for create, read and update."),
+        FOUND: new(Kind::Bool, "Whether there was a record; for read and delete."),
+        RECORDS: new(Kind::List, "The records; for query."),
+        COUNT: new(Kind::Int, "The number of records; for query and count."),
+        REJECTED: new(
+            Kind::Int,
+            "The number of the model's records that do not fit its schema and are left out; for query and count.",
+        ),
+    }
+}
+
 impl NodeType for EdgeModelNode {
     fn spec() -> Spec {
         Spec::new("EdgeModel", "edge", "Stores and queries records with a schema, replicated between hosts.")
-            .inputs([
-                Input::required("operation", Kind::Text, "One of create, read, update, delete, query and count."),
-                Input::optional(
-                    "key",
-                    Kind::Any,
-                    "The key of the record; for read, update and delete. The default is the key in `record`.",
-                ),
-                Input::optional("record", Kind::Map, "The record, for create; the fields to change, for update."),
-                Input::optional(
-                    "filter",
-                    Kind::Map,
-                    "Conditions for query and count: `{field: value}`, `{field: {operator: value}}`, `$and`, `$or` and \
-                     `$not`. The operators are eq, ne, lt, lte, gt, gte, in, starts_with and contains.",
-                ),
-                Input::optional("order_by", Kind::List, "The fields to sort by, with `-` before a descending one."),
-                Input::optional(
-                    "limit",
-                    Kind::Int,
-                    "The most records of a query, up to 10000. Without it, a query that matches more fails.",
-                ),
-                Input::optional("offset", Kind::Int, "The number of records that a query skips."),
-            ])
-            .outputs([
-                Output::new("record", Kind::Any, "The record, null if there is none; for create, read and update."),
-                Output::new("found", Kind::Bool, "Whether there was a record; for read and delete."),
-                Output::new("records", Kind::List, "The records; for query."),
-                Output::new("count", Kind::Int, "The number of records; for query and count."),
-                Output::new(
-                    "rejected",
-                    Kind::Int,
-                    "The number of the model's records that do not fit its schema and are left out; for query and count.",
-                ),
-            ])
+            .ports(In)
+            .ports(Out)
             .effect(Effect::Effectful)
             .requires::<DataService>("data")
             .host_local()
@@ -112,13 +105,13 @@ impl NodeType for EdgeModelNode {
 }
 
 async fn run(model: &DynamicModel, mut inputs: Inputs) -> Result<Outputs> {
-    let name = inputs.text(OPERATION)?;
+    let name = inputs.text(In::OPERATION)?;
     let missing = |input| operation::missing_input("model.input", &name, input);
-    let record: Option<Map> = take(&mut inputs, RECORD, "record")?;
-    let key = inputs.take(KEY).filter(|key| !key.is_null());
+    let record: Option<Map> = take(&mut inputs, In::RECORD, "record")?;
+    let key = inputs.take(In::KEY).filter(|key| !key.is_null());
     let key = key.or_else(|| record.as_ref()?.get_cloned(&model.schema().key)).ok_or_else(|| missing("key"));
     let record = record.ok_or_else(|| missing("record"));
-    let filter = take(&mut inputs, FILTER, "filter")?.unwrap_or_default();
+    let filter = take(&mut inputs, In::FILTER, "filter")?.unwrap_or_default();
     let outputs: [Option<Value>; 5] = match name.as_str() {
         "create" => [Some(model.create(&record?).await?.into()), None, None, None, None],
         "read" => {
@@ -131,9 +124,9 @@ async fn run(model: &DynamicModel, mut inputs: Inputs) -> Result<Outputs> {
         "query" => {
             let query = ModelQuery {
                 filter,
-                order_by: take(&mut inputs, ORDER_BY, "order_by")?.unwrap_or_default(),
-                limit: take(&mut inputs, LIMIT, "limit")?,
-                offset: take(&mut inputs, OFFSET, "offset")?.unwrap_or_default(),
+                order_by: take(&mut inputs, In::ORDER_BY, "order_by")?.unwrap_or_default(),
+                limit: take(&mut inputs, In::LIMIT, "limit")?,
+                offset: take(&mut inputs, In::OFFSET, "offset")?.unwrap_or_default(),
             };
             let outcome = model.query(&query).await?;
             let count = outcome.found.len();

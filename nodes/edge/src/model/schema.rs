@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kailash_core::{Error, Result, Text, Value, workflow::Coordinates};
+use kailash_core::{Error, Result, Text, Value, node::Role, workflow::Coordinates};
 use kailash_edge::{data::CollectionSpec, sync::MergeType};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -23,8 +23,10 @@ const SYSTEM_COLUMNS: [&str; 6] = ["cmax", "cmin", "ctid", "tableoid", "xmax", "
 #[non_exhaustive]
 pub struct ModelSchema {
     /// The name of the model and of its table: up to 48 lower-case letters, digits and `_`.
+    #[schemars(transform = Role::Data)]
     pub name: Text,
     /// The field that identifies a record. Its type is `text` or `integer`.
+    #[schemars(transform = Role::Data)]
     pub key: Text,
     /// The fields, including the key.
     pub fields: Vec<FieldSchema>,
@@ -45,9 +47,11 @@ pub struct ModelSchema {
     pub near: Option<Coordinates>,
     /// The compliance zones that a host must be in to see the records, such as `gdpr`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(transform = Role::Data)]
     pub zones: Vec<Text>,
     /// The only regions whose hosts see the records, such as `eu-west`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(transform = Role::Data)]
     pub regions: Vec<Text>,
 }
 
@@ -75,6 +79,7 @@ pub enum EdgeStrategy {
 #[non_exhaustive]
 pub struct FieldSchema {
     /// The name of the field and of its column: up to 48 lower-case letters, digits and `_`.
+    #[schemars(transform = Role::Data)]
     pub name: Text,
     /// The type.
     #[serde(rename = "type")]
@@ -84,12 +89,14 @@ pub struct FieldSchema {
     pub optional: bool,
     /// The value in records that are created without the field, or that existed before it was added.
     #[serde(default, skip_serializing_if = "Value::is_null")]
+    #[schemars(transform = Role::Data)]
     pub default: Value,
     /// Whether the column has an index. Not for `bytes` and `json`.
     #[serde(default)]
     pub index: bool,
     /// The name that the field had in an earlier version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = Role::Data)]
     pub renamed_from: Option<Text>,
 }
 

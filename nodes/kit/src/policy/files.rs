@@ -57,7 +57,7 @@ pub(super) fn resolve_listed(path: &Path, setting: &str, data: Option<&Path>) ->
 }
 
 /// Returns whether `path` is below `/proc/PID`, which exposes the environment and memory of a process.
-fn is_process_file(path: &Path) -> bool {
+pub(super) fn is_process_file(path: &Path) -> bool {
     let first = path.strip_prefix("/proc").ok().and_then(|rest| rest.iter().next());
     first.is_some_and(|name| name.as_encoded_bytes().iter().all(u8::is_ascii_digit))
 }
@@ -98,7 +98,29 @@ impl NodePolicy {
     /// # Errors
     /// Code `policy.file`.
     pub fn check_read(&self, path: &Path) -> Result<()> {
-        self.0.as_ref().map_or(Ok(()), |rules| rules.check_path(path, AccessKind::Read))
+        self.check_path(path, AccessKind::Read)
+    }
+
+    /// Like [`check_read`](Self::check_read), for a use that gives nothing of the content away: a listing, or the
+    /// certificate of a connection. It allows the keys of the host.
+    ///
+    /// # Errors
+    /// Code `policy.file`.
+    pub fn check_use(&self, path: &Path) -> Result<()> {
+        match &self.rules {
+            Some(rules) => rules.check_path(path, AccessKind::Read),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn check_path(&self, path: &Path, access: AccessKind) -> Result<()> {
+        if let Some(rules) = &self.rules {
+            rules.check_path(path, access)?;
+        }
+        if let Some(own_keys) = &self.own_keys {
+            own_keys.check(path)?;
+        }
+        Ok(())
     }
 
     /// Checks that a node may create or change the file or folder at `path`. Accesses the file system.
@@ -106,13 +128,13 @@ impl NodePolicy {
     /// # Errors
     /// Code `policy.file`.
     pub fn check_write(&self, path: &Path) -> Result<()> {
-        self.0.as_ref().map_or(Ok(()), |rules| rules.check_path(path, AccessKind::Write))
+        self.check_path(path, AccessKind::Write)
     }
 
     /// Checks that code may use everything below `folder`, without a check for each file. Accesses the file system.
     #[doc(hidden)]
     pub fn check_tree(&self, folder: &Path, writable: bool) -> Result<()> {
-        let Some(rules) = &self.0 else { return Ok(()) };
+        let Some(rules) = &self.rules else { return Ok(()) };
         rules.check_path(folder, if writable { AccessKind::Write } else { AccessKind::Read })?;
         let mut closed = (rules.data.iter().chain(&rules.settings.secret_files))
             .map(PathBuf::as_path)

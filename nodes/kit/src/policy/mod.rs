@@ -4,16 +4,18 @@
 //! PolicySettings ──> NodePolicy ──guard──> Registry   rejects forbidden config values at validation
 //!                        └─ServiceOptions─> Services  checks every path and address before it is used
 //! ```
-//! A program needs both. Custom node types consult [`NodePolicy::of`] before they open a file or a connection.
+//! A program needs both. A custom node type gets the checks by declaring the roles of its fields and inputs.
 
 mod addresses;
 #[cfg(feature = "sql")]
 pub mod database;
+mod deprecated;
 mod documents;
 mod files;
 mod hosts;
 mod machines;
 mod network;
+mod own_keys;
 mod programs;
 mod settings;
 
@@ -31,7 +33,7 @@ pub use machines::MachineAddress;
 pub use network::is_loopback;
 pub use settings::{PolicySettings, PythonLimits};
 
-use self::hosts::HostPattern;
+use self::{hosts::HostPattern, own_keys::OwnKeys};
 use crate::{python_settings::PythonSettings, secret::SecretRef};
 
 /// The environment variable that passes a policy to a child process.
@@ -41,7 +43,11 @@ const POLICY_ENV_VAR: &str = "KAILASH_NODE_POLICY";
 ///
 /// Every denial has the kind `Denied` and a code that starts with `policy.`.
 #[derive(Clone, Debug, Default)]
-pub struct NodePolicy(Option<Arc<PolicyRules>>);
+pub struct NodePolicy {
+    rules: Option<Arc<PolicyRules>>,
+    /// The files of a host that are closed even without rules.
+    own_keys: Option<Arc<OwnKeys>>,
+}
 
 #[derive(Debug)]
 struct PolicyRules {
@@ -82,7 +88,14 @@ impl NodePolicy {
         if max_processes == 0 || memory_mb == 0 || timeout_s == 0 {
             return Err(invalid("nodes.python", "a limit of Python processes is 0"));
         }
-        Ok(Self(Some(Arc::new(PolicyRules { settings, hosts, data }))))
+        Ok(Self { rules: Some(Arc::new(PolicyRules { settings, hosts, data })), own_keys: None })
+    }
+
+    /// Also closes the files and folders at `paths`, which hold the keys of a host, and the environment and memory of
+    /// processes. The paths need not exist. Blocks.
+    #[must_use]
+    pub fn closing_keys(self, paths: impl IntoIterator<Item = PathBuf>) -> Self {
+        Self { own_keys: Some(Arc::new(OwnKeys::new(paths))), ..self }
     }
 
     /// Returns the policy in `services`, or one that allows everything.
@@ -94,20 +107,20 @@ impl NodePolicy {
     /// The settings, with all paths resolved; `None` if everything is allowed.
     #[must_use]
     pub fn settings(&self) -> Option<&PolicySettings> {
-        self.0.as_ref().map(|rules| &rules.settings)
+        self.rules.as_ref().map(|rules| &rules.settings)
     }
 
     /// Returns the settings of a Python pool that enforces this policy.
     #[must_use]
     pub fn python_settings(&self) -> PythonSettings {
-        let Some(rules) = &self.0 else { return PythonSettings::default() };
+        let Some(rules) = &self.rules else { return PythonSettings::default() };
         let closed = rules.data.iter().chain(&rules.settings.secret_files).cloned().collect();
         PythonSettings { closed, ..rules.settings.python.pool_settings() }
     }
 
     /// Passes the policy to the process that `command` starts, where [`NodePolicy::inherited`] returns it.
     pub fn pass_to(&self, command: &mut Command) {
-        match &self.0 {
+        match &self.rules {
             // A policy that cannot be serialized becomes an empty string, which the child rejects.
             Some(rules) => {
                 let data = rules.data.as_ref().map(path_text::encode);
@@ -116,6 +129,7 @@ impl NodePolicy {
             }
             None => command.env_remove(POLICY_ENV_VAR),
         };
+        OwnKeys::pass_to(self.own_keys.as_deref(), command);
     }
 
     /// Returns the policy that the parent process passed, or one that allows everything. Blocks.
@@ -123,6 +137,10 @@ impl NodePolicy {
     /// # Errors
     /// As [`NodePolicy::new`].
     pub fn inherited() -> Result<Self> {
+        Ok(Self { own_keys: OwnKeys::inherited()?.map(Arc::new), ..Self::inherited_rules()? })
+    }
+
+    fn inherited_rules() -> Result<Self> {
         let Some(text) = std::env::var_os(POLICY_ENV_VAR) else { return Ok(Self::default()) };
         let (settings, data): (PolicySettings, Option<String>) =
             serde_json::from_slice(text.as_encoded_bytes()).map_err(|error| {
@@ -136,10 +154,10 @@ impl NodePolicy {
     /// # Errors
     /// Codes `policy.env` and `policy.file`.
     pub fn check_secret(&self, secret: &SecretRef) -> Result<()> {
-        let Some(rules) = &self.0 else { return Ok(()) };
         match secret {
-            SecretRef::File(path) => rules.check_path(path, files::AccessKind::Secret),
+            SecretRef::File(path) => self.check_path(path, files::AccessKind::Secret),
             SecretRef::Env(name) => {
+                let Some(rules) = &self.rules else { return Ok(()) };
                 let matches = |pattern: &String| {
                     pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
                 };
@@ -164,7 +182,8 @@ impl NodePolicy {
 /// A policy equals its clones: connections are shared only under the same one.
 impl PartialEq for NodePolicy {
     fn eq(&self, other: &Self) -> bool {
-        self.0.as_ref().map(Arc::as_ptr) == other.0.as_ref().map(Arc::as_ptr)
+        self.rules.as_ref().map(Arc::as_ptr) == other.rules.as_ref().map(Arc::as_ptr)
+            && self.own_keys == other.own_keys
     }
 }
 
@@ -172,7 +191,7 @@ impl Eq for NodePolicy {}
 
 impl Hash for NodePolicy {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.0.as_ref().map(Arc::as_ptr).hash(state);
+        self.rules.as_ref().map(Arc::as_ptr).hash(state);
     }
 }
 

@@ -16,7 +16,7 @@ impl NodePolicy {
     /// # Errors
     /// Codes `policy.host` and `policy.address`.
     pub fn check_host(&self, host: &str, port: u16) -> Result<()> {
-        let Some(rules) = &self.0 else { return Ok(()) };
+        let Some(rules) = &self.rules else { return Ok(()) };
         match hosts::normalize(host)
             .filter(|host| rules.hosts.iter().any(|pattern| pattern.matches(host, port)))
         {
@@ -48,7 +48,7 @@ impl NodePolicy {
                     "write a name, `*.domain` or an address, with an optional `:port` and no scheme",
                 ));
         };
-        let Some(rules) = &self.0 else { return Ok(()) };
+        let Some(rules) = &self.rules else { return Ok(()) };
         if !rules.hosts.iter().any(|listed| listed.covers(&granted)) {
             let message =
                 format!("the grant `{pattern}` allows hosts or ports that `nodes.hosts` does not list");

@@ -6,17 +6,19 @@ use kailash_core::{Error, ErrorKind, Result, Retry, Value, comparison::display_v
 use kailash_nodes_kit::{files, media_type, policy::FileAccess};
 use lettre::{
     Message,
-    message::{Attachment, Mailbox, MultiPart, SinglePart, header::ContentType},
+    message::{
+        Attachment, Mailbox, Mailboxes, MultiPart, SinglePart,
+        header::{Cc, ContentType, To},
+    },
 };
+
+use super::In;
 
 /// What most servers take, before Base64 adds a third.
 const MAX_ATTACHED_BYTES: u64 = 25 << 20;
 
-const TO: usize = 0;
-const SUBJECT: usize = 1;
-const TEXT: usize = 2;
-const CC: usize = 3;
-const ATTACHMENTS: usize = 4;
+/// Servers take between 100 and a few thousand.
+const MAX_RECIPIENTS: usize = 10_000;
 
 fn invalid(message: String) -> Error {
     Error::invalid("email.message", message)
@@ -29,13 +31,25 @@ pub(super) fn parse_mailbox(text: &str) -> Result<Mailbox> {
     })
 }
 
-fn mailboxes(addresses: Option<&Value>) -> Result<Vec<Mailbox>> {
-    let addresses = addresses.filter(|addresses| !addresses.is_null());
-    let list = addresses
-        .into_iter()
-        .flat_map(|addresses| addresses.as_list().unwrap_or(std::slice::from_ref(addresses)));
-    list.map(|address| address.as_str().map_or_else(|| parse_mailbox(&display_value(address)), parse_mailbox))
-        .collect()
+/// Returns `None` if there are no addresses.
+fn mailboxes(addresses: Option<&Value>) -> Result<Option<Mailboxes>> {
+    let Some(addresses) = addresses.filter(|addresses| !addresses.is_null()) else { return Ok(None) };
+    let list = addresses.as_list().unwrap_or(std::slice::from_ref(addresses));
+    if list.len() > MAX_RECIPIENTS {
+        let message = format!("the message has more than {MAX_RECIPIENTS} addresses in one field");
+        return Err(Error::new(ErrorKind::Limit, "email.size", message)
+            .with_retry(Retry::Never)
+            .with_fixed_limit("send several messages"));
+    }
+
+    let mut mailboxes = Mailboxes::new();
+    for address in list {
+        mailboxes.push(match address.as_str() {
+            Some(text) => parse_mailbox(text)?,
+            None => parse_mailbox(&display_value(address))?,
+        });
+    }
+    Ok(Some(mailboxes).filter(|_| !list.is_empty()))
 }
 
 /// A line break in a header could begin another one.
@@ -45,13 +59,20 @@ fn one_line(text: &str) -> String {
 
 /// Reads the attached files. Blocks.
 pub(super) fn compose(mut inputs: Inputs, from: Mailbox, id: String, access: &FileAccess) -> Result<Message> {
-    let message =
-        Message::builder().from(from).message_id(Some(id)).subject(one_line(&inputs.text(SUBJECT)?));
-    let message = mailboxes(inputs.get(TO))?.into_iter().fold(message, |message, to| message.to(to));
-    let message = mailboxes(inputs.get(CC))?.into_iter().fold(message, |message, cc| message.cc(cc));
-    let text = SinglePart::plain(inputs.text(TEXT)?.to_string());
+    let mut message =
+        Message::builder().from(from).message_id(Some(id)).subject(one_line(&inputs.text(In::SUBJECT)?));
+
+    // Adding one address at a time would parse all earlier ones again.
+    if let Some(to) = mailboxes(inputs.get(In::TO))? {
+        message = message.mailbox(To::from(to));
+    }
+    if let Some(cc) = mailboxes(inputs.get(In::CC))? {
+        message = message.mailbox(Cc::from(cc));
+    }
+
+    let text = SinglePart::plain(inputs.text(In::TEXT)?.to_string());
     let mut room = MAX_ATTACHED_BYTES;
-    let attached = inputs.get(ATTACHMENTS).and_then(Value::as_list).unwrap_or_default();
+    let attached = inputs.get(In::ATTACHMENTS).and_then(Value::as_list).unwrap_or_default();
     let attached: Vec<_> =
         attached.iter().map(|file| attachment(file, access, &mut room)).collect::<Result<_>>()?;
     let built = match attached.is_empty() {

@@ -9,10 +9,8 @@ use std::sync::Arc;
 
 use kailash_core::{
     Error, Kind, Result,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec,
-        TextSyntax,
-    },
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Role, Setup, Spec},
+    ports,
 };
 use kailash_nodes_kit::{
     policy::{FileAccess, is_loopback},
@@ -32,17 +30,21 @@ use crate::server_access::ServerAccess;
 #[serde(deny_unknown_fields)]
 pub(crate) struct SendEmail {
     /// The server: `smtp://HOST:587` with STARTTLS, or `smtps://HOST:465` with TLS from the start.
+    #[schemars(transform = Role::Server)]
     server: String,
     /// Whether `smtp://` must use STARTTLS [default: true, unless the server is on loopback]. Without TLS, no password
     /// leaves this machine.
     tls: Option<bool>,
     /// The user name.
+    #[schemars(transform = Role::Data)]
     username: Option<String>,
     /// A reference to the password: `env:NAME` or `file:PATH`.
     password: Option<SecretRef>,
     /// A PEM file with the certificate of the server or its CA [default: those that this machine trusts].
+    #[schemars(transform = Role::TlsFile)]
     ca_file: Option<String>,
     /// The sender, such as `Press 7 <press7@plant.example>`.
+    #[schemars(transform = Role::Data)]
     from: String,
 }
 
@@ -72,34 +74,35 @@ impl SendEmail {
     }
 }
 
+ports! {
+    inputs In {
+        TO as Recipient: required(Kind::Any, "An address, or a list of them."),
+        SUBJECT as Data: required(Kind::Text, "The subject. Line breaks become spaces."),
+        TEXT as Data: required(Kind::Text, "The message, as plain text."),
+        // With the kind `Any`, `from` would feed the item into it.
+        CC as Recipient: optional(Kind::List, "Further addresses."),
+        ATTACHMENTS as ReadFile: optional(
+            Kind::List,
+            "Paths of files, or maps of `name` and `content`, which is text or bytes. At most 25 MiB in all.",
+        ),
+    }
+    outputs Out {
+        MESSAGE_ID: new(Kind::Text, "The `Message-ID` of the message that the server has taken."),
+    }
+}
+
 impl NodeType for SendEmail {
     fn spec() -> Spec {
-        let attachments =
-            "Paths of files, or maps of `name` and `content`, which is text or bytes. At most 25 MiB in all.";
         Spec::new("SendEmail", "messaging", "Sends an e-mail.")
-            .inputs([
-                Input::required("to", Kind::Any, "An address, or a list of them."),
-                Input::required("subject", Kind::Text, "The subject. Line breaks become spaces."),
-                Input::required("text", Kind::Text, "The message, as plain text."),
-                // With the kind `Any`, `from` would feed the item into it.
-                Input::optional("cc", Kind::List, "Further addresses."),
-                Input::optional("attachments", Kind::List, attachments),
-            ])
-            .outputs([Output::new(
-                "message_id",
-                Kind::Text,
-                "The `Message-ID` of the message that the server has taken.",
-            )])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Effectful)
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
         parse_mailbox(&self.from).map_err(|error| error.at("from"))?;
         self.smtp_server(&FileAccess::default()).map(drop)
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        if parameter == "attachments" { TextSyntax::Levels } else { TextSyntax::of_name(parameter) }
     }
 
     fn always_emits(&self, _: &str) -> bool {

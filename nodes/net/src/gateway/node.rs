@@ -4,9 +4,8 @@ use std::net::SocketAddr;
 
 use kailash_core::{
     Kind, Result, Text,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Setup, Source, Spec, Stage,
-    },
+    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Role, Setup, Source, Spec, Stage},
+    ports,
     validate::Issue,
 };
 use kailash_nodes_kit::{frames::Frames, policy::NodePolicy, secret::SecretRef};
@@ -33,13 +32,16 @@ use super::{
 #[serde(default, deny_unknown_fields)]
 pub struct Gateway {
     /// The address on which the `web` interface listens. Port 0 selects a free port, which is logged.
+    #[schemars(transform = Role::Listen)]
     pub listen: SocketAddr,
     /// The token that every request must present, as `env:NAME` or `file:PATH`. Required unless `listen` is a loopback
     /// address (127.0.0.1).
     pub token: Option<SecretRef>,
     /// The names of the inputs, one per stream, 1 to 16. With `tcp`, there are none by default.
+    #[schemars(transform = Role::Data)]
     pub streams: Vec<Text>,
     /// The interfaces that present the items: `web`, and any others that the host has registered.
+    #[schemars(transform = Role::Data)]
     pub interfaces: Vec<Text>,
     /// Accepts the frames that nodes of EdgeFlow send over TCP; `{}` listens on 127.0.0.1:8080. Each topic is shown as a
     /// stream. The payloads also leave by the output `frames`, with the sender's metadata and `topic`, `frame` and
@@ -76,16 +78,31 @@ fn check_names(setup: &mut Setup<'_>, field: &str, names: &[Text]) {
     }
 }
 
+const SHOWN_DOC: &str = "The number of items received.";
+const LEFT_OUT_DOC: &str = "The number of interfaces that failed and were disabled.";
+
+ports! {
+    pub(super) outputs Out {
+        SHOWN: new(Kind::Int, SHOWN_DOC),
+        LEFT_OUT: new(Kind::Int, LEFT_OUT_DOC),
+    }
+    /// The outputs of a gateway that takes frames over TCP.
+    pub(super) outputs ListenerOut {
+        FRAMES: new(Kind::List, "The payloads of the frames that arrive over TCP.").streaming(),
+        SHOWN: new(Kind::Int, SHOWN_DOC),
+        LEFT_OUT: new(Kind::Int, LEFT_OUT_DOC),
+        REFUSED: new(Kind::Int, "The number of frames and connections refused."),
+    }
+}
+
 impl NodeType for Gateway {
     fn spec() -> Spec {
         let description =
             "Exposes incoming items to people and other programs as a web page, as video and as JSON.";
         Spec::new("Gateway", "stream", description)
             .inputs([input("items")])
-            .outputs([
-                Output::new("shown", Kind::Int, "The number of items received."),
-                Output::new("left_out", Kind::Int, "The number of interfaces that failed and were disabled."),
-            ])
+            .role("items", Role::Data)
+            .ports(Out)
             .effect(Effect::Idempotent)
             .host_local()
     }
@@ -96,11 +113,7 @@ impl NodeType for Gateway {
             if !setup.config.contains_key("streams") {
                 self.streams.clear();
             }
-            let frames =
-                Output::new("frames", Kind::List, "The payloads of the frames that arrive over TCP.");
-            let refused = Output::new("refused", Kind::Int, "The number of frames and connections refused.");
-            let outputs = setup.ports.outputs.iter().cloned();
-            setup.ports.outputs = [frames.streaming()].into_iter().chain(outputs).chain([refused]).collect();
+            setup.ports.outputs = Self::spec().ports(ListenerOut).ports.outputs;
         }
         if self.tcp.is_none() || !self.streams.is_empty() {
             check_names(setup, "streams", &self.streams);

@@ -9,6 +9,7 @@ use kailash_core::{
 };
 use kailash_nodes_kit::pull::within_pull;
 
+use super::node::{ListenerOut, Out};
 use super::{
     interface_task::{InterfaceTask, StreamBatch},
     tcp::FrameListener,
@@ -16,9 +17,6 @@ use super::{
 
 /// How often a stage in a run looks for frames. Only a flow wakes it when one arrives.
 const FRAME_POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// The index of the output `frames`, which exists only with a listener.
-const FRAMES_PORT: usize = 0;
 
 /// The interfaces and the TCP listener of a gateway.
 pub(super) struct RunningGateway {
@@ -43,7 +41,7 @@ impl RunningGateway {
         listener.report_refusals(cx);
         for frame in listener.take_frames() {
             self.show(frame.topic, vec![frame.item.clone()]).await;
-            out.emit(FRAMES_PORT, vec![frame.item]).await?;
+            out.emit(ListenerOut::FRAMES, vec![frame.item]).await?;
         }
         Ok(())
     }
@@ -54,11 +52,15 @@ impl RunningGateway {
         for task in std::mem::take(&mut self.tasks) {
             failed += usize::from(!task.finish().await);
         }
-        let shown = Some(Value::from(self.received));
-        let left_out = Some(Value::from(failed));
+
+        let [shown, left_out] = [Value::from(self.received), Value::from(failed)];
         match refused {
-            Some(refused) => [None, shown, left_out, Some(refused.into())].into_iter().collect(),
-            None => [shown, left_out].into_iter().collect(),
+            Some(refused) => Outputs::of([
+                (ListenerOut::SHOWN, shown),
+                (ListenerOut::LEFT_OUT, left_out),
+                (ListenerOut::REFUSED, refused.into()),
+            ]),
+            None => Outputs::of([(Out::SHOWN, shown), (Out::LEFT_OUT, left_out)]),
         }
     }
 }

@@ -1,7 +1,10 @@
 //! The authentication schemes of requests. Documents contain references to secrets, never the secrets themselves.
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use kailash_core::{Error, Result, node::Context};
+use kailash_core::{
+    Error, Result,
+    node::{Context, Role},
+};
 use kailash_nodes_kit::secret::SecretRef;
 use reqwest::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use schemars::JsonSchema;
@@ -19,6 +22,7 @@ pub(super) enum AuthConfig {
     /// A user name and a password (RFC 7617). They also answer a server that asks for digest authentication.
     Basic {
         /// The user name.
+        #[schemars(transform = Role::Data)]
         username: String,
         /// The password, as `env:NAME` or `file:PATH`.
         password: SecretRef,
@@ -26,6 +30,7 @@ pub(super) enum AuthConfig {
     /// Digest authentication (RFC 7616), which never sends the password.
     Digest {
         /// The user name.
+        #[schemars(transform = Role::Data)]
         username: String,
         /// The password, as `env:NAME` or `file:PATH`.
         password: SecretRef,
@@ -34,6 +39,7 @@ pub(super) enum AuthConfig {
     ApiKey {
         /// The name of the header.
         #[serde(default = "api_key_header")]
+        #[schemars(transform = Role::Data)]
         header: String,
         /// The key, as `env:NAME` or `file:PATH`.
         value: SecretRef,

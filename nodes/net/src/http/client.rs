@@ -214,7 +214,7 @@ impl ClientCache {
     /// Returns the client for `files`. Reads them on every call, because certificates are renewed. Blocks.
     fn for_tls_files(&self, files: &TlsFiles, upgrades: bool, policy: &NodePolicy) -> Result<Client> {
         let roots = files.ca_file.as_deref().map(|file| {
-            policy.check_read(file)?;
+            policy.check_use(file)?;
             std::fs::read(file).map_err(|error| Error::io(file, error))
         });
         let roots = roots.transpose()?;

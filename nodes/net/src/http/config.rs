@@ -8,6 +8,7 @@ use kailash_nodes_kit::{
     files::WorkDir,
     policy::{NodePolicy, is_loopback},
     seconds,
+    secret::SecretRef,
 };
 use reqwest::Url;
 
@@ -33,6 +34,7 @@ macro_rules! request_config {
             max_response_bytes: usize,
             /// The character set of responses, such as `windows-1252`, for services that declare none or a wrong one.
             #[serde(default)]
+            #[schemars(transform = kailash_core::node::Role::Data)]
             response_encoding: Option<String>,
             /// Whether to follow redirects, up to 10. A POST to a moved address is sent again as a POST.
             #[serde(default = "crate::http::config::default_true")]
@@ -59,12 +61,15 @@ macro_rules! request_config {
             /// No other server is then trusted. Defaults to the certificates that the machine trusts, or those in the
             /// file that `SSL_CERT_FILE` names.
             #[serde(default)]
+            #[schemars(transform = kailash_core::node::Role::TlsFile)]
             ca_file: Option<std::path::PathBuf>,
             /// A PEM file with the client certificate and its chain, for a server that requires one.
             #[serde(default)]
+            #[schemars(transform = kailash_core::node::Role::TlsFile)]
             cert_file: Option<std::path::PathBuf>,
             /// A PEM file with the private key of the client certificate. Defaults to `cert_file`.
             #[serde(default)]
+            #[schemars(transform = kailash_core::node::Role::TlsFile)]
             key_file: Option<std::path::PathBuf>,
             /// Must be true: certificates are always verified.
             #[serde(default = "crate::http::config::default_true")]
@@ -73,9 +78,11 @@ macro_rules! request_config {
             /// input `auth_token`, or `auth_username` and `auth_password`. Use `auth` for secrets that are known before
             /// a run.
             #[serde(default)]
+            #[schemars(transform = kailash_core::node::Role::Data)]
             auth_type: Option<String>,
             /// The header for the `auth_type` `api_key`. Defaults to `X-API-Key`.
             #[serde(default)]
+            #[schemars(transform = kailash_core::node::Role::Data)]
             api_key_header: Option<String>,
             /// Whether to log each request with its method, its URL without the query, and the response status.
             #[serde(default)]
@@ -265,10 +272,24 @@ pub(super) fn duration(seconds: f64) -> Result<Duration> {
     if seconds == 0.0 { Ok(Duration::ZERO) } else { seconds::seconds(seconds) }
 }
 
+/// Returns the reference that the config has in place of its `url`.
+pub(super) fn secret_url(setup: &Setup<'_>) -> Option<SecretRef> {
+    // The author of `file:///x` means a URL, which is then refused as one.
+    SecretRef::parse(setup.config.get("url")?.as_str().filter(|url| !url.starts_with("file://"))?)
+}
+
+/// Returns the scheme, the host and the port with which a computed URL starts, if no item can change them.
+fn constant_origin(start: &str) -> Option<&str> {
+    let host = start.find("://")? + 3;
+    Some(&start[..host + start[host..].find(['/', '?'])?])
+}
+
 /// Reports an issue if the `url` in the config is not an http or https URL.
 pub(super) fn check_url(setup: &mut Setup<'_>) {
     let configured = setup.config.get("url").and_then(Value::as_str);
-    if let Some(Err(error)) = configured.map(parse_url) {
+    if secret_url(setup).is_none()
+        && let Some(Err(error)) = configured.map(parse_url)
+    {
         setup.issues.push(Issue::from_error(&error.at("url")).in_config());
     }
 }
@@ -281,14 +302,19 @@ pub(super) fn bind_auth(
     field: &str,
     parse: fn(&str) -> Result<Url>,
 ) -> Option<Url> {
-    let configured = setup.config.get(field).and_then(Value::as_str);
+    let written = setup.config.get(field).and_then(Value::as_str);
+    let configured = written.or_else(|| constant_origin(setup.constant_start(field)?));
+    let bound_url =
+        configured.filter(|text| SecretRef::parse(text).is_none()).and_then(|text| parse(text).ok());
     if auth.is_some() && configured.is_none() {
         let message =
             format!("every request will fail: the config has no `{field}` to bind the secret of `auth` to");
         let issue = Issue::warning("http.auth.unbound", message).at("config.auth");
-        setup.issues.push(issue.hint(format!("set `{field}` in the config")));
+        let hint =
+            format!("set `{field}` in the config; tags that read the item may follow the `/` after its host");
+        setup.issues.push(issue.hint(hint));
     }
-    let bound_url = configured.and_then(|text| parse(text).ok());
+
     let token_url = match auth {
         Some(AuthConfig::OAuth2(grant)) => parse_url(&grant.token_url).ok(),
         _ => None,

@@ -14,7 +14,11 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
-use kailash_core::{Error, ErrorKind, Result, Retry, Value, locks::MutexExt, node::Context};
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, Value,
+    locks::MutexExt,
+    node::{Context, Role},
+};
 use kailash_nodes_kit::secret::SecretRef;
 use reqwest::{
     Method,
@@ -48,16 +52,20 @@ const REFRESH_MARGIN: Duration = Duration::from_secs(30);
 #[serde(deny_unknown_fields)]
 pub struct ClientCredentials {
     /// The URL of the token endpoint.
+    #[schemars(transform = Role::Server)]
     pub token_url: String,
     /// The client id.
+    #[schemars(transform = Role::Data)]
     pub client_id: String,
     /// The client secret, as `env:NAME` or `file:PATH`.
     pub client_secret: SecretRef,
     /// The scopes to request, separated by spaces.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     pub scope: Option<String>,
     /// The audience of the token, for servers that require one.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     pub audience: Option<String>,
     /// The location of the client id and secret in the token request.
     #[serde(default)]

@@ -5,7 +5,7 @@ use std::future::Future;
 use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Value,
-    node::{Context, Emit, Item, Outputs, Progress, Source},
+    node::{Context, Emit, Item, MAIN_PORT, Outputs, Progress, Source},
 };
 
 /// A sequence of pages.
@@ -25,7 +25,7 @@ pub(super) async fn collect(mut pages: impl PageStream, cx: &Context) -> Result<
         cx.check()?;
     }
     let mut outputs = pages.outputs();
-    outputs.set(0, Value::list(items));
+    outputs.set(MAIN_PORT, Value::list(items));
     Ok(outputs)
 }
 
@@ -36,7 +36,7 @@ pub(super) struct PageSource<P>(pub(super) P);
 impl<P: PageStream> Source for PageSource<P> {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
         let Some(items) = self.0.next(cx).await? else { return Ok(Progress::End) };
-        out.emit(0, Item::all(items)).await?;
+        out.emit(MAIN_PORT, Item::all(items)).await?;
         Ok(Progress::More)
     }
 
@@ -128,7 +128,7 @@ where
     async fn next(&mut self, cx: &Context) -> Result<Option<Vec<Value>>> {
         let Some(fetch) = self.fetch.take() else { return Ok(None) };
         self.outputs = fetch(cx.clone()).await?;
-        Ok(Some(self.outputs.take(0).into_iter().collect()))
+        Ok(Some(self.outputs.take(MAIN_PORT).into_iter().collect()))
     }
 
     fn outputs(&self) -> Outputs {

@@ -15,7 +15,7 @@ use super::{
     executor::AuthHeader,
     form::encode_form,
     parts::{add_params, encode_body, encode_json, essence, header_map, parse_method, parse_url},
-    request::{BODY, DATA, HEADERS, JSON_DATA, METHOD, PARAMS, URL},
+    request::In,
 };
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -42,20 +42,21 @@ impl PreparedRequest {
     /// # Errors
     /// Kind `Invalid`: codes `http.url`, `http.method`, `http.header`, `http.params`, `http.body`.
     pub(super) fn from_inputs(mut inputs: Inputs) -> Result<Self> {
-        let method = match inputs.get(METHOD).and_then(Value::as_str) {
+        let method = match inputs.get(In::METHOD).and_then(Value::as_str) {
             Some(name) => parse_method(name)?,
             None => Method::GET,
         };
-        let mut url = parse_url(&inputs.text(URL)?)?;
-        if let Some(params) = inputs.get(PARAMS).and_then(Value::as_map) {
+        let mut url = parse_url(&inputs.text(In::URL)?)?;
+        if let Some(params) = inputs.get(In::PARAMS).and_then(Value::as_map) {
             add_params(&mut url, params)?;
         }
-        let headers = match inputs.get(HEADERS).and_then(Value::as_map) {
+        let headers = match inputs.get(In::HEADERS).and_then(Value::as_map) {
             Some(map) => header_map(map)?,
             None => HeaderMap::new(),
         };
         let is_set = |value: &Value| !value.is_null();
-        let [body, json_data, data] = [BODY, JSON_DATA, DATA].map(|index| inputs.take(index).filter(is_set));
+        let [body, json_data, data] =
+            [In::BODY, In::JSON_DATA, In::DATA].map(|index| inputs.take(index).filter(is_set));
         let content = match (body, json_data, data) {
             (Some(body), None, None) => Some(encode_body(body)?),
             (None, Some(data), None) => Some(encode_json(&data)?),

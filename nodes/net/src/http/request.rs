@@ -5,28 +5,23 @@ use std::{sync::Arc, time::Duration};
 use kailash_core::{
     Kind, Result, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Setup, Spec},
+    ports,
+    secrets::MASK,
 };
-use kailash_nodes_kit::output_form::OutputForm;
+use kailash_nodes_kit::{output_form::OutputForm, policy::NodePolicy, secret::SecretRef};
 
 use super::{
     ResponseFormat,
-    config::{bind_auth, check_seconds, check_url, duration, request_config},
+    config::{bind_auth, check_seconds, check_url, duration, request_config, secret_url},
     executor::RequestExecutor,
     input_auth::InputAuth,
     parts::parse_method,
     prepared_request::PreparedRequest,
+    response::BufferedResponse,
     sdk_config::{format_bools_as_python, sdk_request},
     status_check::StatusCheck,
 };
-
-pub(super) const URL: usize = 0;
-pub(super) const METHOD: usize = 1;
-pub(super) const HEADERS: usize = 2;
-pub(super) const PARAMS: usize = 3;
-pub(super) const BODY: usize = 4;
-pub(super) const JSON_DATA: usize = 5;
-pub(super) const DATA: usize = 6;
 
 request_config! {
     /// Sends an HTTP request and returns the response.
@@ -49,6 +44,8 @@ request_config! {
         raise_for_status: Option<bool>,
         #[serde(skip)]
         status_check: StatusCheck,
+        #[serde(skip)]
+        secret_url: Option<SecretRef>,
         /// The delay before the request in seconds.
         #[serde(default, alias = "rate_limit_delay")]
         delay_s: f64,
@@ -59,50 +56,45 @@ request_config! {
     }
 }
 
-/// Returns the input ports that describe a request.
-pub(super) fn inputs() -> [Input; 7] {
-    [
-        Input::required("url", Kind::Text, "The URL, http or https."),
-        Input::with_default("method", Kind::Text, "GET", "GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS"),
-        Input::optional("headers", Kind::Map, "Headers by name. Use `auth` for secrets."),
-        Input::optional("params", Kind::Map, "Query parameters by name; a list repeats the parameter."),
-        Input::optional(
-            "body",
+ports! {
+    pub(super) inputs In {
+        URL as SecretUrl: required(
+            Kind::Text,
+            "The URL, http or https. In the config, it may be a secret: `env:NAME` or `file:PATH`.",
+        ),
+        METHOD as Data: with_default(Kind::Text, "GET", "GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS"),
+        HEADERS as Data: optional(Kind::Map, "Headers by name. Use `auth` for secrets."),
+        PARAMS as Data: optional(Kind::Map, "Query parameters by name; a list repeats the parameter."),
+        BODY as Data: optional(
             Kind::Any,
             "The request body: text, bytes, or a map, list or other value that is sent as JSON.",
         ),
-        Input::optional(
-            "json_data",
+        JSON_DATA as Data: optional(
             Kind::Any,
             "A request body that is always sent as JSON; an alternative to `body`.",
         ),
-        Input::optional(
-            "data",
+        DATA as Data: optional(
             Kind::Any,
             "Text or bytes to send without a media type, or a map or a list of pairs to send as a form; \
              an alternative to `body`.",
         ),
-    ]
-}
-
-/// Returns the output ports that describe a response.
-pub(super) fn outputs() -> [Output; 3] {
-    [
-        Output::new(
-            "response",
+    }
+    pub(super) outputs Out {
+        RESPONSE: new(
             Kind::Map,
             "A map of status_code, headers, content_type, content, response_time_ms (of the last attempt) and url.",
         ),
-        Output::new("status_code", Kind::Int, "The status of the response."),
-        Output::new("success", Kind::Bool, "Whether the status is 2xx."),
-    ]
+        STATUS_CODE: new(Kind::Int, "The status of the response."),
+        SUCCESS: new(Kind::Bool, "Whether the status is 2xx."),
+    }
 }
 
 impl NodeType for HttpRequest {
     fn spec() -> Spec {
         Spec::new("HTTPRequest", "http", "Sends an HTTP request and returns the response.")
-            .inputs(inputs())
-            .outputs(outputs())
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Effectful)
             .aliases(&["AsyncHTTPRequest"])
     }
@@ -116,6 +108,7 @@ impl NodeType for HttpRequest {
         self.status_check = StatusCheck::from_config(self.raise_for_status);
         self.send_options().validate(setup);
         check_url(setup);
+        self.secret_url = secret_url(setup);
         self.bound_url = bind_auth(setup, self.auth.as_ref(), "url", crate::http::parts::parse_url);
         check_seconds(setup, "delay_s", self.delay_s, 0.0);
         match setup.config.get("method").and_then(Value::as_str) {
@@ -134,8 +127,9 @@ impl NodeType for HttpRequest {
             format: self.response_format,
             status_check: self.status_check,
             idempotent: self.idempotent,
-            auth: self.send_options().input_auth(inputs().len())?,
+            auth: self.send_options().input_auth(In::LEN)?,
             form: self.outputs,
+            secret_url: checked_reference(self.secret_url.as_ref(), cx)?,
         });
         let delay = duration(self.delay_s)?;
         Ok(Body::future(move |inputs, cx| {
@@ -163,19 +157,57 @@ pub(super) struct RequestRunner {
     /// The authentication that reads its secrets from inputs, if any.
     pub(super) auth: Option<InputAuth>,
     pub(super) form: OutputForm,
+    /// The reference that the config has as its `url`. No other is read, because a caller or an item could name any.
+    pub(super) secret_url: Option<SecretRef>,
+}
+
+/// Returns a copy of the reference in `url`, if the policy allows it.
+pub(super) fn checked_reference(url: Option<&SecretRef>, cx: &BuildContext<'_>) -> Result<Option<SecretRef>> {
+    if let Some(secret) = url {
+        NodePolicy::of(cx.services).check_secret(secret)?;
+    }
+    Ok(url.cloned())
 }
 
 impl RequestRunner {
+    /// Puts the secret URL into `inputs`, unless a run has set another. Returns whether it has.
+    async fn read_secret_url(&self, inputs: &mut Inputs, cx: &Context) -> Result<bool> {
+        let Some(secret) = &self.secret_url else { return Ok(false) };
+        if inputs.get(In::URL).and_then(Value::as_str).and_then(SecretRef::parse).as_ref() != Some(secret) {
+            return Ok(false);
+        }
+
+        inputs.set(In::URL, secret.read("http.secret", cx).await?.trim().into());
+        Ok(true)
+    }
+
+    /// Binds `auth` to the URL of `request`, which only the deployment has chosen, and keeps it out of the response.
+    async fn send_to_secret_url(&self, request: PreparedRequest, cx: &Context) -> Result<BufferedResponse> {
+        let executor = RequestExecutor { bound_url: Some(request.url.clone()), ..self.executor.clone() };
+        let mut response = executor.send(request, cx).await?;
+
+        response.url.set_path(MASK);
+        response.url.set_query(None);
+        response.has_secret_url = true;
+        Ok(response)
+    }
+
     /// Sends one request. Returns the outputs and the time spent waiting for a rate limit.
     pub(super) async fn run(&self, mut inputs: Inputs, cx: &Context) -> Result<(Outputs, Duration)> {
         if self.form.is_sdk() {
-            [PARAMS, DATA].into_iter().for_each(|index| format_bools_as_python(&mut inputs, index));
+            [In::PARAMS, In::DATA].into_iter().for_each(|index| format_bools_as_python(&mut inputs, index));
         }
         let secret = self.auth.as_ref().map(|auth| auth.auth_header(&mut inputs)).transpose()?;
+        let has_secret_url = self.read_secret_url(&mut inputs, cx).await?;
         let mut request = PreparedRequest::from_inputs(inputs)?.with_idempotency_key(self.idempotent, cx);
         request.secret = secret;
         let idempotent = request.idempotent;
-        let received = self.executor.send(request, cx).await?;
+
+        let received = if has_secret_url {
+            self.send_to_secret_url(request, cx).await?
+        } else {
+            self.executor.send(request, cx).await?
+        };
         let status = received.status;
         if !status.is_success()
             && self.status_check.fails(&["status_code", "success", "response.status_code"], cx)
@@ -184,7 +216,11 @@ impl RequestRunner {
         }
         received.warn_of_unparsed_json(self.format, cx);
         let response = received.to_value_as(self.format, self.form)?;
-        let outputs = [response, status.as_u16().into(), status.is_success().into()];
-        Ok((outputs.into_iter().map(Some).collect(), received.waited))
+        let outputs = [
+            (Out::RESPONSE, response),
+            (Out::STATUS_CODE, status.as_u16().into()),
+            (Out::SUCCESS, status.is_success().into()),
+        ];
+        Ok((Outputs::of(outputs), received.waited))
     }
 }

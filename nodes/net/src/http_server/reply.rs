@@ -6,10 +6,8 @@ use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{
-        Body, BuildContext, Context, Effect, Emit, Input, Inputs, Item, NodeType, Output, Outputs, Setup,
-        Spec, Stage,
-    },
+    node::{Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Outputs, Setup, Spec, Stage},
+    ports,
     validate::Issue,
 };
 use reqwest::{StatusCode, header::CONTENT_TYPE};
@@ -45,6 +43,22 @@ impl Default for HttpReply {
     }
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(
+            Kind::List,
+            "The responses: items derived from the request items.",
+        ).streaming(),
+    }
+    outputs Out {
+        ANSWERED: new(Kind::Int, "The number of callers that received a response."),
+        TOO_LATE: new(
+            Kind::Int,
+            "The number of responses that arrived after their caller had stopped waiting.",
+        ),
+    }
+}
+
 impl NodeType for HttpReply {
     fn spec() -> Spec {
         Spec::new(
@@ -52,16 +66,8 @@ impl NodeType for HttpReply {
             "http",
             "Responds to the requests of `HTTPRequests` with the items derived from them.",
         )
-        .inputs([Input::required("data", Kind::List, "The responses: items derived from the request items.")
-            .streaming()])
-        .outputs([
-            Output::new("answered", Kind::Int, "The number of callers that received a response."),
-            Output::new(
-                "too_late",
-                Kind::Int,
-                "The number of responses that arrived after their caller had stopped waiting.",
-            ),
-        ])
+        .ports(In)
+        .ports(Out)
         .effect(Effect::Idempotent)
         .host_local()
     }
@@ -124,7 +130,7 @@ impl Stage for ReplyStage {
     }
 
     async fn finish(&mut self, _: &Context, _: &mut dyn Emit) -> Result<Outputs> {
-        Ok([self.answered, self.too_late].map(|count| Some(Value::from(count))).into_iter().collect())
+        Ok(Outputs::of([(Out::ANSWERED, self.answered.into()), (Out::TOO_LATE, self.too_late.into())]))
     }
 }
 

@@ -6,9 +6,10 @@ use async_trait::async_trait;
 use kailash_core::{
     Kind, Result,
     node::{
-        Backpressure, Body, BuildContext, Context, Effect, Emit, Inputs, NodeType, Output, Outputs, Progress,
+        Backpressure, Body, BuildContext, Context, Effect, Emit, Inputs, NodeType, Outputs, Progress, Role,
         Setup, Source, Spec,
     },
+    ports,
     validate::Issue,
 };
 use kailash_nodes_kit::{pull::within_pull, seconds::check_seconds, secret::SecretRef};
@@ -26,6 +27,7 @@ use crate::gateway::web::guard::{check_address, check_policy};
 #[serde(default, deny_unknown_fields)]
 pub struct HttpRequests {
     /// The address to listen on. Port 0 selects a free port, which is logged.
+    #[schemars(transform = Role::Listen)]
     pub(super) listen: SocketAddr,
     /// The token that every request must present, as `env:NAME` or `file:PATH`. Required unless `listen` is a loopback
     /// address (127.0.0.1), or `signature` is set.
@@ -33,6 +35,7 @@ pub struct HttpRequests {
     /// The signature that every request must have, as the webhooks of GitHub or Stripe make it.
     pub(super) signature: Option<SignatureConfig>,
     /// The path to serve, including all paths below it. Other paths get status 404.
+    #[schemars(transform = Role::Data)]
     pub(super) path: String,
     /// The timeout for a response in seconds, including the upload of the request body. After it, the caller gets
     /// status 504.
@@ -58,20 +61,21 @@ impl Default for HttpRequests {
     }
 }
 
+ports! {
+    outputs Out {
+        REQUESTS: new(
+            Kind::List,
+            "Maps of method, path, query (a map) and body: parsed JSON for a JSON media type, a map for a \
+             form, else text, else bytes; null if it is empty. With `signature`, also event: the header \
+             X-GitHub-Event, which is not signed.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for HttpRequests {
     fn spec() -> Spec {
         let description = "Receives HTTP requests, whose callers wait until `HTTPReply` responds.";
-        Spec::new("HTTPRequests", "http", description)
-            .outputs([Output::new(
-                "requests",
-                Kind::List,
-                "Maps of method, path, query (a map) and body: parsed JSON for a JSON media type, a map for a \
-                 form, else text, else bytes; null if it is empty. With `signature`, also event: the header \
-                 X-GitHub-Event, which is not signed.",
-            )
-            .streaming()])
-            .effect(Effect::Idempotent)
-            .host_local()
+        Spec::new("HTTPRequests", "http", description).ports(Out).effect(Effect::Idempotent).host_local()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -117,7 +121,7 @@ impl Source for RequestSource {
         };
         let requests = within_pull(out, listener.next()).await.transpose()?.unwrap_or_default();
         if !requests.is_empty() {
-            out.emit(0, requests).await?;
+            out.emit(Out::REQUESTS, requests).await?;
         }
         Ok(Progress::More)
     }

@@ -7,7 +7,7 @@ use std::{
 
 use aws_lc_rs::hmac;
 use axum::http::{HeaderMap, StatusCode};
-use kailash_core::{Error, ErrorKind, Result, exec::Timestamp, locks::MutexExt, lru::LruMap};
+use kailash_core::{Error, ErrorKind, Result, exec::Timestamp, locks::MutexExt, lru::LruMap, node::Role};
 use kailash_nodes_kit::{
     blocking::blocking,
     seconds::{SECOND, Seconds},
@@ -38,6 +38,7 @@ pub(super) struct SignatureConfig {
     /// The shared secret, as `env:NAME` or `file:PATH`.
     pub(super) secret: SecretRef,
     /// The header, if it is not that of the style.
+    #[schemars(transform = Role::Data)]
     header: Option<String>,
     /// How long a signature is accepted only once. With `stripe`, also how far its time may be from now [default: 5m, or
     /// 24h with `github`].

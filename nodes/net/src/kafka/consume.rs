@@ -5,9 +5,8 @@ use std::{sync::Arc, time::Duration};
 use kailash_core::{
     Kind, Result, Value,
     import::SdkNode,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Setup, Source, Spec,
-    },
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Role, Setup, Source, Spec},
+    ports,
     validate::Issue,
 };
 use kailash_nodes_kit::{seconds::check_seconds, secret::SecretRef};
@@ -53,6 +52,7 @@ pub struct KafkaConsumer {
     #[serde(alias = "bootstrap_servers")]
     brokers: Brokers,
     /// The consumer group. Its members share the partitions of the topics.
+    #[schemars(transform = Role::Data)]
     group_id: String,
     /// Where the group starts in a partition that has no committed offset. With `latest` that position is committed
     /// immediately, so later runs receive everything from there on. A partition that is added later, or whose offset
@@ -66,6 +66,7 @@ pub struct KafkaConsumer {
     /// The character set of messages that are not UTF-8, such as `latin-1`.
     #[serde(default)]
     #[schemars(with = "Option<String>")]
+    #[schemars(transform = Role::Data)]
     encoding: Option<PayloadEncoding>,
     /// Whether a message that does not match `format`, or is too large, is only logged and counted in `skipped`.
     /// Otherwise it fails a run. A flow applies `flow.on_error`, which by default counts the message as failed and
@@ -90,6 +91,7 @@ pub struct KafkaConsumer {
     max_message_bytes: u32,
     /// The user name for SASL PLAIN.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     username: Option<String>,
     /// A reference to the password: `env:NAME` or `file:PATH`. The password is sent unencrypted because this build has
     /// no TLS for Kafka.
@@ -109,8 +111,6 @@ fn default_session_timeout_s() -> f64 {
     45.0
 }
 
-const TOPICS: usize = 0;
-
 impl KafkaConsumer {
     fn common(&self) -> KafkaCommonConfig<'_> {
         KafkaCommonConfig {
@@ -123,23 +123,32 @@ impl KafkaConsumer {
     }
 }
 
+ports! {
+    inputs In {
+        TOPICS as Topic: required(Kind::Any, "The topics: a list, or a single name."),
+    }
+    pub(super) outputs Out {
+        MESSAGES: new(
+            Kind::List,
+            "Maps of topic, partition, offset, key, value, headers (a map) and timestamp (RFC 3339). An absent key or value is null.",
+        ).streaming(),
+        COUNT: new(Kind::Int, "The number of messages received."),
+        SKIPPED: new(Kind::Int, "The number of invalid messages skipped."),
+    }
+}
+
 impl NodeType for KafkaConsumer {
     fn spec() -> Spec {
-        Spec::new("KafkaConsumer", "messaging", "Receives messages from Kafka as a member of a consumer group.")
-            .inputs([Input::required("topics", Kind::Any, "The topics: a list, or a single name.")])
-            .outputs([
-                Output::new(
-                    "messages",
-                    Kind::List,
-                    "Maps of topic, partition, offset, key, value, headers (a map) and timestamp (RFC 3339). An absent key or value is null.",
-                )
-                .streaming(),
-                Output::new("count", Kind::Int, "The number of messages received."),
-                Output::new("skipped", Kind::Int, "The number of invalid messages skipped."),
-            ])
-            // Committed messages are not redelivered.
-            .effect(Effect::Effectful)
-            .with_peer()
+        Spec::new(
+            "KafkaConsumer",
+            "messaging",
+            "Receives messages from Kafka as a member of a consumer group.",
+        )
+        .ports(In)
+        .ports(Out)
+        // Committed messages are not redelivered.
+        .effect(Effect::Effectful)
+        .with_peer()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -213,5 +222,5 @@ impl NodeType for KafkaConsumer {
 }
 
 fn topics(inputs: &Inputs) -> Result<Vec<String>> {
-    topic::parse_list(inputs.get(TOPICS).unwrap_or(&Value::Null))
+    topic::parse_list(inputs.get(In::TOPICS).unwrap_or(&Value::Null))
 }

@@ -7,9 +7,9 @@ use kailash_core::{
     Kind, Map, Result, Value,
     import::SdkNode,
     node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
-        Stage,
+        Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Role, Setup, Spec, Stage,
     },
+    ports,
 };
 use kailash_nodes_kit::secret::SecretRef;
 use rdkafka::producer::Producer;
@@ -88,6 +88,7 @@ pub struct StreamPublisher {
     enable_idempotence: bool,
     /// The user name for SASL PLAIN.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     username: Option<String>,
     /// A reference to the password: `env:NAME` or `file:PATH`. The password is sent unencrypted because this build has
     /// no TLS for Kafka.
@@ -98,12 +99,6 @@ pub struct StreamPublisher {
 fn default_enable_idempotence() -> bool {
     true
 }
-
-const TOPIC: usize = 0;
-const VALUE: usize = 1;
-const KEY: usize = 2;
-const HEADERS: usize = 3;
-const MESSAGES: usize = 4;
 
 impl StreamPublisher {
     fn common(&self) -> KafkaCommonConfig<'_> {
@@ -117,31 +112,35 @@ impl StreamPublisher {
     }
 }
 
+ports! {
+    inputs In {
+        TOPIC as Topic: optional(Kind::Text, "The default topic of the messages."),
+        VALUE as Data: optional(
+            Kind::Any,
+            "The value of a single message. Text and bytes are sent unchanged, anything else as JSON.",
+        ),
+        KEY as Data: optional(
+            Kind::Any,
+            "The default key of the messages. Messages with the same key go to the same partition, in order.",
+        ),
+        HEADERS as Data: optional(Kind::Map, "The default headers of the messages, by name."),
+        MESSAGES as Data: optional(
+            Kind::List,
+            "Several messages, instead of `value`: maps of value (null deletes a key in a compacted topic) \
+             and optionally topic, key and headers. Any other item is sent as a value.",
+        ).streaming(),
+    }
+    outputs Out {
+        PUBLISHED: new(Kind::Int, "The number of messages published."),
+    }
+}
+
 impl NodeType for StreamPublisher {
     fn spec() -> Spec {
         Spec::new("StreamPublisher", "messaging", "Publishes messages to Kafka.")
-            .inputs([
-                Input::optional("topic", Kind::Text, "The default topic of the messages."),
-                Input::optional(
-                    "value",
-                    Kind::Any,
-                    "The value of a single message. Text and bytes are sent unchanged, anything else as JSON.",
-                ),
-                Input::optional(
-                    "key",
-                    Kind::Any,
-                    "The default key of the messages. Messages with the same key go to the same partition, in order.",
-                ),
-                Input::optional("headers", Kind::Map, "The default headers of the messages, by name."),
-                Input::optional(
-                    "messages",
-                    Kind::List,
-                    "Several messages, instead of `value`: maps of value (null deletes a key in a compacted topic) \
-                     and optionally topic, key and headers. Any other item is sent as a value.",
-                )
-                .streaming(),
-            ])
-            .outputs([Output::new("published", Kind::Int, "The number of messages published.")])
+            .ports(In)
+            .role("messages.topic", Role::Topic)
+            .ports(Out)
             .effect(Effect::Effectful)
             .with_peer()
     }
@@ -197,22 +196,23 @@ struct KafkaPublisher {
 impl KafkaPublisher {
     fn defaults(&self, inputs: &Inputs) -> Result<RecordDefaults> {
         let input = |index| inputs.get(index).filter(|value| !value.is_null());
-        let topic = match input(TOPIC) {
+        let topic = match input(In::TOPIC) {
             Some(Value::Str(topic)) => Some(topic.clone()),
             _ => None,
         };
         topic.as_deref().map_or(Ok(()), topic::validate)?;
         Ok(RecordDefaults {
             topic,
-            key: input(KEY).map(format::encode).transpose()?,
-            headers: input(HEADERS).map(parse_headers).transpose()?.unwrap_or_default(),
+            key: input(In::KEY).map(format::encode).transpose()?,
+            headers: input(In::HEADERS).map(parse_headers).transpose()?.unwrap_or_default(),
             max_message_bytes: self.config.max_message_bytes as usize,
         })
     }
 
     async fn run(&self, mut inputs: Inputs, cx: Context) -> Result<Outcome> {
         let defaults = self.defaults(&inputs)?;
-        let records = messages_from_inputs::<Self>(&defaults, &mut inputs, (VALUE, "value"), MESSAGES)?;
+        let records =
+            messages_from_inputs::<Self>(&defaults, &mut inputs, (In::VALUE, "value"), In::MESSAGES)?;
         self.publish(&records, &cx).await?;
         Ok(Outputs::one(records.len()).into())
     }

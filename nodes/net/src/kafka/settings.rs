@@ -1,6 +1,9 @@
 //! Broker addresses and credentials of a Kafka client.
 
-use kailash_core::{Error, ErrorKind, Result, node::Context};
+use kailash_core::{
+    Error, ErrorKind, Result,
+    node::{Context, Role},
+};
 use kailash_nodes_kit::{
     policy::{NodePolicy, is_loopback},
     secret::SecretRef,
@@ -12,6 +15,7 @@ use serde::Deserialize;
 /// The bootstrap brokers as `host:port`, in a list or separated by commas.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected `host:port`, or a list of them")]
+#[schemars(transform = Role::Servers { default_port: 9092 })]
 pub enum Brokers {
     /// One or more brokers, separated by commas.
     One(String),

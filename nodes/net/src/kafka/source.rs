@@ -15,6 +15,7 @@ use rdkafka::{
 };
 use tokio::time::{Instant, sleep_until};
 
+use super::consume::Out;
 use super::{
     callbacks::ClientCallbacks,
     consumer_settings::ConsumerSettings,
@@ -93,7 +94,7 @@ impl KafkaSource {
             return Err(join_error(&session.callbacks));
         }
         let mut outputs = self.close(cx).await?;
-        outputs.set(0, messages);
+        outputs.set(Out::MESSAGES, messages);
         Ok(outputs)
     }
 
@@ -235,9 +236,9 @@ impl KafkaSource {
             });
             committed.await?;
         }
-        let mut outputs = Outputs::none(3);
-        outputs.set(1, self.count);
-        outputs.set(2, self.skipped);
+        let mut outputs = Outputs::none(Out::LEN);
+        outputs.set(Out::COUNT, self.count);
+        outputs.set(Out::SKIPPED, self.skipped);
         Ok(outputs)
     }
 }
@@ -278,7 +279,7 @@ impl Source for KafkaSource {
         if let Some(session) = self.session.as_ref().filter(|_| !batch.is_empty() || !invalid.is_empty()) {
             let delivery = async {
                 if !batch.is_empty() {
-                    out.emit(0, Item::all(batch)).await?;
+                    out.emit(Out::MESSAGES, Item::all(batch)).await?;
                 }
                 // A flow reports them and continues. They must be committed then, or they are redelivered and block
                 // later messages.

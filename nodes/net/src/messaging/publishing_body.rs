@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     Result, Value,
-    node::{Body, Context, Inputs, Outputs, Stage},
+    node::{Body, Context, Inputs, MAIN_PORT, Outputs, Stage},
 };
 use kailash_nodes_kit::field::at_item;
 
@@ -18,7 +18,7 @@ pub(crate) fn publishing_body<P: MessagePublisher<Defaults: Clone>>(
     let list_defaults = defaults.clone();
     let publish_list = move |mut inputs: Inputs, cx: Context| {
         let publisher = Arc::clone(&list_publisher);
-        let messages = inputs.list(0).and_then(|items| messages_of::<P>(&list_defaults, &items));
+        let messages = inputs.list(MAIN_PORT).and_then(|items| messages_of::<P>(&list_defaults, &items));
         async move {
             let messages = messages?;
             match publisher.publish(&messages, &cx).await?.into_iter().next() {

@@ -6,9 +6,10 @@ use async_trait::async_trait;
 use kailash_core::{
     Kind, Result, Value,
     node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, Item, NodeType, Outcome, Output, Outputs, Setup,
-        Spec, Stage, TextSyntax,
+        Body, BuildContext, Context, Effect, Inputs, Item, NodeType, Outcome, Outputs, Role, Setup, Spec,
+        Stage,
     },
+    ports,
     validate::Issue,
 };
 use kailash_nodes_kit::{
@@ -42,12 +43,15 @@ use crate::messaging::{
 #[serde(deny_unknown_fields)]
 pub struct MqttPublish {
     /// The broker: `mqtt://host:port`, or `mqtts://host:port` for TLS. The default port is 1883, or 8883 with TLS.
+    #[schemars(transform = Role::Server)]
     broker: String,
     /// The client id. Default: a unique id. A broker disconnects a client when another one connects with the same id.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     client_id: Option<String>,
     /// The user name for the broker.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     username: Option<String>,
     /// A reference to the password: `env:NAME` or `file:PATH`.
     #[serde(default)]
@@ -77,13 +81,16 @@ pub struct MqttPublish {
     max_payload_bytes: usize,
     /// A PEM file with the CA certificates that verify the broker. Default: the certificates that this machine trusts.
     #[serde(default)]
+    #[schemars(transform = Role::ProcessTlsFile)]
     ca_file: Option<PathBuf>,
     /// A PEM file with the client certificate and its chain, for a broker that requires one. It is read once,
     /// when the node opens the connection.
     #[serde(default)]
+    #[schemars(transform = Role::ProcessTlsFile)]
     cert_file: Option<PathBuf>,
     /// A PEM file with the private key of the client certificate. Default: `cert_file`.
     #[serde(default)]
+    #[schemars(transform = Role::ProcessTlsFile)]
     key_file: Option<PathBuf>,
     /// The version of MQTT: `5`, `3.1.1`, or by default `auto`, which uses 3.1.1 if the broker lacks 5. With
     /// `auto`, two short connections without credentials find the version of a broker silent for a second.
@@ -107,10 +114,6 @@ fn default_max_payload_bytes() -> usize {
     1 << 20
 }
 
-const TOPIC: usize = 0;
-const PAYLOAD: usize = 1;
-const MESSAGES: usize = 2;
-
 impl MqttPublish {
     fn common(&self) -> MqttCommonConfig<'_> {
         MqttCommonConfig {
@@ -128,25 +131,30 @@ impl MqttPublish {
     }
 }
 
+ports! {
+    inputs In {
+        TOPIC as Topic: optional(Kind::Text, "The default topic of the messages, without wildcards."),
+        PAYLOAD as Data: optional(
+            Kind::Any,
+            "The payload of a single message. Text and bytes are sent unchanged, anything else as JSON.",
+        ),
+        MESSAGES as Data: optional(
+            Kind::List,
+            "Several messages, instead of `payload`: maps of payload and optionally topic, qos and retain. \
+             Any other item is sent as a payload.",
+        ).streaming(),
+    }
+    outputs Out {
+        PUBLISHED: new(Kind::Int, "The number of messages published."),
+    }
+}
+
 impl NodeType for MqttPublish {
     fn spec() -> Spec {
         Spec::new("MQTTPublish", "messaging", "Publishes messages to an MQTT broker.")
-            .inputs([
-                Input::optional("topic", Kind::Text, "The default topic of the messages, without wildcards."),
-                Input::optional(
-                    "payload",
-                    Kind::Any,
-                    "The payload of a single message. Text and bytes are sent unchanged, anything else as JSON.",
-                ),
-                Input::optional(
-                    "messages",
-                    Kind::List,
-                    "Several messages, instead of `payload`: maps of payload and optionally topic, qos and retain. \
-                     Any other item is sent as a payload.",
-                )
-                .streaming(),
-            ])
-            .outputs([Output::new("published", Kind::Int, "The number of messages published.")])
+            .ports(In)
+            .role("messages.topic", Role::Topic)
+            .ports(Out)
             .effect(Effect::Effectful)
             .with_peer()
     }
@@ -205,10 +213,6 @@ impl NodeType for MqttPublish {
         }))
     }
 
-    fn syntax(parameter: &str) -> TextSyntax {
-        if parameter == "messages" { TextSyntax::Entries } else { TextSyntax::of_name(parameter) }
-    }
-
     fn overrides() -> &'static [(&'static str, &'static [&'static str])] {
         &[("messages", &["payload", "topic"])]
     }
@@ -224,7 +228,7 @@ struct MqttPublisher {
 
 impl MqttPublisher {
     fn defaults(&self, inputs: &Inputs) -> Result<MqttMessageDefaults> {
-        let topic = match inputs.get(TOPIC) {
+        let topic = match inputs.get(In::TOPIC) {
             Some(Value::Str(topic)) => Some(topic.clone()),
             _ => None,
         };
@@ -234,7 +238,8 @@ impl MqttPublisher {
 
     async fn run(&self, mut inputs: Inputs, cx: Context) -> Result<Outcome> {
         let defaults = self.defaults(&inputs)?;
-        let messages = messages_from_inputs::<Self>(&defaults, &mut inputs, (PAYLOAD, "payload"), MESSAGES)?;
+        let messages =
+            messages_from_inputs::<Self>(&defaults, &mut inputs, (In::PAYLOAD, "payload"), In::MESSAGES)?;
         if let Some((_, error)) = self.publish(&messages, &cx).await?.into_iter().next() {
             return Err(error);
         }

@@ -83,7 +83,7 @@ impl MqttSettings {
         let policy = &self.policy;
         let BrokerAddress { host, port, .. } = &self.address;
         self.password.iter().try_for_each(|password| policy.check_secret(password))?;
-        self.ca_file.iter().try_for_each(|file| policy.check_read(file))?;
+        self.ca_file.iter().try_for_each(|file| policy.check_use(file))?;
         // The connection retries a name that does not resolve now.
         if let Err(error) = policy.resolve(host, *port).await
             && error.kind() == ErrorKind::Denied

@@ -16,6 +16,7 @@ use kailash_nodes_kit::pull::within_pull;
 use rumqttc::{QoS, RetainForwardRule};
 use tokio::time::{Instant, timeout_at};
 
+use super::subscribe::Out;
 use super::{
     connection::{BrokerCapabilities, MqttConnection, SessionOptions},
     inbox::{InboundMessage, RECEIVE_MAXIMUM, SubscriptionInbox},
@@ -126,7 +127,7 @@ impl MqttSource {
         self.acknowledge(&held);
         messages.extend(held.into_iter().filter_map(|pending| pending.message));
         let mut outputs = self.close().await;
-        outputs.set(0, messages);
+        outputs.set(Out::MESSAGES, messages);
         Ok(outputs)
     }
 
@@ -260,15 +261,15 @@ impl MqttSource {
 
     /// Closes the connection and returns the non-streaming outputs.
     async fn close(&mut self) -> Outputs {
-        let mut outputs = Outputs::none(4);
+        let mut outputs = Outputs::none(Out::LEN);
         let mut dropped = 0;
         if let Some(subscription) = self.subscription.take() {
             dropped = subscription.inbox.dropped();
             subscription.connection.close().await;
         }
-        outputs.set(1, self.count);
-        outputs.set(2, dropped);
-        outputs.set(3, self.skipped);
+        outputs.set(Out::COUNT, self.count);
+        outputs.set(Out::DROPPED, dropped);
+        outputs.set(Out::SKIPPED, self.skipped);
         outputs
     }
 }
@@ -301,7 +302,7 @@ async fn emit_batch(batch: &mut [PendingMessage], out: &mut dyn Emit) -> Result<
     }
 
     let items: Vec<Item> = batch.iter_mut().filter_map(PendingMessage::take_item).collect();
-    if items.is_empty() { Ok(()) } else { out.emit(0, items).await }
+    if items.is_empty() { Ok(()) } else { out.emit(Out::MESSAGES, items).await }
 }
 
 #[async_trait]

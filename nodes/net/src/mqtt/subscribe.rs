@@ -4,10 +4,8 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Setup, Source, Spec,
-        TextSyntax,
-    },
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Role, Setup, Source, Spec},
+    ports,
     validate::Issue,
 };
 use kailash_nodes_kit::{
@@ -49,12 +47,15 @@ const DEFAULT_MAX_MESSAGES: u64 = 1000;
 #[serde(deny_unknown_fields)]
 pub struct MqttSubscribe {
     /// The broker: `mqtt://host:port`, or `mqtts://host:port` for TLS. The default port is 1883, or 8883 with TLS.
+    #[schemars(transform = Role::Server)]
     broker: String,
     /// The client id. Default: a unique id. A broker disconnects a client when another one connects with the same id.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     client_id: Option<String>,
     /// The user name for the broker.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     username: Option<String>,
     /// A reference to the password: `env:NAME` or `file:PATH`.
     #[serde(default)]
@@ -68,6 +69,7 @@ pub struct MqttSubscribe {
     /// The character set of messages that are not UTF-8, such as `latin-1`.
     #[serde(default)]
     #[schemars(with = "Option<String>")]
+    #[schemars(transform = Role::Data)]
     encoding: Option<PayloadEncoding>,
     /// Whether a message that does not match `format` is only logged and counted in `skipped`. Otherwise it fails a
     /// run. A flow applies `flow.on_error`, which by default counts the message as failed and continues.
@@ -107,13 +109,16 @@ pub struct MqttSubscribe {
     linger_ms: u8,
     /// A PEM file with the CA certificates that verify the broker. Default: the certificates that this machine trusts.
     #[serde(default)]
+    #[schemars(transform = Role::ProcessTlsFile)]
     ca_file: Option<PathBuf>,
     /// A PEM file with the client certificate and its chain, for a broker that requires one. It is read once,
     /// when the node opens the connection.
     #[serde(default)]
+    #[schemars(transform = Role::ProcessTlsFile)]
     cert_file: Option<PathBuf>,
     /// A PEM file with the private key of the client certificate. Default: `cert_file`.
     #[serde(default)]
+    #[schemars(transform = Role::ProcessTlsFile)]
     key_file: Option<PathBuf>,
     /// The version of MQTT: `5`, `3.1.1`, or by default `auto`, which uses 3.1.1 if the broker lacks 5. With
     /// `auto`, two short connections without credentials find the version of a broker silent for a second.
@@ -145,8 +150,6 @@ fn default_max_message_bytes() -> u32 {
     1 << 20
 }
 
-const TOPICS: usize = 0;
-
 impl MqttSubscribe {
     fn common(&self) -> MqttCommonConfig<'_> {
         MqttCommonConfig {
@@ -164,34 +167,31 @@ impl MqttSubscribe {
     }
 }
 
+ports! {
+    inputs In {
+        TOPICS as Topic: required(
+            Kind::Any,
+            "The topic filters: a list, or a single filter. `+` matches one level, and a final `#` all remaining levels.",
+        ),
+    }
+    pub(super) outputs Out {
+        MESSAGES: new(
+            Kind::List,
+            "Maps of topic, payload, qos, retain (whether the broker had stored it before the subscription) and received_at (RFC 3339).",
+        ).streaming(),
+        COUNT: new(Kind::Int, "The number of messages received."),
+        DROPPED: new(Kind::Int, "The number of QoS 0 messages dropped because the buffer was full."),
+        SKIPPED: new(Kind::Int, "The number of messages skipped because of an invalid payload."),
+    }
+}
+
 impl NodeType for MqttSubscribe {
     fn spec() -> Spec {
         Spec::new("MQTTSubscribe", "messaging", "Receives messages from an MQTT broker.")
-            .inputs([Input::required(
-                "topics",
-                Kind::Any,
-                "The topic filters: a list, or a single filter. `+` matches one level, and a final `#` all remaining levels.",
-            )])
-            .outputs([
-                Output::new(
-                    "messages",
-                    Kind::List,
-                    "Maps of topic, payload, qos, retain (whether the broker had stored it before the subscription) and received_at (RFC 3339).",
-                )
-                .streaming(),
-                Output::new("count", Kind::Int, "The number of messages received."),
-                Output::new("dropped", Kind::Int, "The number of QoS 0 messages dropped because the buffer was full."),
-                Output::new("skipped", Kind::Int, "The number of messages skipped because of an invalid payload."),
-            ])
+            .ports(In)
+            .ports(Out)
             .effect(Effect::Idempotent)
             .with_peer()
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        match parameter {
-            "topics" => TextSyntax::Levels,
-            _ => TextSyntax::of_name(parameter),
-        }
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -281,7 +281,7 @@ impl NodeType for MqttSubscribe {
 }
 
 fn input_filters(inputs: &Inputs) -> Result<Vec<String>> {
-    parse_filters(inputs.get(TOPICS).unwrap_or(&Value::Null))
+    parse_filters(inputs.get(In::TOPICS).unwrap_or(&Value::Null))
 }
 
 /// Parses `topics`: a list of filters, or a single filter.

@@ -1,6 +1,9 @@
 //! Connections to Redis, within the node policy.
 
-use std::time::Duration;
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use kailash_core::{
     Error, Result,
@@ -16,6 +19,7 @@ use tokio::{
     time::timeout,
 };
 
+use super::limited_replies::LimitedReplies;
 use crate::{gateway::task::OwnedTask, server_access::ServerAccess};
 
 /// The wait for a connection or an answer.
@@ -79,8 +83,8 @@ impl RedisServer {
         let connect = async {
             let stream = self.access.connect().await?;
             match self.access.url.scheme() {
-                "rediss" => self.greet(self.access.secure(stream, cx).await?, &settings).await,
-                _ => self.greet(stream, &settings).await,
+                "rediss" => self.greet(self.access.secure(stream, cx).await?, &settings, cx).await,
+                _ => self.greet(stream, &settings, cx).await,
             }
         };
         timeout(TIMEOUT, Box::pin(connect))
@@ -92,45 +96,66 @@ impl RedisServer {
         &self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         settings: &RedisConnectionInfo,
+        cx: &Context,
     ) -> Result<RedisConnection> {
+        let errors = ErrorSource { access: self.access.clone(), refusal: Arc::default() };
+        let stream = LimitedReplies::new(stream, cx.reservation("the reply"), Arc::clone(&errors.refusal));
+
         let config = AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT));
         let opened = MultiplexedConnection::new_with_config(settings, stream, config).await;
-        let (connection, driver) = opened.map_err(|error| convert_error(&self.access, &error))?;
+        let (connection, driver) = opened.map_err(|error| errors.convert(&error))?;
         let driver = OwnedTask::spawn(async move {
             driver.await;
             true
         });
-        Ok(RedisConnection { connection, access: self.access.clone(), _driver: driver })
+        Ok(RedisConnection { connection, errors, _driver: driver })
     }
 }
 
 pub(super) struct RedisConnection {
     connection: MultiplexedConnection,
-    access: ServerAccess,
+    errors: ErrorSource,
     _driver: OwnedTask,
 }
 
 impl RedisConnection {
     pub(super) async fn query<T: FromRedisValue>(&mut self, commands: &Pipeline) -> Result<T> {
-        commands.query_async(&mut self.connection).await.map_err(|error| convert_error(&self.access, &error))
+        commands.query_async(&mut self.connection).await.map_err(|error| self.errors.convert(&error))
     }
 
     /// Like [`Self::query`], for a caller that keeps the future while it does something else.
     pub(super) fn start_query<T: FromRedisValue>(&self, commands: Pipeline) -> BoxFuture<'static, Result<T>> {
         let mut connection = self.connection.clone();
-        let access = self.access.clone();
+        let errors = self.errors.clone();
         Box::pin(async move {
-            commands.query_async(&mut connection).await.map_err(|error| convert_error(&access, &error))
+            commands.query_async(&mut connection).await.map_err(|error| errors.convert(&error))
         })
     }
 }
 
-/// Whatever an operator can repair at the server counts as temporary, so that a flow keeps its items.
-fn convert_error(access: &ServerAccess, error: &RedisError) -> Error {
-    let cause = error.to_string();
-    if cause.contains("WRONGTYPE") {
-        return Error::invalid("redis.kind", format!("the key at {} has another data type", access.url))
+/// What the errors of one connection are made from.
+#[derive(Clone)]
+struct ErrorSource {
+    access: ServerAccess,
+    /// Set once a reply has exceeded the budget of memory.
+    refusal: Arc<OnceLock<Error>>,
+}
+
+impl ErrorSource {
+    /// Whatever an operator can repair at the server counts as temporary, so that a flow keeps its items.
+    fn convert(&self, error: &RedisError) -> Error {
+        if let Some(refusal) = self.refusal.get() {
+            return self.access.unreachable(refusal).with_hint(refusal.hint().unwrap_or_default());
+        }
+
+        let cause = error.to_string();
+        if cause.contains("WRONGTYPE") {
+            return Error::invalid(
+                "redis.kind",
+                format!("the key at {} has another data type", self.access.url),
+            )
             .with_hint("set `kind` to `stream` or `list`, or use another `key`");
+        }
+        self.access.unreachable(&cause)
     }
-    access.unreachable(&cause)
 }

@@ -4,6 +4,7 @@
 //! there, and the frame itself under `KEY:data:ID` on a second server.
 
 mod connection;
+mod limited_replies;
 mod queue;
 mod reader;
 #[cfg(test)]
@@ -45,14 +46,18 @@ macro_rules! redis_config {
         #[serde(deny_unknown_fields)]
         $visibility struct $name {
             /// The server: `redis://HOST:PORT/DATABASE`, or `rediss://` for TLS.
+            #[schemars(transform = kailash_core::node::Role::Url)]
             url: String,
             /// The user name.
+            #[schemars(transform = kailash_core::node::Role::Data)]
             username: Option<String>,
             /// A reference to the password: `env:NAME` or `file:PATH`.
             password: Option<kailash_nodes_kit::secret::SecretRef>,
             /// A PEM file with the certificate of the server or its CA [default: those that this machine trusts].
+            #[schemars(transform = kailash_core::node::Role::TlsFile)]
             ca_file: Option<String>,
             /// The key of the stream or list.
+            #[schemars(transform = kailash_core::node::Role::Topic)]
             key: String,
             /// The data type of the key.
             #[serde(default)]
@@ -61,6 +66,7 @@ macro_rules! redis_config {
             #[serde(default)]
             edgeflow: bool,
             /// With `edgeflow`, the server that holds the frames of a dual broker. It may be the same as `url`.
+            #[schemars(transform = kailash_core::node::Role::Server)]
             data_url: Option<String>,
             $($fields)*
         }

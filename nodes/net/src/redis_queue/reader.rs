@@ -8,10 +8,10 @@ use bytes::Bytes;
 use kailash_core::{
     Error, Kind, Map, Result, Value,
     node::{
-        Backpressure, Body, BoxFuture, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Output,
-        Progress, Setup, Source, Spec, StageState,
+        Backpressure, Body, BoxFuture, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Progress,
+        Role, Setup, Source, Spec, StageState,
     },
-    value,
+    ports, value,
 };
 use kailash_nodes_kit::{
     policy::FileAccess,
@@ -41,9 +41,11 @@ redis_config! {
     /// Receives the entries of a Redis stream as a member of a consumer group, or the elements of a list. Needs Redis 6.2.
     pub(super) struct RedisReader {
         /// The consumer group, which is created if it is missing. Its members share the entries [default: kailash].
+        #[schemars(transform = Role::Data)]
         group: Option<String>,
         /// The name of this member. It must stay the same across restarts, and differ from the others [default: the id of
         /// the node].
+        #[schemars(transform = Role::Data)]
         consumer: Option<String>,
         /// Whether a new group skips the entries that the stream already has.
         #[serde(default)]
@@ -58,12 +60,20 @@ redis_config! {
     }
 }
 
+ports! {
+    outputs Out {
+        MESSAGES: new(
+            Kind::List,
+            "Maps of `id` and `payload`, which has the fields of the entry. An element of a list is the payload \
+             itself, and has no id.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for RedisReader {
     fn spec() -> Spec {
-        let doc = "Maps of `id` and `payload`, which has the fields of the entry. An element of a list is the payload \
-                   itself, and has no id.";
         Spec::new("RedisReader", "messaging", "Receives the entries of a Redis stream or list.")
-            .outputs([Output::new("messages", Kind::List, doc).streaming()])
+            .ports(Out)
             .effect(Effect::Effectful)
             .with_peer()
     }
@@ -179,7 +189,7 @@ impl Source for QueueSource {
                 Err(error) => out.leave_out(undecoded(entry), error).await?,
             }
         }
-        out.emit(0, items).await?;
+        out.emit(Out::MESSAGES, items).await?;
         self.unacknowledged = entries.len();
         self.remaining = self.remaining.saturating_sub(entries.len() as u64);
         if self.consumer.kind == QueueKind::Stream && !entries.is_empty() {

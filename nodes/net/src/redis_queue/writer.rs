@@ -6,7 +6,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use kailash_core::{
     Error, Kind, Result, Text, Value,
-    node::{Body, BuildContext, Context, Effect, Input, Item, NodeType, Output, Setup, Spec},
+    node::{Body, BuildContext, Context, Effect, Item, NodeType, Setup, Spec},
+    ports,
 };
 use kailash_nodes_kit::policy::FileAccess;
 use redis::{Pipeline, pipe};
@@ -36,13 +37,24 @@ redis_config! {
     }
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(
+            Kind::List,
+            "The items. In a stream, the keys of a map are the fields of its entry, and any other item is the field \
+             `data`. Text and bytes are sent as they are, and other values as JSON.",
+        ).streaming(),
+    }
+    outputs Out {
+        WRITTEN: new(Kind::Int, "The number of entries that were added."),
+    }
+}
+
 impl NodeType for RedisWriter {
     fn spec() -> Spec {
-        let doc = "The items. In a stream, the keys of a map are the fields of its entry, and any other item is the field \
-                   `data`. Text and bytes are sent as they are, and other values as JSON.";
         Spec::new("RedisWriter", "messaging", "Adds items to a Redis stream or list.")
-            .inputs([Input::required("data", Kind::List, doc).streaming()])
-            .outputs([Output::new("written", Kind::Int, "The number of entries that were added.")])
+            .ports(In)
+            .ports(Out)
             .effect(Effect::Effectful)
             .with_peer()
     }

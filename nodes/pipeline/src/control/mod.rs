@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     Kind, Map, Result, Text, Value,
-    node::{Body, BuildContext, Context, Inputs, NodeType, Outcome, Output, Setup, Spec, TextSyntax},
+    node::{Body, BuildContext, Context, Inputs, NodeType, Outcome, Output, Role, Setup, Spec},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -105,15 +105,18 @@ pub(crate) struct PipelineControl {
     step: ControlStep,
     /// The id of the stage that opens a block. For `end` and `end_item`, the stage whose record is the result.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     stage: Option<Text>,
     /// For a step that opens a block, the `config` of the stage. For `start` and `end`, the JSON `schema` and whether it
     /// is `strict`.
     #[serde(default)]
     #[schemars(with = "JsonObject")]
+    #[schemars(transform = Role::Verbatim)]
     settings: Map,
     /// The fixed values of `{{context.NAME}}`.
     #[serde(default)]
     #[schemars(with = "JsonObject")]
+    #[schemars(transform = Role::Verbatim)]
     context: Map,
     /// The time limit of the block that the step opens, in milliseconds.
     #[serde(default)]
@@ -142,13 +145,6 @@ impl NodeType for PipelineControl {
         ])
         .open_inputs()
         .host_local()
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        match parameter {
-            "settings" | "context" => TextSyntax::Verbatim,
-            _ => TextSyntax::of_name(parameter),
-        }
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -11,13 +11,13 @@ mod source;
 mod stage;
 mod states;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use kailash_core::{
     Error, Kind, Result, Text,
     node::{
-        Body, BuildContext, Context, Input, Inputs, Output, Setup, Source, SourceFactory, Spec, Stage,
-        StageFactory, StateSpec, TextSyntax,
+        Body, BuildContext, Context, Input, Inputs, Output, Role, Setup, Source, SourceFactory, Spec, Stage,
+        StageFactory, StateSpec,
     },
 };
 use kailash_nodes_kit::{
@@ -45,6 +45,7 @@ macro_rules! process_config {
         pub struct $name {
             /// The names of several inputs, in place of `data`. Items are handled as they arrive; `Fuse` joins them.
             #[serde(default)]
+            #[schemars(transform = kailash_core::node::Role::Data)]
             inputs: Option<Vec<kailash_core::Text>>,
             /// What has a state of its own: an expression such as `machine`, or a list of them. If omitted, all items
             /// share one state. Replicas need the same field in `partition_by`.
@@ -62,6 +63,7 @@ macro_rules! process_config {
             timeout: Option<f64>,
             /// Environment variables. A value `env:NAME` or `file:PATH` refers to a secret.
             #[serde(default)]
+            #[schemars(transform = kailash_core::node::Role::Environment)]
             environment: std::collections::BTreeMap<kailash_core::Text, kailash_core::Text>,
             $($fields)*
         }
@@ -86,6 +88,7 @@ pub(crate) fn spec(name: &'static str, summary: &'static str) -> Spec {
     // With `--isolate`, a second process around its own would gain nothing.
     Spec::new(name, "code", summary)
         .inputs([input("data")])
+        .role("data", Role::Data)
         .outputs([Output::new("items", Kind::List, "The items that the code emits.").streaming()])
         .host_local()
         .state(StateSpec::new(&[""]).by_key("key"))
@@ -94,11 +97,6 @@ pub(crate) fn spec(name: &'static str, summary: &'static str) -> Spec {
 
 fn input(name: &str) -> Input {
     Input::optional(name, Kind::List, "The items. Without a link, the node is a source.").streaming()
-}
-
-/// Returns the syntax of the text in `parameter`.
-pub(crate) fn syntax(parameter: &str) -> TextSyntax {
-    if parameter == "key" { TextSyntax::Expression } else { TextSyntax::Plain }
 }
 
 /// The parameters that [`process_config`] declares.
@@ -123,10 +121,10 @@ impl ProcessConfig<'_> {
             return invalid("data", "`data` is the input of the node, which only a link can set");
         }
         let Some(names) = self.inputs else { return Ok(()) };
-        let is_taken = |(index, name): (usize, &Text)| {
-            name.is_empty() || names[..index].contains(name) || setup.config.contains_key(name)
-        };
-        if names.is_empty() || names.iter().enumerate().any(is_taken) {
+        let mut seen = HashSet::new();
+        let is_taken =
+            |name: &Text| name.is_empty() || !seen.insert(name.clone()) || setup.config.contains_key(name);
+        if names.is_empty() || names.iter().any(is_taken) {
             return invalid("inputs", "`inputs` must be distinct names that are no keys of the config");
         }
         setup.ports.inputs = names.iter().map(|name| input(name)).collect();

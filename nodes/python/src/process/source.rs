@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use kailash_core::{
     Error, Result,
     exec::RetryDelays,
-    node::{Context, Emit, Item, Outputs, Progress, Source, StageState},
+    node::{Context, Emit, Item, MAIN_PORT, Outputs, Progress, Source, StageState},
 };
 use kailash_nodes_kit::pull::within_pull;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -115,7 +115,8 @@ impl Source for ProcessSource {
             }
         };
         self.states.update(answer.states);
-        out.emit(0, answer.emitted.into_iter().map(|emitted| emitted.into_item(&[])).collect()).await?;
+        out.emit(MAIN_PORT, answer.emitted.into_iter().map(|emitted| emitted.into_item(&[])).collect())
+            .await?;
         for (_, error) in answer.failed {
             self.fail(error, out).await?;
         }

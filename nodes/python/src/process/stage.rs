@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use kailash_core::{
     Result, Text,
     exec::RetryDelays,
-    node::{Context, Emit, Item, Outputs, Stage, StageState},
+    node::{Context, Emit, Item, MAIN_PORT, Outputs, Stage, StageState},
 };
 use tokio::time::{sleep, timeout};
 
@@ -79,7 +79,8 @@ impl ProcessStage {
 
     async fn apply(&mut self, answer: Answer, items: &[Item], out: &mut dyn Emit) -> Result<()> {
         self.states.update(answer.states);
-        out.emit(0, answer.emitted.into_iter().map(|emitted| emitted.into_item(items)).collect()).await?;
+        out.emit(MAIN_PORT, answer.emitted.into_iter().map(|emitted| emitted.into_item(items)).collect())
+            .await?;
         for (index, error) in answer.failed {
             out.leave_out(items.get(index).cloned().unwrap_or_default(), error).await?;
         }

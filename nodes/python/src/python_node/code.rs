@@ -1,13 +1,20 @@
 //! Finds the code of a `Python` node: at its path, or in an artifact that is unpacked first.
 
 use std::{
+    collections::HashMap,
     fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-use kailash_core::{Error, Result, artifact::ArtifactHash, node::Context};
+use kailash_core::{Error, ErrorKind, Result, Retry, artifact::ArtifactHash, node::Context};
 use kailash_nodes_kit::{artifacts::NodeArtifacts, temporary::TemporaryFolder};
+
+/// The most that the files of one node may have together.
+const MAX_UNPACKED_BYTES: u64 = 2 << 30;
+
+/// The room that a file takes on a disk, however short it is.
+const MIN_FILE_BYTES: u64 = 4096;
 
 /// Returns whether the entry `path` of a node's folder belongs to its code. Hidden files may hold secrets, and the rest
 /// is of use only on this machine.
@@ -32,6 +39,16 @@ pub(super) fn python_files(path: &Path) -> Vec<PathBuf> {
     }
     files.sort_unstable();
     files
+}
+
+fn check_unpacked_size(bytes: u64) -> Result<()> {
+    if bytes <= MAX_UNPACKED_BYTES {
+        return Ok(());
+    }
+    let message = format!("the files of the code have more than {} GiB together", MAX_UNPACKED_BYTES >> 30);
+    Err(Error::new(ErrorKind::Limit, "python.size", message)
+        .with_retry(Retry::Never)
+        .with_fixed_limit("list large files under `models`"))
 }
 
 /// The file or folder of a node on this machine.
@@ -70,7 +87,21 @@ impl NodeCode {
             })
             .await
         };
-        for (name, hash) in artifacts.files_of(hash).await? {
+
+        // A manifest can list one file thousands of times, and the temporary folder is often in memory.
+        let files = artifacts.files_of(hash).await?;
+        let mut sizes: HashMap<ArtifactHash, u64> = HashMap::new();
+        let mut total = 0;
+        for (_, hash) in &files {
+            if !sizes.contains_key(hash) {
+                sizes.insert(*hash, artifacts.require(*hash).await?.len() as u64);
+            }
+            total += sizes[hash].max(MIN_FILE_BYTES);
+            check_unpacked_size(total)?;
+        }
+        let _memory = cx.reserve("the unpacked code", total)?;
+
+        for (name, hash) in files {
             write(&name, artifacts.require(hash).await?).await?;
         }
         Ok(Self { path: root, _unpacked: Some(folder) })

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use kailash_core::{
     Map, Result,
     artifact::ArtifactHash,
-    node::{Body, BuildContext, NodeType, Setup, Spec, TextSyntax},
+    node::{Body, BuildContext, NodeType, Role, Setup, Spec, TextSyntax},
 };
 use kailash_nodes_kit::policy::NodePolicy;
 use schemars::JsonSchema;
@@ -29,13 +29,16 @@ process_config! {
     pub struct Python {
         /// The Python file, or a folder with `__init__.py`, `main.py` or one other Python file. All keys of the config
         /// that are not listed here are arguments of the function or of the constructor.
+        #[schemars(transform = Role::CodeFile)]
         path: String,
         /// The function or class, if there are several: `NAME`, or `MODULE.NAME` in a folder. `CLASS.METHOD` calls
         /// that method in place of `loop()`.
         #[serde(default)]
+        #[schemars(transform = Role::Data)]
         entry: Option<String>,
         /// A function or class that makes the state from the arguments. `entry` then gets the state before the item.
         #[serde(default)]
+        #[schemars(transform = Role::Data)]
         init_fn: Option<String>,
         /// Whether a returned list means several items, and an empty one none. A source is then passed the number of
         /// items that it may return.
@@ -47,12 +50,15 @@ process_config! {
         /// The artifact that a host reads in place of `path`. The commands that deploy a document upload it, and set this.
         #[serde(default)]
         #[schemars(with = "Option<String>")]
+        #[schemars(transform = Role::Data)]
         artifact: Option<ArtifactHash>,
         /// A virtual environment, which must exist on the host. Defaults to `.venv` in the folder `path`, if there is one.
         #[serde(default)]
+        #[schemars(transform = Role::Interpreter)]
         venv: Option<String>,
         /// Files and folders that restricted code may read besides its own, such as models.
         #[serde(default)]
+        #[schemars(transform = Role::ReadFile)]
         models: Vec<String>,
         /// The address space of each replica, in MiB. Defaults to `nodes.python.memory_mb` of a host, which also caps
         /// it, or to 512. A GPU needs 0, for no limit.
@@ -89,8 +95,9 @@ impl NodeType for Python {
         crate::process::spec("Python", summary).config_ports()
     }
 
-    fn syntax(parameter: &str) -> TextSyntax {
-        crate::process::syntax(parameter)
+    /// The arguments of the code are plain data, whatever their names.
+    fn syntax(_: &str) -> TextSyntax {
+        TextSyntax::Plain
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

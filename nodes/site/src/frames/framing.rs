@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use kailash_core::{Error, ErrorKind, Result, Retry};
+use kailash_core::{Error, ErrorKind, Result, Retry, node::Role};
 use kailash_nodes_kit::seconds::Seconds;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -17,7 +17,7 @@ pub(super) enum Framing {
     /// At LF, CR or CR LF. Empty lines are skipped, and LF is written.
     Lines,
     /// At this text, such as `"\x03"`. A character up to U+00FF stands for one byte.
-    Delimiter(String),
+    Delimiter(#[schemars(transform = Role::Data)] String),
     /// After this many bytes.
     Length(usize),
     /// After the number of bytes that its first 1, 2 or 4 bytes give, most significant first.

@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 
 use kailash_core::{
     Error, Kind, Result,
-    node::{Body, BuildContext, Effect, NodeType, Output, Setup, Spec},
+    node::{Body, BuildContext, Effect, NodeType, Role, Setup, Spec},
+    ports,
 };
 use kailash_nodes_kit::{
     files::MAX_RECORD_BYTES,
@@ -40,6 +41,7 @@ macro_rules! reader_config {
             format: FrameFormat,
             /// The character set of messages that are not UTF-8, such as `latin-1`.
             #[schemars(with = "Option<String>")]
+            #[schemars(transform = kailash_core::node::Role::Data)]
             encoding: Option<PayloadEncoding>,
             /// The maximum size of a message in bytes, at most 16 MiB [default: 65536]. A longer one fails.
             max_bytes: Option<usize>,
@@ -77,12 +79,17 @@ fn default_framing(origin: &FrameOrigin, format: FrameFormat) -> Framing {
     }
 }
 
+ports! {
+    pub(super) outputs Out {
+        MESSAGES: new(
+            Kind::List,
+            "Maps of payload, sender (an IP address or the device) and time (RFC 3339).",
+        ).streaming(),
+    }
+}
+
 fn reader_spec(name: &'static str, summary: &'static str) -> Spec {
-    let doc = "Maps of payload, sender (an IP address or the device) and time (RFC 3339).";
-    Spec::new(name, "machines", summary)
-        .outputs([Output::new("messages", Kind::List, doc).streaming()])
-        .effect(Effect::Idempotent)
-        .host_local()
+    Spec::new(name, "machines", summary).ports(Out).effect(Effect::Idempotent).host_local()
 }
 
 fn peer_origin(address: MachineAddress, serial: SerialSettings, policy: NodePolicy) -> Result<FrameOrigin> {
@@ -94,10 +101,12 @@ reader_config! {
     /// Receives messages from a serial port. In a flow, it waits for a device that was unplugged.
     pub(crate) struct SerialReader {
         /// The port, such as `/dev/ttyUSB0`. A name in `/dev/serial/by-id` stays the same when the device returns.
+        #[schemars(transform = Role::Machine { default_port: None })]
         device: String,
         /// The speed, data bits, parity and stop bits [default: 9600 8N1].
         #[serde(default)]
         #[schemars(with = "Option<String>")]
+        #[schemars(transform = Role::Data)]
         serial: SerialSettings,
     }
 }
@@ -130,15 +139,18 @@ reader_config! {
     /// Receives messages over TCP or UDP. It cannot authenticate their senders.
     pub(crate) struct SocketReader {
         /// The address to listen on, such as `0.0.0.0:5514`. Port 0 selects a free port, which is logged.
+        #[schemars(transform = Role::Listen)]
         listen: Option<SocketAddr>,
         /// The addresses and networks that may send, such as `10.0.0.7` or `10.0.1.0/24`. Required unless `listen` is a
         /// loopback address.
         #[serde(default)]
+        #[schemars(transform = Role::Data)]
         senders: Vec<String>,
         /// The protocol to listen with.
         #[serde(default)]
         protocol: SocketProtocol,
         /// In place of `listen`, the `HOST:PORT` of a machine that sends once a client has connected over TCP.
+        #[schemars(transform = Role::Machine { default_port: None })]
         connect: Option<String>,
     }
 }

@@ -26,6 +26,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
+use super::readers::Out;
 use super::{
     SocketProtocol,
     framing::Framing,
@@ -224,7 +225,7 @@ impl Source for FrameSource {
             }
         }
         self.emitted += items.len() as u64;
-        out.emit(0, items).await?;
+        out.emit(Out::MESSAGES, items).await?;
         if let count @ 1.. = open.dropped.swap(0, Relaxed) {
             let message = format!("{count} messages were dropped, because the flow was too slow");
             let error = Error::new(ErrorKind::Limit, "frame.dropped", message).with_retry(Retry::Never);

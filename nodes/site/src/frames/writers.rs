@@ -9,7 +9,8 @@ use std::{
 
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Value,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Role, Setup, Spec},
+    ports,
 };
 use kailash_nodes_kit::{
     policy::{MachineAddress, NodePolicy},
@@ -36,10 +37,12 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 #[serde(deny_unknown_fields)]
 pub(crate) struct SerialWriter {
     /// The port, such as `/dev/ttyUSB0`.
+    #[schemars(transform = Role::ControlledMachine { default_port: None })]
     device: String,
     /// The speed, data bits, parity and stop bits, unless a reader has the port [default: 9600 8N1].
     #[serde(default)]
     #[schemars(with = "Option<String>")]
+    #[schemars(transform = Role::Data)]
     serial: SerialSettings,
     /// How the end of a message is marked [default: lines].
     framing: Option<Framing>,
@@ -56,6 +59,7 @@ pub(crate) struct SerialWriter {
 #[serde(deny_unknown_fields)]
 pub(crate) struct SocketWriter {
     /// The receiver, as `HOST:PORT`.
+    #[schemars(transform = Role::ControlledMachine { default_port: None })]
     address: String,
     /// The protocol.
     #[serde(default)]
@@ -70,17 +74,20 @@ pub(crate) struct SocketWriter {
     max_age: Seconds,
 }
 
+ports! {
+    inputs In {
+        MESSAGE as Data: required(
+            Kind::Any,
+            "The message. Text and bytes are sent as they are, and any other value as JSON.",
+        ),
+    }
+    outputs Out {
+        BYTES_WRITTEN: new(Kind::Int, "The number of bytes that the operating system has taken."),
+    }
+}
+
 fn writer_spec(name: &'static str, summary: &'static str) -> Spec {
-    let message = "The message. Text and bytes are sent as they are, and any other value as JSON.";
-    Spec::new(name, "machines", summary)
-        .inputs([Input::required("message", Kind::Any, message)])
-        .outputs([Output::new(
-            "bytes_written",
-            Kind::Int,
-            "The number of bytes that the operating system has taken.",
-        )])
-        .effect(Effect::Effectful)
-        .host_local()
+    Spec::new(name, "machines", summary).ports(In).ports(Out).effect(Effect::Effectful).host_local()
 }
 
 impl SerialWriter {
@@ -152,7 +159,7 @@ impl FrameWriter {
         let body = policy.body(move |mut inputs: Inputs, cx: Context| {
             let writer = Arc::clone(&writer);
             async move {
-                let frame = writer.frame(&inputs.value(0)?)?;
+                let frame = writer.frame(&inputs.value(In::MESSAGE)?)?;
                 match &writer.peer.address {
                     MachineAddress::Host(host, port) if writer.is_udp => {
                         writer.send_datagram(&frame, host, *port).await?;

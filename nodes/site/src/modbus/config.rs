@@ -34,11 +34,13 @@ macro_rules! modbus_config {
         $visibility struct $name {
             /// The machine or its gateway as `HOST:PORT`, where 502 is the default, or a serial port such as
             /// `/dev/ttyUSB0`.
+            #[schemars(transform = kailash_core::node::Role::Machine { default_port: Some(502) })]
             address: String,
             /// The values of the machine.
             #[serde(default)]
             registers: Vec<super::register::RegisterConfig>,
             /// A CSV file or workbook with further registers, one in each row. Its columns are named like their keys.
+            #[schemars(transform = kailash_core::node::Role::ReadFile)]
             registers_file: Option<String>,
             /// The address of the first register in the machine's manual: 0, 1, or 40001 if the first digit names the
             /// table [default: 0].
@@ -51,6 +53,7 @@ macro_rules! modbus_config {
             /// The speed, data bits, parity and stop bits of a serial port [default: 9600 8N1].
             #[serde(default)]
             #[schemars(with = "Option<String>")]
+            #[schemars(transform = kailash_core::node::Role::Data)]
             serial: $crate::serial_port::SerialSettings,
             /// The frames on the line [default: rtu on a serial port, otherwise tcp].
             protocol: Option<super::config::ModbusProtocol>,

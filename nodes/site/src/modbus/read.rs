@@ -6,9 +6,10 @@ use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Value,
     node::{
-        Backpressure, Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Output, Outputs,
-        Progress, Setup, Source, Spec,
+        Backpressure, Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Outputs, Progress,
+        Setup, Source, Spec,
     },
+    ports,
 };
 use kailash_nodes_kit::{
     policy::{FileAccess, MachineAddress},
@@ -42,11 +43,19 @@ modbus_config! {
     }
 }
 
+ports! {
+    outputs Out {
+        READINGS: new(
+            Kind::List,
+            "Maps of name, value, time (RFC 3339) and quality: `good`, or `bad` with the value null.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for ModbusRead {
     fn spec() -> Spec {
-        let doc = "Maps of name, value, time (RFC 3339) and quality: `good`, or `bad` with the value null.";
         Spec::new("ModbusRead", "machines", "Reads or polls the registers of a Modbus machine.")
-            .outputs([Output::new("readings", Kind::List, doc).streaming()])
+            .ports(Out)
             .requires::<ModbusLines>("ModbusLines")
             .effect(Effect::Idempotent)
             .host_local()
@@ -130,7 +139,7 @@ struct PollSource {
 impl Source for PollSource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
         if cx.flow_start().is_none() {
-            out.emit(0, Item::all(self.reader.read_once(cx).await?)).await?;
+            out.emit(Out::READINGS, Item::all(self.reader.read_once(cx).await?)).await?;
             return Ok(Progress::End);
         }
         let (poller, ticks) = match &mut self.polling {
@@ -150,7 +159,7 @@ impl Source for PollSource {
                 .filter(|error| !result.has_answers && error.kind() == ErrorKind::Unavailable);
             cx.report_connection(loss.map_or(Ok(()), Err));
 
-            out.emit(0, Item::all(result.readings)).await?;
+            out.emit(Out::READINGS, Item::all(result.readings)).await?;
             // Reported last, so that the node shows as failing until all registers are back.
             if let Some(error) = result.failure {
                 out.leave_out(Item::default(), error).await?;

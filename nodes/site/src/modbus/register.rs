@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kailash_core::{Error, Result, Text, Value, comparison::display_value};
+use kailash_core::{Error, Result, Text, Value, comparison::display_value, node::Role};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -36,8 +36,10 @@ impl RegisterTable {
 #[serde(deny_unknown_fields)]
 pub(super) struct RegisterConfig {
     /// The name of its readings.
+    #[schemars(transform = Role::Data)]
     name: String,
     /// The address in the node's `numbering`: a number, or text such as `0x1F`.
+    #[schemars(transform = Role::Data)]
     address: Value,
     /// The table [default: holding, or what `numbering: 40001` says].
     table: Option<RegisterTable>,
@@ -53,6 +55,7 @@ pub(super) struct RegisterConfig {
     /// What is added after `scale`.
     offset: Option<f64>,
     /// The raw number with which the machine says that it has no value, such as -9999 or the bits `"0xFFFF"`.
+    #[schemars(transform = Role::Data)]
     invalid: Option<Value>,
     /// The order of its bytes [default: that of the node].
     order: Option<ByteOrder>,

@@ -4,7 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use kailash_core::{
     Error, Kind, Map, Result, Value, nearest,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Role, Setup, Spec},
+    ports,
 };
 use kailash_nodes_kit::{
     policy::{FileAccess, MachineAddress},
@@ -50,17 +51,25 @@ impl ModbusWrite {
     }
 }
 
+ports! {
+    inputs In {
+        VALUES as Data: required(
+            Kind::Map,
+            "The new values by the names of their registers, or a reading with `name` and `value`. A number is \
+             rounded to the nearest that its register can hold.",
+        ),
+    }
+    outputs Out {
+        WRITTEN: new(Kind::Int, "The number of values that the machine has confirmed."),
+    }
+}
+
 impl NodeType for ModbusWrite {
     fn spec() -> Spec {
-        let values = "The new values by the names of their registers, or a reading with `name` and `value`. A number is \
-                      rounded to the nearest that its register can hold.";
         Spec::new("ModbusWrite", "machines", "Writes values to a Modbus machine.")
-            .inputs([Input::required("values", Kind::Map, values)])
-            .outputs([Output::new(
-                "written",
-                Kind::Int,
-                "The number of values that the machine has confirmed.",
-            )])
+            .ports(In)
+            .role("address", Role::ControlledMachine { default_port: Some(502) })
+            .ports(Out)
             .requires::<ModbusLines>("ModbusLines")
             .effect(Effect::Effectful)
             .host_local()
@@ -90,7 +99,7 @@ impl NodeType for ModbusWrite {
         let checked = Arc::clone(&writer);
         let body = self.write_policy().body(move |mut inputs: Inputs, cx: Context| {
             let writer = Arc::clone(&writer);
-            async move { Ok(Outputs::one(writer.write(inputs.map(0)?, &cx).await?).into()) }
+            async move { Ok(Outputs::one(writer.write(inputs.map(In::VALUES)?, &cx).await?).into()) }
         });
         Ok(body.with_peer_check(move |cx| {
             let writer = Arc::clone(&checked);

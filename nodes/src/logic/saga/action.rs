@@ -6,6 +6,7 @@ use kailash_core::{
     Map, Text, Value,
     exec::{BreakerPolicy, NodeOptions, RetryPolicy},
     from_value,
+    node::Role,
     validate::Issue,
     value,
     workflow::NodeDraft,
@@ -22,20 +23,24 @@ const WORKFLOW: &str = "Workflow";
 pub(super) struct StepAction {
     /// The node type.
     #[serde(default, rename = "type", alias = "node_type")]
+    #[schemars(transform = Role::Data)]
     type_name: Option<String>,
     /// The config of the node.
     #[serde(default, alias = "parameters")]
     #[schemars(with = "Option<serde_json::Map<String, serde_json::Value>>")]
+    #[schemars(transform = Role::Verbatim)]
     config: Option<Map>,
     /// A workflow, as a document in any form. An alternative to `type`.
     #[serde(default, alias = "workflow_dict")]
     #[schemars(with = "Option<serde_json::Map<String, serde_json::Value>>")]
+    #[schemars(transform = Role::Verbatim)]
     workflow: Option<Value>,
     /// The inputs of the node, or `node.input` of the workflow, each mapped to its source. `inputs.NAME` is an input of
     /// the saga, and `STEP.OUTPUT` is an output of an earlier step's action. A compensation may also use
     /// `action.OUTPUT` (an output of its own action), `action` (all of them as a map) and `failure` (a map of
     /// `failed_step` and its `error`). A dot path may follow.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     inputs: Option<BTreeMap<String, String>>,
     /// The retry policy. The step fails when its retries are exhausted.
     #[serde(default)]

@@ -2,7 +2,8 @@
 
 use kailash_core::{
     Kind, Result, Value,
-    node::{Body, BuildContext, Input, NodeType, Output, Outputs, Spec},
+    node::{Body, BuildContext, NodeType, Outputs, Spec},
+    ports,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -12,17 +13,26 @@ use serde::Deserialize;
 #[serde(deny_unknown_fields)]
 pub(super) struct ActionGateNode {}
 
+ports! {
+    inputs In {
+        OUTPUTS as Data: required(Kind::Any, "The outputs of the action, or null."),
+    }
+    outputs Out {
+        RAN: new(Kind::Map, "The outputs of the action."),
+    }
+}
+
 impl NodeType for ActionGateNode {
     fn spec() -> Spec {
         Spec::new("saga:ran", "logic", "Forwards the outputs of an action unless it was skipped.")
-            .inputs([Input::required("outputs", Kind::Any, "The outputs of the action, or null.")])
-            .outputs([Output::new("ran", Kind::Map, "The outputs of the action.")])
+            .ports(In)
+            .ports(Out)
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         Ok(Body::inline(|mut inputs, _| {
-            Ok(match inputs.value(0)? {
-                Value::Null => Outputs::none(1),
+            Ok(match inputs.value(In::OUTPUTS)? {
+                Value::Null => Outputs::none(Out::LEN),
                 outputs => Outputs::one(outputs),
             }
             .into())

@@ -3,7 +3,9 @@
 use kailash_core::{
     Error, Kind, Registry, Result, Value, Workflow, WorkflowBuilder,
     import::SdkNode,
-    node::{Body, BuildContext, Feed, Input, NodeType, Ports, Repeat, Scope, Setup, Spec, Tap, TextSyntax},
+    node::{
+        Body, BuildContext, Feed, Input, NodeType, Ports, Repeat, Role, Scope, Setup, Spec, Tap, TextSyntax,
+    },
     validate::Issue,
     workflow::Document,
 };
@@ -43,6 +45,8 @@ pub struct SagaCoordinator {
     /// `inputs` maps each input to its source: `inputs.NAME` or `STEP.OUTPUT`, and in a compensation also
     /// `action.OUTPUT` or `failure`.
     #[schemars(with = "Vec<StepConfig>")]
+    // The node of each action expands its own config, by the roles of its type.
+    #[schemars(transform = Role::Verbatim)]
     steps: Vec<Value>,
     /// The outcome of a compensated saga. `fail` fails the node with `saga.failed`, so that the run does not count as
     /// completed. `branch` emits the output `compensated`. An incomplete compensation always fails with
@@ -74,13 +78,12 @@ impl NodeType for SagaCoordinator {
             "logic",
             "Runs steps in sequence and compensates them in reverse order when one fails.",
         )
-        .outputs(outcome::outputs())
+        .ports(outcome::Out)
         .config_ports()
     }
 
     fn syntax(parameter: &str) -> TextSyntax {
-        // The node of each action expands its own config, by the syntax of its type.
-        if parameter == "steps" { TextSyntax::Verbatim } else { nested::syntax(parameter) }
+        nested::syntax(parameter)
     }
 
     fn sdk(_: &str) -> SdkNode {

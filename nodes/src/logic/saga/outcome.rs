@@ -2,8 +2,8 @@
 
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Retry, Text, Value, from_value,
-    node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Ports, Setup, Spec},
-    value,
+    node::{Body, BuildContext, Input, Inputs, MAIN_PORT, NodeType, Outputs, Ports, Setup, Spec},
+    ports, value,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -12,9 +12,6 @@ use super::{
     coordinator::OnFailure,
     unwind::{REPORT, UnwindReport, field},
 };
-
-pub(super) const COMPLETED: &str = "completed";
-pub(super) const COMPENSATED: &str = "compensated";
 
 /// Outputs the results of all steps, or reports that they were compensated.
 #[derive(Deserialize, JsonSchema)]
@@ -28,7 +25,7 @@ pub(super) struct OutcomeNode {
 
 impl NodeType for OutcomeNode {
     fn spec() -> Spec {
-        Spec::new("saga:outcome", "logic", "Ends a saga.").outputs(outputs())
+        Spec::new("saga:outcome", "logic", "Ends a saga.").ports(Out)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -44,7 +41,7 @@ impl NodeType for OutcomeNode {
         let steps: Vec<Text> = self.steps.iter().map(Text::from).collect();
         let on_failure = self.on_failure;
         Ok(Body::inline(move |mut inputs, _| {
-            if let Some(report) = inputs.take(0) {
+            if let Some(report) = inputs.take(MAIN_PORT) {
                 return compensated(&from_value(&report)?, on_failure).map(Into::into);
             }
             Ok(Outputs::one(results(&steps, &mut inputs)).into())
@@ -57,21 +54,19 @@ pub(super) fn report_input() -> String {
     format!(":{REPORT}")
 }
 
-/// The outputs of a saga.
-pub(super) fn outputs() -> [Output; 2] {
-    [
-        Output::new(
-            COMPLETED,
+ports! {
+    /// The outputs of a saga.
+    pub(super) outputs Out {
+        COMPLETED: new(
             Kind::Map,
             "If every step completed: the outputs of each action, by step id and output name; null for a skipped step.",
         ),
-        Output::new(
-            COMPENSATED,
+        COMPENSATED: new(
             Kind::Map,
             "If a step failed and `on_failure` is branch: `failed_step`, its `error` (`kind`, `code`, `message`, `node`) \
              and `compensated`, the ids of the compensated steps in compensation order.",
         ),
-    ]
+    }
 }
 
 fn results(steps: &[Text], inputs: &mut Inputs) -> Map {
@@ -133,9 +128,9 @@ fn compensated(report: &UnwindReport, on_failure: OnFailure) -> Result<Outputs> 
             .with_hint("set `on_failure: branch` to emit the output `compensated` instead"));
     }
     let compensated: Value = compensated.iter().cloned().map(Value::from).collect();
-    let mut outputs = Outputs::none(2);
+    let mut outputs = Outputs::none(Out::LEN);
     outputs.set(
-        1,
+        Out::COMPENSATED,
         value!({"failed_step": (failed_step.clone()), "error": (error.clone()), "compensated": compensated}),
     );
     Ok(outputs)

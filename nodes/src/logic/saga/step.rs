@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use kailash_core::{Text, Value, from_value, validate::Issue};
+use kailash_core::{Text, Value, from_value, node::Role, validate::Issue};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -20,6 +20,7 @@ const MAX_ID_BYTES: usize = 128;
 pub(super) struct StepConfig {
     /// The id, unique among the steps.
     #[serde(alias = "step_id", alias = "name")]
+    #[schemars(transform = Role::Data)]
     id: String,
     /// The action of the step.
     #[schemars(with = "StepAction")]

@@ -2,8 +2,8 @@
 
 use kailash_core::{
     ErrorKind, Kind, Map, Result, Text, Value, from_value,
-    node::{Body, BuildContext, Input, NodeType, Output, Outputs, Spec},
-    to_value,
+    node::{Body, BuildContext, NodeType, Outputs, Spec},
+    ports, to_value,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -44,35 +44,41 @@ pub(super) struct UnwindNode {
     step: String,
 }
 
+ports! {
+    inputs In {
+        ERROR as Data: optional(Kind::Map, "The error of the step's action."),
+        LATER as Data: optional(Kind::Map, "The report so far, if a later step failed."),
+        DONE as Data: optional(
+            Kind::Any,
+            "The outputs of the step's compensation; null if it was skipped although the action ran.",
+        ),
+        UNDO_ERROR as Data: optional(Kind::Map, "The error of the step's compensation."),
+    }
+    outputs Out {
+        ACCOUNT: new(Kind::Map, "The updated report."),
+    }
+}
+
 impl NodeType for UnwindNode {
     fn spec() -> Spec {
         Spec::new("saga:unwind", "logic", "Records the results of the compensations of a saga.")
-            .inputs([
-                Input::optional(ERROR, Kind::Map, "The error of the step's action."),
-                Input::optional(LATER, Kind::Map, "The report so far, if a later step failed."),
-                Input::optional(
-                    DONE,
-                    Kind::Any,
-                    "The outputs of the step's compensation; null if it was skipped although the action ran.",
-                ),
-                Input::optional(UNDO_ERROR, Kind::Map, "The error of the step's compensation."),
-            ])
-            .outputs([Output::new(REPORT, Kind::Map, "The updated report.")])
+            .ports(In)
+            .ports(Out)
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let step = Text::from(&self.step);
         Ok(Body::inline(move |mut inputs, _| {
-            if inputs.get(0).is_some() {
+            if inputs.get(In::ERROR).is_some() {
                 let compensated = Vec::new();
                 let failed_compensations = Vec::new();
-                let error = inputs.map(0)?;
+                let error = inputs.map(In::ERROR)?;
                 let initial =
                     UnwindReport { failed_step: step.clone(), error, compensated, failed_compensations };
                 return Ok(Outputs::one(to_value(&initial)?).into());
             }
-            let mut report: UnwindReport = from_value(&inputs.value(1)?)?;
-            match inputs.get(2) {
+            let mut report: UnwindReport = from_value(&inputs.value(In::LATER)?)?;
+            match inputs.get(In::DONE) {
                 Some(Value::Null) => {
                     report
                         .failed_compensations
@@ -81,10 +87,10 @@ impl NodeType for UnwindNode {
                 Some(_) => report.compensated.push(step.clone()),
                 None => {}
             }
-            if inputs.get(3).is_some() {
+            if inputs.get(In::UNDO_ERROR).is_some() {
                 report
                     .failed_compensations
-                    .push(FailedCompensation { step: step.clone(), error: inputs.map(3)? });
+                    .push(FailedCompensation { step: step.clone(), error: inputs.map(In::UNDO_ERROR)? });
             }
             Ok(Outputs::one(to_value(&report)?).into())
         }))

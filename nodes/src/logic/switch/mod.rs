@@ -19,17 +19,13 @@ use kailash_core::{
     data_warnings::reporting,
     expr::Expr,
     import::SdkNode,
-    node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
+    node::{Body, BuildContext, Inputs, NodeType, Output, Outputs, Role, Setup, Spec, StreamAdapter},
+    ports,
 };
 use kailash_nodes_kit::{compare::Operator, field::Field};
 use routing::{ConditionSubject, SwitchRouter};
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-const INPUT: usize = 0;
-const FIELD: usize = 1;
-const OPERATOR: usize = 2;
-const VALUE: usize = 3;
 
 /// Routes a value to `true_output` or `false_output`, or with `cases` to the output of the matching case.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -39,15 +35,19 @@ pub struct Switch {
     /// and without other symbols. A value that matches no case goes to the output `default`.
     #[serde(default)]
     #[schemars(with = "Option<Vec<serde_json::Value>>")]
+    #[schemars(transform = Role::Data)]
     cases: Option<Vec<Value>>,
     /// The prefix of the case output names.
     #[serde(default = "case_prefix")]
+    #[schemars(transform = Role::Data)]
     case_prefix: String,
     /// Explicit names for the case outputs, in order. Each is appended to `case_prefix` instead of the derived name.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     case_names: Option<Vec<String>>,
     /// The name of the output for values that match no case.
     #[serde(default = "default_field")]
+    #[schemars(transform = Role::Data)]
     default_field: String,
     /// Whether to add the output `condition_result`: the result of the condition, or the last matching case.
     #[serde(default = "default_true")]
@@ -58,6 +58,7 @@ pub struct Switch {
     /// An expression to use instead of `condition_field`, `operator` and `value`. It can use `input_data` and, if that
     /// is a map, its entries by name. With `cases`, it computes the value to compare.
     #[serde(default)]
+    #[schemars(transform = Role::Expression)]
     expression: Option<String>,
     /// The comparison mode: `number` treats numeric strings as numbers, `text` compares strings only with strings.
     #[serde(default)]
@@ -129,26 +130,30 @@ impl Switch {
     }
 }
 
+ports! {
+    inputs In {
+        INPUT_DATA as Data: required(
+            Kind::Any,
+            "The value to route. With `condition_field`, a list is routed item by item.",
+        ).streaming(),
+        CONDITION_FIELD as Data: optional(
+            Kind::Text,
+            "The field of a map, or dot path into it, to check instead of the value itself.",
+        ),
+        OPERATOR as Data: with_default(
+            Kind::Text,
+            "==",
+            "The comparison operator: == != > < >= <= contains in not_in starts_with ends_with is_null not_null",
+        ),
+        VALUE as Data: optional(Kind::Any, "The value to compare with, if there are no cases."),
+    }
+}
+
 impl NodeType for Switch {
     fn spec() -> Spec {
         Spec::new("Switch", "logic", "Routes a value to one of several outputs, by a condition or by cases.")
             .aliases(&["AsyncSwitch"])
-            .inputs([
-                Input::required("input_data", Kind::Any, "The value to route. With `condition_field`, a list is routed item by item.")
-                    .streaming(),
-                Input::optional(
-                    "condition_field",
-                    Kind::Text,
-                    "The field of a map, or dot path into it, to check instead of the value itself.",
-                ),
-                Input::with_default(
-                    "operator",
-                    Kind::Text,
-                    "==",
-                    "The comparison operator: == != > < >= <= contains in not_in starts_with ends_with is_null not_null",
-                ),
-                Input::optional("value", Kind::Any, "The value to compare with, if there are no cases."),
-            ])
+            .ports(In)
             .outputs([
                 output("true_output", "The input, if the condition is true; absent with cases."),
                 output("false_output", "The input, if the condition is false; absent with cases."),
@@ -202,19 +207,19 @@ impl NodeType for Switch {
         let compare = self.compare;
         let optional = self.optional;
         let body = Body::compute(move |mut inputs: Inputs, cx| {
-            let operator = match inputs.get(OPERATOR).and_then(Value::as_str) {
+            let operator = match inputs.get(In::OPERATOR).and_then(Value::as_str) {
                 Some(name) => name.parse()?,
                 None => Operator::default(),
             };
-            let field = Field::from_input(&inputs, FIELD);
+            let field = Field::from_input(&inputs, In::CONDITION_FIELD);
             let subject = match (&expression, field) {
                 (Some(expression), _) => ConditionSubject::Expression(Arc::clone(expression)),
                 (None, Some(field)) => ConditionSubject::Field(field),
                 (None, None) => ConditionSubject::Whole,
             };
-            let operand = inputs.take(VALUE).unwrap_or_default();
+            let operand = inputs.take(In::VALUE).unwrap_or_default();
             let decision = SwitchRouter { subject, operator, compare, optional };
-            let input = inputs.value(INPUT)?;
+            let input = inputs.value(In::INPUT_DATA)?;
             let (branches, result) =
                 reporting(cx, || decision.branches(input, cases.as_ref(), &operand, cx))?;
             let result = passes_result.then_some(Some(result));

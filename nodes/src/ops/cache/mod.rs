@@ -7,9 +7,10 @@ use kailash_core::{
     exec::Timestamp,
     import::SdkNode,
     node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Restore, Run,
-        Setup, Spec,
+        Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Restore, Role, Run, Setup,
+        Spec,
     },
+    ports,
     validate::Issue,
 };
 use kailash_nodes_kit::operation;
@@ -26,6 +27,7 @@ use crate::cache::{Cache, ReplayedChange, too_large};
 #[serde(default, deny_unknown_fields)]
 pub struct CacheNode {
     /// The namespace of the keys. Namespaces are isolated from each other.
+    #[schemars(transform = Role::Data)]
     namespace: String,
     /// The time to live of a value, in seconds. Without it, a value stays until it is evicted.
     #[serde(alias = "ttl")]
@@ -37,12 +39,6 @@ impl Default for CacheNode {
         Self { namespace: "default".into(), ttl_s: None }
     }
 }
-
-const OPERATION: usize = 0;
-const KEY: usize = 1;
-const VALUE: usize = 2;
-const KEYS: usize = 3;
-const ITEMS: usize = 4;
 
 /// The names of the operations.
 const OPERATIONS: &str = "get set delete exists clear get_many set_many";
@@ -73,35 +69,38 @@ impl CacheOperation {
     }
 }
 
+ports! {
+    inputs In {
+        OPERATION as Data: with_default(
+            Kind::Text,
+            "get",
+            "The operation: get, set, delete, exists, clear (the whole namespace), get_many or set_many.",
+        ),
+        KEY as Data: optional(Kind::Text, "The key; for get, set, delete and exists."),
+        VALUE as Data: optional(Kind::Any, "The value; for set."),
+        KEYS as Data: optional(Kind::List, "The keys; for get_many."),
+        ITEMS as Data: optional(Kind::Map, "The values by key; for set_many."),
+    }
+    outputs Out {
+        VALUE: new(Kind::Any, "The value that was found, null if there is none; for set, the value."),
+        HIT: new(
+            Kind::Bool,
+            "Whether the key had a value; for get_many, whether every key had one. Absent for set, set_many and clear.",
+        ),
+        SUCCESS: new(Kind::Bool, "Always true."),
+        VALUES: new(Kind::Map, "The values that were found, by key; for get_many."),
+        MISSING: new(Kind::List, "The keys without a value; for get_many."),
+        COUNT: new(Kind::Int, "The number of values that were set, found or removed."),
+        ON_HIT: new(Kind::Any, "The value, if get found one."),
+        ON_MISS: new(Kind::Any, "The key, if get found no value."),
+    }
+}
+
 impl NodeType for CacheNode {
     fn spec() -> Spec {
         Spec::new("Cache", "operations", "Stores values by key, across nodes and runs.")
-            .inputs([
-                Input::with_default(
-                    "operation",
-                    Kind::Text,
-                    "get",
-                    "The operation: get, set, delete, exists, clear (the whole namespace), get_many or set_many.",
-                ),
-                Input::optional("key", Kind::Text, "The key; for get, set, delete and exists."),
-                Input::optional("value", Kind::Any, "The value; for set."),
-                Input::optional("keys", Kind::List, "The keys; for get_many."),
-                Input::optional("items", Kind::Map, "The values by key; for set_many."),
-            ])
-            .outputs([
-                Output::new("value", Kind::Any, "The value that was found, null if there is none; for set, the value."),
-                Output::new(
-                    "hit",
-                    Kind::Bool,
-                    "Whether the key had a value; for get_many, whether every key had one. Absent for set, set_many and clear.",
-                ),
-                Output::new("success", Kind::Bool, "Always true."),
-                Output::new("values", Kind::Map, "The values that were found, by key; for get_many."),
-                Output::new("missing", Kind::List, "The keys without a value; for get_many."),
-                Output::new("count", Kind::Int, "The number of values that were set, found or removed."),
-                Output::new("on_hit", Kind::Any, "The value, if get found one."),
-                Output::new("on_miss", Kind::Any, "The key, if get found no value."),
-            ])
+            .ports(In)
+            .ports(Out)
             .effect(Effect::Idempotent)
             .host_local()
     }
@@ -154,16 +153,16 @@ struct CacheOutputs {
 impl From<CacheOutputs> for Outputs {
     fn from(result: CacheOutputs) -> Self {
         let outputs = [
-            result.value,
-            result.hit.map(Into::into),
-            Some(true.into()),
-            result.values.map(Into::into),
-            result.missing.map(Into::into),
-            result.count.map(Into::into),
-            result.on_hit,
-            result.on_miss,
+            (Out::VALUE, result.value),
+            (Out::HIT, result.hit.map(Into::into)),
+            (Out::SUCCESS, Some(true.into())),
+            (Out::VALUES, result.values.map(Into::into)),
+            (Out::MISSING, result.missing.map(Into::into)),
+            (Out::COUNT, result.count.map(Into::into)),
+            (Out::ON_HIT, result.on_hit),
+            (Out::ON_MISS, result.on_miss),
         ];
-        outputs.into_iter().collect()
+        Outputs::of_optional(outputs)
     }
 }
 
@@ -191,13 +190,13 @@ impl Restore for CacheBody {
         let mut set = |key: &Text, value: Value| {
             entries.restore(&self.namespace, key, value, ttl, now, change);
         };
-        match CacheOperation::parse(&inputs.text(OPERATION)?)? {
+        match CacheOperation::parse(&inputs.text(In::OPERATION)?)? {
             CacheOperation::Set => {
                 let key = key(&mut inputs)?;
-                inputs.take(VALUE).into_iter().for_each(|value| set(&key, value));
+                inputs.take(In::VALUE).into_iter().for_each(|value| set(&key, value));
             }
             CacheOperation::SetMany => {
-                let items = inputs.map(ITEMS)?;
+                let items = inputs.map(In::ITEMS)?;
                 items.iter().for_each(|(key, value)| set(key, value.clone()));
             }
             CacheOperation::Delete => {
@@ -212,13 +211,13 @@ impl Restore for CacheBody {
 
 impl CacheBody {
     fn execute(&self, mut inputs: Inputs) -> Result<Outputs> {
-        let operation = CacheOperation::parse(&inputs.text(OPERATION)?)?;
+        let operation = CacheOperation::parse(&inputs.text(In::OPERATION)?)?;
         let result = match operation {
             CacheOperation::Get => self.get(&key(&mut inputs)?),
             CacheOperation::Set => {
                 let key = key(&mut inputs)?;
                 let value = inputs
-                    .take(VALUE)
+                    .take(In::VALUE)
                     .ok_or_else(|| operation::missing_input("cache.input", "set", "value"))?;
                 self.set(&key, &value)?;
                 CacheOutputs { value: Some(value), count: Some(1), ..CacheOutputs::default() }
@@ -246,10 +245,10 @@ impl CacheBody {
                 CacheOutputs { count: Some(entries.clear(&self.namespace, now)), ..CacheOutputs::default() }
             }
             CacheOperation::GetMany => {
-                self.get_many(required_input(&mut inputs, KEYS, "keys", "get_many")?)?
+                self.get_many(required_input(&mut inputs, In::KEYS, "keys", "get_many")?)?
             }
             CacheOperation::SetMany => {
-                let items = required_input(&mut inputs, ITEMS, "items", "set_many")?;
+                let items = required_input(&mut inputs, In::ITEMS, "items", "set_many")?;
                 let items = items
                     .as_map()
                     .ok_or_else(|| operation::missing_input("cache.input", "set_many", "items"))?;
@@ -317,7 +316,7 @@ impl CacheBody {
 }
 
 fn key(inputs: &mut Inputs) -> Result<Text> {
-    match inputs.take(KEY) {
+    match inputs.take(In::KEY) {
         Some(Value::Str(key)) => Ok(key),
         _ => Err(Error::missing("cache.key", "this operation needs `key`").at("key")),
     }

@@ -6,9 +6,8 @@ use futures_util::{StreamExt, stream};
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Value,
     import::SdkNode,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
-    },
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Role, Setup, Spec},
+    ports,
     validate::Issue,
 };
 use kailash_nodes_kit::{
@@ -41,31 +40,44 @@ impl Default for HealthCheck {
     }
 }
 
+ports! {
+    inputs In {
+        TARGETS as Data: required(
+            Kind::List,
+            "Maps of name, type (http, tcp, disk, process), timeout_s, critical and, by type: url and expected_status (a \
+             status or a list; default 2xx); address (HOST:PORT); path, min_free_bytes and min_free_percent (default 5); pid or \
+             pid_file.",
+        ),
+    }
+    outputs Out {
+        STATUS: new(
+            Kind::Text,
+            "`healthy` if all targets are healthy; `unhealthy` if none is or a `critical` one is not; otherwise `degraded`.",
+        ),
+        RESULTS: new(
+            Kind::List,
+            "For each target, in order: name, type, healthy, critical, response_time_ms, and either error and code or the probe details.",
+        ),
+        HEALTHY_COUNT: new(Kind::Int, "The number of healthy targets."),
+        TOTAL_COUNT: new(Kind::Int, "The number of targets."),
+    }
+}
+
 impl NodeType for HealthCheck {
     fn spec() -> Spec {
-        Spec::new("HealthCheck", "operations", "Checks the health of servers, ports, file systems and processes.")
-            .inputs([Input::required(
-                "targets",
-                Kind::List,
-                "Maps of name, type (http, tcp, disk, process), timeout_s, critical and, by type: url and expected_status (a \
-                 status or a list; default 2xx); address (HOST:PORT); path, min_free_bytes and min_free_percent (default 5); pid or \
-                 pid_file.",
-            )])
-            .outputs([
-                Output::new(
-                    "status",
-                    Kind::Text,
-                    "`healthy` if all targets are healthy; `unhealthy` if none is or a `critical` one is not; otherwise `degraded`.",
-                ),
-                Output::new(
-                    "results",
-                    Kind::List,
-                    "For each target, in order: name, type, healthy, critical, response_time_ms, and either error and code or the probe details.",
-                ),
-                Output::new("healthy_count", Kind::Int, "The number of healthy targets."),
-                Output::new("total_count", Kind::Int, "The number of targets."),
-            ])
-            .effect(Effect::Idempotent)
+        Spec::new(
+            "HealthCheck",
+            "operations",
+            "Checks the health of servers, ports, file systems and processes.",
+        )
+        .ports(In)
+        .role("targets.url", Role::Url)
+        .role("targets.address", Role::Servers { default_port: 0 })
+        .role("targets.path", Role::ReadFile)
+        .role("targets.pid_file", Role::ReadFile)
+        .checks_access()
+        .ports(Out)
+        .effect(Effect::Idempotent)
     }
 
     fn sdk(_: &str) -> SdkNode {
@@ -118,7 +130,7 @@ struct HealthCheckBody {
 
 impl HealthCheckBody {
     async fn run(&self, mut inputs: Inputs, cx: Context) -> Result<Outcome> {
-        let items = inputs.list(0)?;
+        let items = inputs.list(In::TARGETS)?;
         if items.is_empty() {
             return Err(Error::invalid("health.target", "there is no target to check").at("targets"));
         }
@@ -146,8 +158,13 @@ impl HealthCheckBody {
         };
         let total = results.len();
         let results: Value = results.into_iter().map(|(_, _, result)| result).collect();
-        let outputs = [status.into(), results, healthy.into(), total.into()];
-        Ok(outputs.into_iter().map(Some).collect::<Outputs>().into())
+        let outputs = [
+            (Out::STATUS, status.into()),
+            (Out::RESULTS, results),
+            (Out::HEALTHY_COUNT, healthy.into()),
+            (Out::TOTAL_COUNT, total.into()),
+        ];
+        Ok(Outputs::of(outputs).into())
     }
 
     /// Probes a target. Returns whether it is healthy, whether it is critical, and its result entry.

@@ -3,7 +3,8 @@
 use kailash_core::{
     Error, Kind, Map, Result, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Effect, Inputs, NodeType, Outputs, Role, Setup, Spec},
+    ports,
     validate::Issue,
 };
 use kailash_nodes_kit::metrics::{MetricChange, MetricKind, MetricUpdate, NodeMetrics, Sample};
@@ -21,6 +22,7 @@ pub struct MetricsCollector {
     /// The metric type. All nodes that use the same name share one metric.
     metric_type: MetricKind,
     /// The help text of the metric.
+    #[schemars(transform = Role::Data)]
     help: String,
     /// Whether `value` is added to a gauge instead of replacing it.
     add: bool,
@@ -33,27 +35,27 @@ const DEFAULT_BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.
 /// The maximum number of histogram buckets.
 const MAX_BUCKETS: usize = 100;
 
-const NAME: usize = 0;
-const VALUE: usize = 1;
-const LABELS: usize = 2;
+ports! {
+    inputs In {
+        NAME as Data: required(Kind::Text, "The Prometheus metric name: letters, digits, `_` and `:`."),
+        VALUE: with_default(Kind::Number, 1, "The value to add, set or observe."),
+        LABELS as Data: optional(Kind::Map, "Labels by name: text, numbers or booleans."),
+    }
+    outputs Out {
+        VALUE: new(
+            Kind::Number,
+            "The new counter total, the new gauge value, or the number of observations of the histogram.",
+        ),
+        SUM: new(Kind::Number, "For a histogram: the sum of all observations."),
+        SUCCESS: new(Kind::Bool, "Always true."),
+    }
+}
 
 impl NodeType for MetricsCollector {
     fn spec() -> Spec {
         Spec::new("MetricsCollector", "operations", "Records a counter, gauge or histogram on the host.")
-            .inputs([
-                Input::required("name", Kind::Text, "The Prometheus metric name: letters, digits, `_` and `:`."),
-                Input::with_default("value", Kind::Number, 1, "The value to add, set or observe."),
-                Input::optional("labels", Kind::Map, "Labels by name: text, numbers or booleans."),
-            ])
-            .outputs([
-                Output::new(
-                    "value",
-                    Kind::Number,
-                    "The new counter total, the new gauge value, or the number of observations of the histogram.",
-                ),
-                Output::new("sum", Kind::Number, "For a histogram: the sum of all observations."),
-                Output::new("success", Kind::Bool, "Always true."),
-            ])
+            .ports(In)
+            .ports(Out)
             .effect(Effect::Idempotent)
             .host_local()
     }
@@ -94,9 +96,9 @@ impl NodeType for MetricsCollector {
             MetricKind::Counter | MetricKind::Gauge => Vec::new(),
         };
         Ok(Body::inline(move |mut inputs: Inputs, _| {
-            let name = inputs.text(NAME)?;
+            let name = inputs.text(In::NAME)?;
             names::check_metric(&name)?;
-            let labels = match inputs.get(LABELS).and_then(Value::as_map) {
+            let labels = match inputs.get(In::LABELS).and_then(Value::as_map) {
                 Some(labels) => names::labels(labels)?,
                 None => names::labels(&Map::new())?,
             };
@@ -106,7 +108,7 @@ impl NodeType for MetricsCollector {
                     "the label `le` is reserved for histogram buckets",
                 ));
             }
-            let change = this.change(inputs.number(VALUE)?.unwrap_or(1.0))?;
+            let change = this.change(inputs.number(In::VALUE)?.unwrap_or(1.0))?;
             let update = MetricUpdate {
                 name: &name,
                 kind: this.metric_type,
@@ -115,13 +117,13 @@ impl NodeType for MetricsCollector {
                 labels,
                 change,
             };
-            let mut outputs = Outputs::none(3);
-            outputs.set(2, true);
+            let mut outputs = Outputs::none(Out::LEN);
+            outputs.set(Out::SUCCESS, true);
             match metrics.record(update)? {
-                Sample::Number(value) => outputs.set(0, value),
+                Sample::Number(value) => outputs.set(Out::VALUE, value),
                 Sample::Histogram { sum, count, .. } => {
-                    outputs.set(0, count);
-                    outputs.set(1, sum);
+                    outputs.set(Out::VALUE, count);
+                    outputs.set(Out::SUM, sum);
                 }
             }
             Ok(outputs.into())

@@ -16,7 +16,6 @@ use kailash_core::{
 use kailash_host_api::flows::FlowResponse;
 use kailash_host_base::files::random_hex;
 use kailash_host_runs::workflows::held_by_set;
-use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::FlowRuntime;
 use reqwest::Method;
 use serde::de::IgnoredAny;
@@ -258,11 +257,8 @@ fn warn_of_unpinned_files(workflow: &Workflow, overrides: &PlaceSection) -> Resu
         let sections = workflow.document().place.iter().chain([overrides]);
         sections.filter_map(|section| section.get(key)).any(|rules| !rules.hosts.is_empty())
     };
-    for node in workflow.nodes() {
-        if NodePolicy::is_file_node(node.registered.spec().name)
-            && !is_pinned(&node.id)
-            && !is_pinned(ALL_NODES)
-        {
+    for (position, node) in workflow.nodes().iter().enumerate() {
+        if node.uses_files(workflow.config_of(position)) && !is_pinned(&node.id) && !is_pinned(ALL_NODES) {
             let id = &node.id;
             warn(&format!("the files of `{id}` do not move with it; pin it with `--place {id}.hosts=HOST`"))?;
         }

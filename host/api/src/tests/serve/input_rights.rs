@@ -306,3 +306,43 @@ async fn execute_key_cannot_change_workflows_flows_or_reserved_cluster_entries()
         assert_eq!(actual.as_u16(), status, "{method} {path} {response}");
     }
 }
+
+/// A workflow that leaves a file to its callers, directly and in a nested workflow.
+fn open_files() -> Json {
+    let inner = json!({"format": "1.0", "nodes": {"read": {"type": "TextReader"}}});
+    json!({
+        "format": "1.0", "name": "files",
+        "nodes": {
+            "read": { "type": "TextReader" },
+            "nested": { "type": "Workflow", "config": { "workflow": inner, "input_mapping": {"place": "read.file_path"} } },
+        },
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn input_that_chooses_a_file_is_reported_until_the_setting_closes_it() {
+    let open_findings = |server: &TestServer| {
+        let findings = server.host.findings().unwrap();
+        findings.iter().filter(|finding| finding.code == "workflow.open").count()
+    };
+    let (server, ..) = host_with_keys(&[], &[open_files()]).await;
+    assert_eq!(open_findings(&server), 2);
+
+    let (server, key, _) = host_with_keys(&["http.execute_only_data=true"], &[open_files()]).await;
+    assert_eq!(open_findings(&server), 0);
+    for inputs in [json!({"read": {"file_path": "a.txt"}}), json!({"nested": {"place": "a.txt"}})] {
+        let (status, response) = execute(&server, &key, "files", &json!({"inputs": inputs})).await;
+        assert_eq!(status, StatusCode::FORBIDDEN, "{response}");
+        assert!(response.to_string().contains("http.execute_only_data"), "{response}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_node_reads_the_keys_of_an_unconfined_host() {
+    let document = json!({"format": "1.0", "name": "show", "nodes": {"read": {"type": "TextReader"}}});
+    let (server, key, _) = host_with_keys(&[], &[document]).await;
+
+    let keys = server.host.config.host.data.join("keys.json");
+    let (_, response) = execute(&server, &key, "show", &json!({"inputs": {"file_path": keys}})).await;
+    assert!(response.to_string().contains("policy.file"), "{response}");
+}

@@ -186,7 +186,7 @@ fn sqlite_pools(file: &Path, is_synced: bool) -> (DedicatedPool, DedicatedPool) 
 fn postgres_pools(address: &str) -> Result<(DedicatedPool, DedicatedPool)> {
     let address = match Address::from(address) {
         Address::Plain(text) => text,
-        Address::Secret(secret) => secret.read_blocking("sql.secret")?,
+        Address::Secret(secret) => secret.read_address_blocking("sql.secret")?,
     };
     // The messages omit the address and the driver's reason, which may contain the password.
     let invalid = || {

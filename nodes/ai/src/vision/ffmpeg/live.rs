@@ -24,6 +24,7 @@ use super::{
     process::{FfmpegEvent, FfmpegInput, FfmpegProcess, locate},
     relay::{RelayEnd, RtspRelay},
 };
+use crate::vision::reader::Out;
 
 const RTSP_PORT: u16 = 554;
 /// ffmpeg cuts a longer `user:password` off.
@@ -233,7 +234,7 @@ impl Source for LiveSource {
             let first = async { camera.next_frame(self.connection.insert(camera.connect(cx).await?)).await };
             timeout(camera.idle_timeout, first).await.map_err(|_| camera.silence())??
         };
-        out.emit(0, vec![Item::from(frame).with_meta("frame", self.frames)]).await?;
+        out.emit(Out::FRAMES, vec![Item::from(frame).with_meta("frame", self.frames)]).await?;
         self.frames += 1;
         self.last_frame_at = Instant::now();
         Ok(Progress::More)
@@ -241,8 +242,8 @@ impl Source for LiveSource {
 
     async fn finish(&mut self, _: &Context) -> Result<Outputs> {
         self.connection = None;
-        let mut outputs = Outputs::none(2);
-        outputs.set(1, self.frames);
+        let mut outputs = Outputs::none(Out::LEN);
+        outputs.set(Out::FRAMES_READ, self.frames);
         Ok(outputs)
     }
 

@@ -14,9 +14,8 @@ use std::{num::NonZeroUsize, path::PathBuf, sync::Arc};
 
 use kailash_core::{
     Error, Kind, Map, Result, Value,
-    node::{
-        Body, BuildContext, Context, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter,
-    },
+    node::{Body, BuildContext, Context, Inputs, NodeType, Outputs, Role, Setup, Spec, StreamAdapter},
+    ports,
 };
 use kailash_nodes_kit::policy::FileAccess;
 use schemars::JsonSchema;
@@ -42,14 +41,18 @@ const MAX_INPUT_SIDE: u32 = 4096;
 #[serde(default, deny_unknown_fields)]
 pub struct OnnxModel {
     /// Path of the ONNX file, which includes the weights and has at most 2 GiB.
+    #[schemars(transform = Role::ReadFile)]
     model_path: Option<String>,
     /// Instead of `model_path`: the name of a file in the model cache, which `kailash edge download-model` fills.
+    #[schemars(transform = Role::Data)]
     cached_model: Option<String>,
     /// What the model does with a picture. Without it, the node takes and returns tensors.
     task: Option<Task>,
     /// The names of the classes, in their order. Defaults to those that an export of YOLO contains, or else to numbers.
+    #[schemars(transform = Role::Data)]
     labels: Option<Vec<String>>,
     /// Instead of `labels`: the path of a file with one name in each line.
+    #[schemars(transform = Role::ReadFile)]
     labels_path: Option<String>,
     /// Minimum score of a result, from 0 to 1. Defaults to 0.25 for YOLO, 0.7 for other detectors, and 0 for classes.
     min_score: Option<f32>,
@@ -69,32 +72,37 @@ pub struct OnnxModel {
     threads: Option<NonZeroUsize>,
 }
 
+ports! {
+    inputs In {
+        INPUT as Data: required(
+            Kind::Any,
+            "With a `task`, a frame: a JPEG or PNG file, or an array of pixels. Otherwise a tensor, as an array or \
+             nested lists, or a map of tensors by the names of the model's inputs.",
+        ).streaming(),
+    }
+    outputs Out {
+        RESULT: new(
+            Kind::Any,
+            "With a `task`, a list of maps of `score`, `class` and `label`, best first. Those of a detector \
+             also have the corners `x0`, `y0`, `x1` and `y1`, as fractions of the width and height. Otherwise \
+             a map of arrays by the names of the model's outputs.",
+        ).streaming(),
+        ANNOTATED: new(
+            Kind::Any,
+            "Only of a detector: a map of the frame `image` and its `boxes`, for DrawBoxes and CropImage.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for OnnxModel {
     fn spec() -> Spec {
-        Spec::new("ONNXModel", "vision", "Runs an ONNX model: on tensors, or to classify a picture or detect objects.")
-            .inputs([Input::required(
-                "input",
-                Kind::Any,
-                "With a `task`, a frame: a JPEG or PNG file, or an array of pixels. Otherwise a tensor, as an array or \
-                 nested lists, or a map of tensors by the names of the model's inputs.",
-            )
-            .streaming()])
-            .outputs([
-                Output::new(
-                    "result",
-                    Kind::Any,
-                    "With a `task`, a list of maps of `score`, `class` and `label`, best first. Those of a detector \
-                     also have the corners `x0`, `y0`, `x1` and `y1`, as fractions of the width and height. Otherwise \
-                     a map of arrays by the names of the model's outputs.",
-                )
-                .streaming(),
-                Output::new(
-                    "annotated",
-                    Kind::Any,
-                    "Only of a detector: a map of the frame `image` and its `boxes`, for DrawBoxes and CropImage.",
-                )
-                .streaming(),
-            ])
+        Spec::new(
+            "ONNXModel",
+            "vision",
+            "Runs an ONNX model: on tensors, or to classify a picture or detect objects.",
+        )
+        .ports(In)
+        .ports(Out)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -134,16 +142,16 @@ impl NodeType for OnnxModel {
         let network = network.map_err(|error| error.at(place))?;
         let Some(task) = self.task else {
             let body = Body::compute(move |mut inputs: Inputs, _: &Context| {
-                Ok(Outputs::one(tensors::run(&network, &inputs.value(0)?)?).into())
+                Ok(Outputs::one(tensors::run(&network, &inputs.value(In::INPUT)?)?).into())
             });
             return Ok(body.with_stream_adapter(StreamAdapter::PerItem));
         };
         let labels = self.class_labels(&network, cx)?;
         let model = PictureModel::new(network, self.settings(task)).map_err(|error| error.at(place))?;
         let frames = codec::frames_of(cx.services);
-        let body = Body::compute(move |mut inputs: Inputs, _: &Context| {
-            let frame = inputs.value(0)?;
-            let picture = picture::from_array(&*frames.pixels(&frame)?)?;
+        let body = Body::compute(move |mut inputs: Inputs, cx: &Context| {
+            let frame = inputs.value(In::INPUT)?;
+            let (picture, _memory) = picture::of_frame(&frames, &frame, cx)?;
             if task == Task::Classify {
                 let describe = |(class, score)| {
                     labels.add_to(Map::from_iter([("score".into(), Value::from(score))]), class)
@@ -158,7 +166,11 @@ impl NodeType for OnnxModel {
                 .iter()
                 .map(|found| labels.add_to(found.to_map(), found.class))
                 .collect();
-            Ok(Outputs::from_iter([Some(boxes.clone()), Some(annotated(frame, boxes))]).into())
+            Ok(Outputs::of_optional([
+                (Out::RESULT, Some(boxes.clone())),
+                (Out::ANNOTATED, Some(annotated(frame, boxes))),
+            ])
+            .into())
         });
         Ok(body.with_stream_adapter(StreamAdapter::PerItem))
     }

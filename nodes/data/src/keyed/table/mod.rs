@@ -13,6 +13,12 @@ use super::{
 
 const NEVER: Micros = Micros::MAX;
 
+/// The memory of a key beside its state: its hash, its index and its timer.
+const KEY_OVERHEAD_BYTES: u64 = 64;
+
+/// The size of a key is stored in these units, so that it fits the padding of its entry.
+const BYTE_UNIT: u64 = 8;
+
 struct KeyEntry<S> {
     /// `None` only during a call of the logic.
     state: Option<S>,
@@ -22,6 +28,8 @@ struct KeyEntry<S> {
     timer: Micros,
     /// Whether [`KeyTable::changed`] has the key.
     is_changed: bool,
+    /// What the key counts for in [`KeyTable::bytes`], in units of [`BYTE_UNIT`].
+    weight: u32,
 }
 
 /// The states of a keyed node.
@@ -38,6 +46,8 @@ pub(super) struct KeyTable<L: KeyedLogic> {
     changed: Option<Vec<(usize, Key)>>,
     /// The keys that were removed since then, in the spellings that name their entries.
     removed: Vec<Key>,
+    /// The estimated memory of all keys with their states.
+    bytes: u64,
 }
 
 impl<L: KeyedLogic> KeyTable<L> {
@@ -51,6 +61,7 @@ impl<L: KeyedLogic> KeyTable<L> {
             max_keys,
             changed: None,
             removed: Vec::new(),
+            bytes: 0,
         }
     }
 
@@ -62,12 +73,25 @@ impl<L: KeyedLogic> KeyTable<L> {
     fn insert_at(&mut self, key: &Key, state: L::State, seen: Micros, offset: KeyOffset) {
         let entry = self.entries.entry(key.clone());
         let index = entry.index();
-        entry.or_insert(KeyEntry { state: Some(state), seen, timer: NEVER, is_changed: false });
+        entry.or_insert(KeyEntry { state: Some(state), seen, timer: NEVER, is_changed: false, weight: 0 });
         self.settle(index, offset);
     }
 
     pub(super) fn len(&self) -> usize {
         self.entries.len()
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Estimates the memory of `key` with an empty state.
+    fn key_bytes(key: &Key) -> u64 {
+        let text = match key {
+            Key::Text(text) | Key::Json(text) => text.len(),
+            _ => 0,
+        };
+        KEY_OVERHEAD_BYTES + (size_of::<(Key, KeyEntry<L::State>)>() + text) as u64
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -101,7 +125,7 @@ impl<L: KeyedLogic> KeyTable<L> {
     /// Passes an item to the logic.
     ///
     /// # Errors
-    /// Those of the logic; code `state.keys` for a new key beyond the limit.
+    /// Those of the logic; code `state.keys` for a new key beyond the limit; that of the budget of memory.
     pub(super) fn add(&mut self, event: Event<'_>, offset: KeyOffset, out: &mut Emitted) -> Result<()> {
         out.shift = offset.shift;
         let Some(index) = self.index_of_next(event.key) else {
@@ -111,6 +135,7 @@ impl<L: KeyedLogic> KeyTable<L> {
                     .with_retry(Retry::Never)
                     .with_hint("choose a key with fewer values, set `expire`, or raise `max_keys`"));
             }
+            out.check_room(Self::key_bytes(event.key))?;
 
             let mut slot = None;
             self.logic.on_item(&mut slot, event, out)?;
@@ -137,6 +162,11 @@ impl<L: KeyedLogic> KeyTable<L> {
     /// Records a change of the key at `index`, and removes the key if it has no state.
     fn settle(&mut self, index: usize, offset: KeyOffset) {
         let Some((key, entry)) = self.entries.get_index_mut(index) else { return };
+        let bytes = entry.state.as_ref().map(|state| Self::key_bytes(key) + self.logic.state_bytes(state));
+        let weight = u32::try_from(bytes.unwrap_or(0) / BYTE_UNIT).unwrap_or(u32::MAX);
+        self.bytes = self.bytes + u64::from(weight) * BYTE_UNIT - u64::from(entry.weight) * BYTE_UNIT;
+        entry.weight = weight;
+
         if entry.state.is_some() {
             if let Some(changed) = self.changed.as_mut().filter(|_| !entry.is_changed) {
                 entry.is_changed = true;
@@ -236,6 +266,7 @@ impl<L: KeyedLogic> KeyTable<L> {
 
     /// Removes all keys, and returns them with their states in the order in which they must end.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = (Key, L::State)> + use<L> {
+        self.bytes = 0;
         let entries = std::mem::take(&mut self.entries);
         let sorted =
             entries.sorted_unstable_by(|a, first, b, second| (first.timer, a).cmp(&(second.timer, b)));

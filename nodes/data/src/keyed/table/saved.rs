@@ -132,12 +132,13 @@ impl<L: KeyedLogic> KeyTable<L> {
     /// Takes another spelling of the `stored` key out of the table, such as 1 for "1", and returns one state for both. If the
     /// logic cannot merge them, the newer one continues, and the entries of the other stay in `state` under other names.
     fn unite(&mut self, stored: StoredKey<L::State>, state: &mut StageState) -> Result<StoredKey<L::State>> {
-        let Some((key, KeyEntry { state: Some(own), seen, timer, .. })) =
+        let Some((key, KeyEntry { state: Some(own), seen, timer, weight, .. })) =
             self.entries.swap_remove_entry(&stored.key)
         else {
             return Ok(stored);
         };
         self.timers.cancel(timer, key.clone());
+        self.bytes -= u64::from(weight) * super::BYTE_UNIT;
 
         // The spelling decides between equal times, because the order of the stored entries is random.
         let json = key.to_value().to_json()?;

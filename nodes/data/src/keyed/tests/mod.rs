@@ -4,6 +4,7 @@ mod clocks;
 mod gaps;
 mod keys;
 mod live_clocks;
+mod memory;
 mod outages;
 
 use kailash_core::{Value, value};

@@ -13,9 +13,10 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Result, Value,
     node::{
-        Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec, Stage,
+        Body, BuildContext, Context, Inputs, NodeType, Outcome, Outputs, Role, Setup, Spec, Stage,
         StateSetting, StateSpec,
     },
+    ports,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -57,9 +58,11 @@ pub(crate) struct JoinNode {
     same_names: SameNames,
     /// The suffix for the name of a right column that the left side also has.
     #[serde(default = "default_suffix")]
+    #[schemars(transform = Role::Data)]
     suffix: String,
     /// The prefix for the names of all right columns except the keys.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     prefix: String,
     /// The maximum number of rows in `right`, which is held in memory.
     #[serde(default = "default_max_right_rows")]
@@ -95,6 +98,7 @@ enum JoinType {
 /// The name of a column, or a list of names.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged)]
+#[schemars(transform = Role::Data)]
 enum KeyColumns {
     One(String),
     Several(Vec<String>),
@@ -119,29 +123,28 @@ impl KeyColumns {
     }
 }
 
-const LEFT: usize = 0;
-const RIGHT: usize = 1;
+ports! {
+    inputs In {
+        LEFT as Data: required(
+            Kind::List,
+            "The left rows, as maps. The result follows their order.",
+        ).streaming(),
+        RIGHT as Data: required(
+            Kind::List,
+            "The lookup table, as maps. A row of `left` yields one result row for each match.",
+        ),
+    }
+    outputs Out {
+        JOINED_DATA: new(Kind::List, "The joined rows.").streaming(),
+        UNMATCHED: new(Kind::Int, "The number of rows of `left` without a match."),
+    }
+}
 
 impl NodeType for JoinNode {
     fn spec() -> Spec {
         Spec::new("Join", "data", "Joins the rows of two tables that have the same key.")
-            .inputs([
-                Input::required(
-                    "left",
-                    Kind::List,
-                    "The left rows, as maps. The result follows their order.",
-                )
-                .streaming(),
-                Input::required(
-                    "right",
-                    Kind::List,
-                    "The lookup table, as maps. A row of `left` yields one result row for each match.",
-                ),
-            ])
-            .outputs([
-                Output::new("joined_data", Kind::List, "The joined rows.").streaming(),
-                Output::new("unmatched", Kind::Int, "The number of rows of `left` without a match."),
-            ])
+            .ports(In)
+            .ports(Out)
             .state(
                 StateSpec::new(&["matched/"])
                     .shaped_by(["right", "on", "left_on", "right_on"].map(StateSetting::Fixed)),
@@ -184,13 +187,13 @@ impl NodeType for JoinNode {
         let plan = Arc::new(self.plan());
         let stage_plan = Arc::clone(&plan);
         let join_lists = move |mut inputs: Inputs, cx: &Context| {
-            let left = inputs.list(LEFT)?;
-            let right = inputs.list(RIGHT)?;
+            let left = inputs.list(In::LEFT)?;
+            let right = inputs.list(In::RIGHT)?;
             let (rows, unmatched) = joiner::join(&plan, left, right, cx)?;
-            Ok(Outcome::Done([rows, unmatched.into()].into_iter().map(Some).collect::<Outputs>()))
+            Ok(Outcome::Done(Outputs::of([(Out::JOINED_DATA, rows), (Out::UNMATCHED, unmatched.into())])))
         };
         let stage = move |mut inputs: Inputs, _: &Context| {
-            let stage = JoinStage::new(Arc::clone(&stage_plan), inputs.list(RIGHT)?);
+            let stage = JoinStage::new(Arc::clone(&stage_plan), inputs.list(In::RIGHT)?);
             Ok(Box::new(stage) as Box<dyn Stage>)
         };
         Ok(Body::compute(join_lists).with_stage(stage))

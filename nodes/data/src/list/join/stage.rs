@@ -8,6 +8,7 @@ use kailash_core::{
     node::{Context, Emit, Item, Outputs, Stage, StageState},
 };
 
+use super::Out;
 use super::{
     JoinType,
     columns::ColumnSet,
@@ -115,12 +116,12 @@ impl Stage for JoinStage {
                     joined.push(item.with_value(row));
                 });
                 if joined.len() >= MAX_BATCH_ROWS {
-                    out.emit(0, std::mem::take(&mut joined)).await?;
+                    out.emit(Out::JOINED_DATA, std::mem::take(&mut joined)).await?;
                 }
             }
         }
         self.joiner = Some(joiner);
-        if joined.is_empty() { Ok(()) } else { out.emit(0, joined).await }
+        if joined.is_empty() { Ok(()) } else { out.emit(Out::JOINED_DATA, joined).await }
     }
 
     fn keeps_state(&self) -> bool {
@@ -159,10 +160,10 @@ impl Stage for JoinStage {
         }
         let mut rest = joiner.unmatched_right_rows(&self.plan).peekable();
         while rest.peek().is_some() {
-            out.emit(0, Item::all(rest.by_ref().take(MAX_BATCH_ROWS))).await?;
+            out.emit(Out::JOINED_DATA, Item::all(rest.by_ref().take(MAX_BATCH_ROWS))).await?;
         }
-        let mut outputs = Outputs::none(2);
-        outputs.set(1, joiner.unmatched);
+        let mut outputs = Outputs::none(Out::LEN);
+        outputs.set(Out::UNMATCHED, joiner.unmatched);
         Ok(outputs)
     }
 }

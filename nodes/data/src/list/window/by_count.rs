@@ -5,6 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 use kailash_core::{Map, Result, Value, value};
 use kailash_nodes_kit::field::Field;
 
+use super::Out;
 use super::{WindowBuffer, WindowCount, metrics::WindowMetrics};
 use crate::keyed::{self, Emitted, Event, Key, KeyReader, KeyedLogic};
 
@@ -31,7 +32,7 @@ impl CountWindows {
             added.for_each(drop);
             fields.extend(metrics.results(accumulators));
         }
-        out.push(0, fields);
+        out.push(Out::WINDOWS, fields);
     }
 }
 
@@ -50,8 +51,20 @@ impl KeyedLogic for CountWindows {
         self.metrics.iter().flat_map(|metrics| metrics.fields()).collect()
     }
 
+    /// The newest item stands for all of them, so that the estimate is quick.
+    fn state_bytes(&self, buffer: &WindowBuffer) -> u64 {
+        let Some(newest) = buffer.buffered.back() else { return 0 };
+        buffer.buffered.len() as u64 * keyed::value_bytes(newest)
+    }
+
     fn on_item(&self, slot: &mut Option<WindowBuffer>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         self.metrics.iter().try_for_each(|metrics| metrics.read(&event.item.value).map(drop))?;
+
+        // An item that completes a window frees others.
+        let buffered = slot.as_ref().map_or(0, |buffer| buffer.buffered.len());
+        if buffered + 1 < self.count.size {
+            out.check_room(keyed::value_bytes(&event.item.value))?;
+        }
         let buffer = slot.get_or_insert_with(|| WindowBuffer::new(self.count));
 
         // The buffer is this full only after a new version of the flow has made `size` smaller.

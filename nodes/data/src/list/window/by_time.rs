@@ -1,18 +1,22 @@
 //! `Window` by time: tumbling, sliding and calendar windows, and sessions. An open window holds only its metrics.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
 use kailash_core::{Map, Result, Value};
 use kailash_nodes_kit::field::Field;
 
-use super::{metrics::WindowMetrics, spans::Spans};
+use super::Out;
+use super::{
+    metrics::WindowMetrics,
+    spans::{Bounds, Spans},
+};
 use crate::{
-    keyed::{Emitted, Event, Key, KeyReader, KeyedLogic, Micros, StateConverter},
+    keyed::{self, Emitted, Event, Key, KeyReader, KeyedLogic, Micros, StateConverter},
     list::metric::{Accumulator, MetricChange},
 };
 
-const WINDOWS: usize = 0;
-const LATE: usize = 1;
+/// The output that follows the declared ones if the items bring their time.
+const LATE: usize = Out::LEN;
 
 #[derive(Clone, Debug)]
 pub(super) enum WindowShape {
@@ -37,7 +41,67 @@ pub(super) struct OpenWindow {
     accumulators: Box<[Accumulator]>,
 }
 
+/// The open windows of one key, in the order in which they close.
+#[derive(Default)]
+pub(super) struct OpenWindows {
+    queue: VecDeque<OpenWindow>,
+    /// The memory of the values that their `list` metrics hold.
+    listed_bytes: u64,
+}
+
 impl TimeWindows {
+    /// Returns the number of windows that an item belongs to.
+    fn overlap(&self) -> u64 {
+        match self.shape {
+            WindowShape::Spans(Spans::Fixed { length, every, .. }) => {
+                length.unsigned_abs().div_ceil(every.unsigned_abs())
+            }
+            _ => 1,
+        }
+    }
+
+    fn window_bytes(&self) -> u64 {
+        (size_of::<OpenWindow>() + self.metrics.len() * size_of::<Accumulator>()) as u64
+    }
+
+    /// Returns the memory that one window takes for listing `values`. Windows that overlap share their content.
+    fn listed_bytes<'v>(&self, values: impl Iterator<Item = &'v Value>) -> u64 {
+        const SLOT_BYTES: u64 = size_of::<Value>() as u64;
+        values.map(|value| SLOT_BYTES + (keyed::value_bytes(value) - SLOT_BYTES) / self.overlap()).sum()
+    }
+
+    /// Checks that the budget has room for the windows that an item opens, and for its values in them.
+    fn check_room(
+        &self,
+        windows: Option<&OpenWindows>,
+        event: Event<'_>,
+        listed: u64,
+        out: &Emitted,
+    ) -> Result<()> {
+        if out.check_room(self.overlap() * (self.window_bytes() + listed)).is_ok() {
+            return Ok(());
+        }
+
+        // Near the limit, an item whose windows are open must still count.
+        let queue = windows.map(|windows| &windows.queue);
+        let opened = match &self.shape {
+            WindowShape::Spans(spans) => {
+                let is_open = |bounds| queue.is_some_and(|queue| position_of(queue, bounds).is_ok());
+                spans
+                    .containing(event.time)?
+                    .filter(|bounds| bounds.1 > event.watermark && !is_open(*bounds))
+                    .count()
+            }
+            WindowShape::Session(gap) => {
+                let next = queue.and_then(|queue| {
+                    queue.get(queue.partition_point(|window| window.end + gap < event.time))
+                });
+                usize::from(next.is_none_or(|window| event.time < window.start - gap))
+            }
+        };
+        out.check_room(opened as u64 * self.window_bytes() + self.overlap() * listed)
+    }
+
     fn shape_name(&self) -> &'static str {
         if matches!(self.shape, WindowShape::Session(_)) { "sessions" } else { "spans" }
     }
@@ -46,7 +110,7 @@ impl TimeWindows {
         if let WindowShape::Session(gap) = self.shape { window.end + gap + 1 } else { window.end }
     }
 
-    fn open(&self, windows: &mut Vec<OpenWindow>, position: usize, start: Micros, end: Micros) {
+    fn open(&self, windows: &mut VecDeque<OpenWindow>, position: usize, start: Micros, end: Micros) {
         // Most keys have one window, for which the usual growth would reserve four.
         windows.reserve_exact(usize::from(windows.is_empty()));
         windows.insert(position, OpenWindow { start, end, accumulators: self.metrics.empty() });
@@ -56,9 +120,9 @@ impl TimeWindows {
     fn add_to_spans(
         &self,
         spans: &Spans,
-        windows: &mut Vec<OpenWindow>,
+        windows: &mut OpenWindows,
         event: Event<'_>,
-        values: &[Value],
+        (values, listed): (&[Value], u64),
     ) -> Result<bool> {
         let mut is_late = None;
         for (start, end) in spans.containing(event.time)? {
@@ -67,13 +131,13 @@ impl TimeWindows {
                 continue;
             }
             is_late = Some(false);
-            let position = windows.binary_search_by_key(&(end, start), |window| (window.end, window.start));
-            position.err().into_iter().for_each(|position| self.open(windows, position, start, end));
-            self.metrics.add(
-                &mut windows[position.unwrap_or_else(|new| new)].accumulators,
-                values,
-                event.time,
-            )?;
+
+            let position = position_of(&windows.queue, (start, end)).unwrap_or_else(|position| {
+                self.open(&mut windows.queue, position, start, end);
+                position
+            });
+            self.metrics.add(&mut windows.queue[position].accumulators, values, event.time)?;
+            windows.listed_bytes += listed;
         }
         Ok(is_late.unwrap_or(false))
     }
@@ -82,9 +146,9 @@ impl TimeWindows {
     fn add_to_session(
         &self,
         gap: Micros,
-        windows: &mut Vec<OpenWindow>,
+        OpenWindows { queue: windows, listed_bytes }: &mut OpenWindows,
         event: Event<'_>,
-        values: &[Value],
+        (values, listed): (&[Value], u64),
     ) -> Result<bool> {
         let time = event.time;
         let position = windows.partition_point(|window| window.end + gap < time);
@@ -96,10 +160,10 @@ impl TimeWindows {
         if next.is_none_or(|window| time < window.start - gap) {
             self.open(windows, position, time, time);
         }
-        let later = windows
-            .get(position + 1)
-            .is_some_and(|later| later.start - gap <= time)
-            .then(|| windows.remove(position + 1));
+        let unites = windows.get(position + 1).is_some_and(|later| later.start - gap <= time);
+        let later = if unites { windows.remove(position + 1) } else { None };
+
+        *listed_bytes += listed;
         let session = &mut windows[position];
         self.metrics.add(&mut session.accumulators, values, time)?;
         session.start = session.start.min(time);
@@ -117,13 +181,27 @@ impl TimeWindows {
         fields.insert("start", out.time(window.start));
         fields.insert("end", out.time(window.end));
         fields.extend(self.metrics.results(window.accumulators));
-        out.push(WINDOWS, fields);
+        out.push(Out::WINDOWS, fields);
     }
 }
 
+impl OpenWindow {
+    /// Returns the values that its `list` metrics hold.
+    fn listed(&self) -> impl Iterator<Item = &Value> {
+        self.accumulators.iter().flat_map(|accumulator| match accumulator {
+            Accumulator::List(values) => values.as_slice(),
+            _ => &[],
+        })
+    }
+}
+
+/// Returns the position of the window with these bounds, or that at which it belongs.
+fn position_of(windows: &VecDeque<OpenWindow>, (start, end): Bounds) -> Result<usize, usize> {
+    windows.binary_search_by_key(&(end, start), |window| (window.end, window.start))
+}
+
 impl KeyedLogic for TimeWindows {
-    /// In the order in which they close.
-    type State = Vec<OpenWindow>;
+    type State = OpenWindows;
 
     fn settings(&self) -> Value {
         Value::list(vec![self.shape_name().into(), self.metrics.settings()])
@@ -143,7 +221,7 @@ impl KeyedLogic for TimeWindows {
         Some(Box::new(move |windows| windows.as_list()?.iter().map(&convert_window).collect()))
     }
 
-    fn describe(&self, windows: &Vec<OpenWindow>, out: &Emitted) -> Value {
+    fn describe(&self, windows: &OpenWindows, out: &Emitted) -> Value {
         let describe = |window: &OpenWindow| {
             let mut fields = Map::new();
             fields.insert("start", out.time(window.start));
@@ -151,7 +229,7 @@ impl KeyedLogic for TimeWindows {
             fields.extend(self.metrics.results(window.accumulators.clone()));
             Value::from(fields)
         };
-        windows.iter().map(describe).collect()
+        windows.queue.iter().map(describe).collect()
     }
 
     fn needs_time(&self) -> bool {
@@ -171,68 +249,82 @@ impl KeyedLogic for TimeWindows {
         self.metrics.lacks_all_fields(item)
     }
 
-    fn on_item(&self, slot: &mut Option<Vec<OpenWindow>>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
+    fn state_bytes(&self, windows: &OpenWindows) -> u64 {
+        windows.queue.len() as u64 * self.window_bytes() + windows.listed_bytes
+    }
+
+    fn on_item(&self, slot: &mut Option<OpenWindows>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         if *event.key == Key::Null && !self.key.is_empty() {
             return Ok(());
         }
         let values = self.metrics.read(&event.item.value)?;
+        let listed = self.listed_bytes(self.metrics.listed(&values));
+        self.check_room(slot.as_ref(), event, listed, out)?;
+
         let windows = slot.get_or_insert_default();
         let is_late = match &self.shape {
-            WindowShape::Spans(spans) => self.add_to_spans(spans, windows, event, &values),
-            WindowShape::Session(gap) => self.add_to_session(*gap, windows, event, &values),
+            WindowShape::Spans(spans) => self.add_to_spans(spans, windows, event, (&values, listed)),
+            WindowShape::Session(gap) => self.add_to_session(*gap, windows, event, (&values, listed)),
         };
-        slot.take_if(|windows| windows.is_empty());
+        slot.take_if(|windows| windows.queue.is_empty());
         if is_late? && self.has_event_time {
             out.push_late(LATE, event.item.clone());
         }
         Ok(())
     }
 
-    fn due(&self, windows: &Vec<OpenWindow>) -> Option<Micros> {
-        windows.first().map(|window| self.closes_at(window))
+    fn due(&self, windows: &OpenWindows) -> Option<Micros> {
+        windows.queue.front().map(|window| self.closes_at(window))
     }
 
-    fn on_timer(&self, slot: &mut Option<Vec<OpenWindow>>, key: &Key, _: Micros, out: &mut Emitted) {
+    fn on_timer(&self, slot: &mut Option<OpenWindows>, key: &Key, _: Micros, out: &mut Emitted) {
         // One at a time, so that the windows of all keys leave in the order of their ends.
-        slot.iter_mut().for_each(|windows| self.emit(windows.remove(0), key, out));
-        slot.take_if(|windows| windows.is_empty());
+        if let Some(windows) = slot
+            && let Some(window) = windows.queue.pop_front()
+        {
+            windows.listed_bytes = windows.listed_bytes.saturating_sub(self.listed_bytes(window.listed()));
+            self.emit(window, key, out);
+        }
+        slot.take_if(|windows| windows.queue.is_empty());
     }
 
-    fn on_end(&self, windows: Vec<OpenWindow>, key: &Key, out: &mut Emitted) {
-        windows.into_iter().for_each(|window| self.emit(window, key, out));
+    fn on_end(&self, windows: OpenWindows, key: &Key, out: &mut Emitted) {
+        windows.queue.into_iter().for_each(|window| self.emit(window, key, out));
     }
 
-    fn merge(&self, windows: &mut Vec<OpenWindow>, mut older: Vec<OpenWindow>) -> bool {
-        older.append(windows);
-        older.sort_by_key(|window| (window.start, window.end));
+    fn merge(&self, windows: &mut OpenWindows, older: OpenWindows) -> bool {
+        windows.listed_bytes += older.listed_bytes;
+        let windows = &mut windows.queue;
+        let mut all: Vec<OpenWindow> = older.queue.into_iter().chain(windows.drain(..)).collect();
+        all.sort_by_key(|window| (window.start, window.end));
 
-        for window in older {
+        for window in all {
             let belongs_to = |last: &&mut OpenWindow| match self.shape {
                 WindowShape::Session(gap) => window.start <= last.end + gap,
                 WindowShape::Spans(_) => window.start == last.start,
             };
-            match windows.last_mut().filter(belongs_to) {
+            match windows.back_mut().filter(belongs_to) {
                 Some(last) => {
                     last.end = last.end.max(window.end);
                     self.metrics.merge(&mut last.accumulators, window.accumulators);
                 }
-                None => windows.push(window),
+                None => windows.push_back(window),
             }
         }
         true
     }
 
-    fn encode(&self, windows: &Vec<OpenWindow>) -> Result<Value> {
+    fn encode(&self, windows: &OpenWindows) -> Result<Value> {
         let encode = |window: &OpenWindow| -> Value {
             [window.start.into(), window.end.into()]
                 .into_iter()
                 .chain(window.accumulators.iter().map(Accumulator::encode))
                 .collect()
         };
-        Ok(windows.iter().map(encode).collect())
+        Ok(windows.queue.iter().map(encode).collect())
     }
 
-    fn decode(&self, stored: &Value) -> Option<Vec<OpenWindow>> {
+    fn decode(&self, stored: &Value) -> Option<OpenWindows> {
         let decode = |window: &Value| {
             let [start, end, stored @ ..] = window.as_list()? else { return None };
             let accumulators = self
@@ -244,6 +336,9 @@ impl KeyedLogic for TimeWindows {
                 .collect::<Option<_>>()?;
             Some(OpenWindow { start: start.as_i64()?, end: end.as_i64()?, accumulators })
         };
-        stored.as_list()?.iter().map(decode).collect()
+
+        let queue: VecDeque<OpenWindow> = stored.as_list()?.iter().map(decode).collect::<Option<_>>()?;
+        let listed_bytes = self.listed_bytes(queue.iter().flat_map(OpenWindow::listed));
+        Some(OpenWindows { queue, listed_bytes })
     }
 }

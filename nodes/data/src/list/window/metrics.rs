@@ -20,6 +20,18 @@ impl WindowMetrics {
         Self(metrics.collect())
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns those of an item's `values` that a `list` metric keeps.
+    pub(super) fn listed<'v>(&self, values: &'v [Value]) -> impl Iterator<Item = &'v Value> {
+        let pairs = self.0.iter().zip(values);
+        pairs
+            .filter(|((.., empty), value)| matches!(empty, Accumulator::List(_)) && !value.is_null())
+            .map(|(_, value)| value)
+    }
+
     pub(super) fn fields(&self) -> Vec<Field> {
         self.0.iter().filter_map(|(_, field, _)| field.clone()).collect()
     }

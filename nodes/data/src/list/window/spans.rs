@@ -10,6 +10,7 @@ use kailash_core::{Error, Result, Value};
 use crate::keyed::{Micros, Seconds};
 
 const DAY: Micros = 86_400_000_000;
+const SECOND: Micros = 1_000_000;
 
 /// The start of a window, and its end, which does not belong to it.
 pub(super) type Bounds = (Micros, Micros);
@@ -34,7 +35,9 @@ pub(super) enum CalendarUnit {
 
 impl CalendarUnit {
     pub(super) fn parse(text: &str) -> Result<Self> {
-        let part = || Seconds::parse(&Value::from(text)).filter(|part| part.0 > 0 && DAY % part.0 == 0);
+        // Clocks change by whole seconds, so a part of a second never needs the slow search around such a change.
+        let divides = |part: Micros| part > 0 && (if part < SECOND { SECOND } else { DAY }) % part == 0;
+        let part = || Seconds::parse(&Value::from(text)).filter(|part| divides(part.0));
         let unit = match text {
             "hour" => Some(Self::PartOfDay(DAY / 24)),
             "day" => Some(Self::PartOfDay(DAY)),

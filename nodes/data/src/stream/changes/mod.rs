@@ -9,8 +9,8 @@ use kailash_core::{
     Error, Kind, Result, Value,
     comparison::{Comparison, as_number, is_missing_marker, not_a_number},
     expr::PartialExpr,
-    node::{Body, BuildContext, Input, Item, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
-    value,
+    node::{Body, BuildContext, Item, NodeType, Role, Setup, Spec, StateSetting},
+    ports, value,
 };
 use kailash_nodes_kit::field::ITEM;
 use serde::{Deserialize, Serialize};
@@ -29,6 +29,7 @@ keyed_config! {
     pub(super) struct Changes {
         /// An expression for the value, such as `payload.state`. Defaults to the whole item.
         #[serde(default = "whole_item")]
+        #[schemars(transform = Role::Expression)]
         value: String,
         /// The least difference that counts as a change. It needs numbers.
         #[serde(default)]
@@ -76,22 +77,29 @@ fn confirms_restart() -> bool {
     true
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items.").streaming(),
+    }
+    outputs Out {
+        CHANGES: new(
+            Kind::List,
+            "The item with `previous`, the last value; `since` and `seconds`, its time and how long it lasted; and \
+             for numbers `difference` and `rate` (per second). They are null for the first item of a key.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for Changes {
     fn spec() -> Spec {
-        let changes = "The item with `previous`, the last value; `since` and `seconds`, its time and how long it lasted; and \
-                       for numbers `difference` and `rate` (per second). They are null for the first item of a key.";
         Spec::new(
             "Changes",
             "stream",
             "Passes the items whose value has changed, with difference, rate and duration.",
         )
-        .inputs([Input::required("data", Kind::List, "The items.").streaming()])
-        .outputs([Output::new("changes", Kind::List, changes).streaming()])
+        .ports(In)
+        .ports(Out)
         .state(keyed::state_spec([StateSetting::Fixed("value"), StateSetting::Converted("deadband")]))
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        keyed::syntax(parameter, &["value"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -122,7 +130,7 @@ impl NodeType for Changes {
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let value = Arc::new(PartialExpr::value(&self.value)?);
         let logic = ChangeLogic { value, meter: self.meter(), config: Arc::new(self.clone()) };
-        Ok(self.keyed_settings()?.body(logic, 1))
+        Ok(self.keyed_settings()?.body(logic, Out::LEN))
     }
 }
 
@@ -212,7 +220,7 @@ impl Reading<'_> {
         }
 
         let fields = ["previous", "since", "seconds", "difference", "rate"].into_iter().zip(comparison);
-        out.push(0, self.item.with_value(with_fields(self.item.value.clone(), fields)));
+        out.push(Out::CHANGES, self.item.with_value(with_fields(self.item.value.clone(), fields)));
     }
 }
 
@@ -282,6 +290,10 @@ impl KeyedLogic for ChangeLogic {
 
     fn needs_time(&self) -> bool {
         self.config.at_least_every.is_some()
+    }
+
+    fn state_bytes(&self, last: &LastValue) -> u64 {
+        keyed::value_bytes(&last.value)
     }
 
     fn on_item(&self, slot: &mut Option<LastValue>, event: Event<'_>, out: &mut Emitted) -> Result<()> {

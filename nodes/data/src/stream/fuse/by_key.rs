@@ -2,10 +2,10 @@
 
 use kailash_core::{Map, Result, Text, Value};
 
+use super::Out;
 use crate::keyed::{self, Emitted, Event, Key, KeyedLogic, Micros};
 
-const GROUPS: usize = 0;
-pub(super) const UNMATCHED: usize = 2;
+pub(super) const UNMATCHED: usize = Out::LEN;
 
 #[derive(Clone)]
 pub(super) struct KeyedFuse {
@@ -61,6 +61,13 @@ impl KeyedLogic for KeyedFuse {
         true
     }
 
+    /// The newest item of a stream stands for all of them, so that the estimate is quick.
+    fn state_bytes(&self, waiting: &Waiting) -> u64 {
+        let of_queue =
+            |queue: &Vec<(Micros, Value)>| Some(queue.len() as u64 * keyed::value_bytes(&queue.last()?.1));
+        waiting.iter().filter_map(of_queue).sum()
+    }
+
     fn on_item(&self, slot: &mut Option<Waiting>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         let item = event.item.value.clone();
         if *event.key == Key::Null {
@@ -72,9 +79,15 @@ impl KeyedLogic for KeyedFuse {
             let parts = waiting.iter_mut().zip(positions).map(|(queue, position)| {
                 position.map_or_else(|| item.clone(), |position| queue.remove(position).1)
             });
-            out.push(GROUPS, event.item.with_value(self.streams.iter().cloned().zip(parts).collect::<Map>()));
+            out.push(
+                Out::GROUPS,
+                event.item.with_value(self.streams.iter().cloned().zip(parts).collect::<Map>()),
+            );
         } else {
             let queue = &mut waiting[event.port];
+            if queue.len() < self.max_waiting {
+                out.check_room(keyed::value_bytes(&item))?;
+            }
             queue.insert(queue.partition_point(|(time, _)| *time <= event.time), (event.time, item));
             if queue.len() > self.max_waiting {
                 self.unmatched(event.port, queue.remove(0).1, out);

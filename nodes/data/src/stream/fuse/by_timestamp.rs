@@ -22,6 +22,7 @@ use kailash_core::{
     node::{Context, Emit, Item, Origin, Outputs, Stage, StageState},
 };
 
+use super::Out;
 use crate::keyed;
 
 /// The state keys: the number of unmatched items, and the prefix that the number of a queued item follows.
@@ -165,7 +166,7 @@ impl Stage for FuseStage {
             groups.extend(self.next_group());
         }
         self.state.set(UNMATCHED_KEY, self.unmatched);
-        if groups.is_empty() { Ok(()) } else { out.emit(0, groups).await }
+        if groups.is_empty() { Ok(()) } else { out.emit(Out::GROUPS, groups).await }
     }
 
     fn state(&mut self) -> Option<&mut StageState> {
@@ -174,7 +175,10 @@ impl Stage for FuseStage {
 
     async fn finish(&mut self, _: &Context, _: &mut dyn Emit) -> Result<Outputs> {
         let remaining: usize = self.waiting.iter().map(VecDeque::len).sum();
-        Ok([None, Some(Value::from(self.unmatched + remaining as u64))].into_iter().collect())
+        Ok(Outputs::of_optional([
+            (Out::GROUPS, None),
+            (Out::ALONE, Some(Value::from(self.unmatched + remaining as u64))),
+        ]))
     }
 }
 

@@ -9,9 +9,10 @@ use kailash_core::{
     Error, Kind, Result, Text,
     expr::Expr,
     node::{
-        Body, BuildContext, Context, Input, Inputs, NodeType, Output, Ports, Setup, Spec, Stage,
-        StateSetting, StateSpec, TextSyntax,
+        Body, BuildContext, Context, Input, Inputs, NodeType, Output, Ports, Role, Setup, Spec, Stage,
+        StateSetting, StateSpec,
     },
+    ports,
 };
 use kailash_nodes_kit::seconds::{check_seconds, seconds};
 use schemars::JsonSchema;
@@ -25,6 +26,7 @@ use crate::keyed::{self, EventTime, KeyConfig, KeyReader, KeyedSettings, Seconds
 #[serde(deny_unknown_fields)]
 pub struct Fuse {
     /// The names of the inputs, one per stream; 2 to 8 names.
+    #[schemars(transform = Role::Data)]
     streams: Vec<Text>,
     /// Maximum time between the items of a group, in seconds.
     #[serde(default = "default_slop")]
@@ -60,6 +62,13 @@ fn default_max_waiting() -> usize {
     1000
 }
 
+ports! {
+    outputs Out {
+        GROUPS: new(Kind::List, "Maps with one item from each stream, keyed by input name.").streaming(),
+        ALONE: new(Kind::Int, "The number of unmatched items, if there is no `within`."),
+    }
+}
+
 impl NodeType for Fuse {
     fn spec() -> Spec {
         let summary = "Joins items of several streams that are close in time, with or without a common key.";
@@ -67,23 +76,7 @@ impl NodeType for Fuse {
         let state = StateSpec::new(&["key/", "item/"])
             .shaped_by(["streams", "key"].map(StateSetting::Fixed))
             .shaped_by(["within", "time"].map(StateSetting::Mode));
-        Spec::new("Fuse", "stream", summary)
-            .config_ports()
-            .outputs([
-                Output::new(
-                    "groups",
-                    Kind::List,
-                    "Maps with one item from each stream, keyed by input name.",
-                )
-                .streaming(),
-                Output::new("alone", Kind::Int, "The number of unmatched items, if there is no `within`."),
-            ])
-            .state(state)
-            .seconds(&["slop"])
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        keyed::syntax(parameter, &[])
+        Spec::new("Fuse", "stream", summary).config_ports().ports(Out).state(state).seconds(&["slop"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -2,7 +2,10 @@
 
 use std::collections::HashMap;
 
-use kailash_core::{Error, Map, Result, Text, Value, node::Context};
+use kailash_core::{
+    Error, Map, Result, Text, Value,
+    node::{Context, Role},
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -124,6 +127,7 @@ pub(in crate::stream) fn unknown_column(column: &str, parameter: &str, rows: &[V
 /// The columns of a table that hold the parts of a key.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected a column or a list of columns")]
+#[schemars(transform = Role::Data)]
 pub(in crate::stream) enum KeyColumns {
     One(Text),
     Several(Vec<Text>),

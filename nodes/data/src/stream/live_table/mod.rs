@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 use kailash_core::{
     Error, ErrorKind, Map, NodeConfig, Path, Result, Text, Value,
     exec::Monotonic,
-    node::{BuildContext, Context, Effect, Inputs, Outcome, Output, Requirement, Setup, Whole},
+    node::{BuildContext, Context, Effect, Inputs, Outcome, Output, Requirement, Role, Setup, Whole},
     validate::Issue,
     value,
 };
@@ -32,6 +32,7 @@ const FILE_READERS: [&str; 3] = ["CSVReader", "JSONReader", "JSONLinesReader"];
 /// Where the rows of a table come from.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected a file, a list of rows, or a map of `type` and `config`")]
+#[schemars(transform = Role::ReadFile)]
 pub(super) enum TableConfig {
     /// A CSV file, a workbook, or a file of JSON or JSON Lines.
     File(String),
@@ -47,13 +48,16 @@ pub(super) enum TableConfig {
 pub(super) struct TableNode {
     /// The name of the node type.
     #[serde(rename = "type")]
+    #[schemars(transform = Role::Data)]
     type_name: String,
     /// Its parameters.
     #[serde(default)]
     #[schemars(with = "serde_json::Map<String, serde_json::Value>")]
+    #[schemars(transform = Role::Data)]
     config: Map,
     /// The output that holds the rows, with an optional dot path. Defaults to `data`, or else the first output.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     output: Option<String>,
 }
 

@@ -1,6 +1,9 @@
 //! The columns of a table of rules, and the check that each can have its effect.
 
-use kailash_core::{Error, Map, Result, Text, Value, node::Context};
+use kailash_core::{
+    Error, Map, Result, Text, Value,
+    node::{Context, Role},
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -16,17 +19,23 @@ use crate::{
 pub(super) struct RuleColumns {
     /// The name of a rule, by which it keeps its state when the table changes. Rules of different keys may share one.
     /// Optional.
+    #[schemars(transform = Role::Data)]
     pub(super) rule: Text,
     /// The field or dot path that a rule reads. Needed unless the node has `value`.
+    #[schemars(transform = Role::Data)]
     pub(super) field: Text,
     /// `above`, `below`, `>`, `>=`, `<`, `<=`, `==` or `!=`. Without this column, all rules are `above`.
+    #[schemars(transform = Role::Data)]
     pub(super) when: Text,
     /// The number to compare with.
+    #[schemars(transform = Role::Data)]
     pub(super) limit: Text,
     /// How long the rule must be broken. Optional.
     #[serde(rename = "for")]
+    #[schemars(transform = Role::Data)]
     pub(super) hold: Text,
     /// The limit that replaces `limit` while the alarm is raised, for a hysteresis. Optional.
+    #[schemars(transform = Role::Data)]
     pub(super) clear: Text,
 }
 

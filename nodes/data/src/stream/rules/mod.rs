@@ -14,7 +14,8 @@ use async_trait::async_trait;
 use kailash_core::{
     Kind, Map, Result, Text, Value,
     expr::PartialExpr,
-    node::{Body, BuildContext, Context, Input, NodeType, Output, Setup, Spec, StateSetting, TextSyntax},
+    node::{Body, BuildContext, Context, NodeType, Role, Setup, Spec, StateSetting},
+    ports,
 };
 
 use self::{
@@ -25,8 +26,6 @@ use self::{
 use super::live_table::{KeyColumns, LiveTable, TableConfig, TableSource, default_refresh, default_settle};
 use crate::keyed::{self, Emitted, Event, Key, KeyedLogic, Micros, OldItems, Seconds, keyed_config};
 
-const RAISED: usize = 0;
-const CLEARED: usize = 1;
 /// How often the raised alarms of a key that sends nothing are compared with the table: each minute.
 const REVIEW_INTERVAL: Micros = 60_000_000;
 
@@ -37,6 +36,7 @@ keyed_config! {
         table: TableConfig,
         /// An expression for the value of an item. If omitted, each rule names its field.
         #[serde(default)]
+        #[schemars(transform = Role::Expression)]
         value: Option<String>,
         /// The column that holds the `key` of a rule, or a list of them. Defaults to the name of the item's field. A
         /// rule in which it is empty applies to every key.
@@ -62,6 +62,22 @@ keyed_config! {
     }
 }
 
+/// The memory of one rule that a key breaks, with its share of the map.
+const BREACH_BYTES: u64 = 160;
+
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items.").streaming(),
+    }
+    outputs Out {
+        RAISED: new(Kind::List, "The row of the rule, with `key`, `value` and `since` (a time).").streaming(),
+        CLEARED: new(
+            Kind::List,
+            "The same, when the value is fine again, or with `removed: true` when the rule has left the table.",
+        ).streaming(),
+    }
+}
+
 impl NodeType for Rules {
     fn spec() -> Spec {
         Spec::new(
@@ -69,21 +85,9 @@ impl NodeType for Rules {
             "stream",
             "Checks values against a table of limits, and reports each broken rule once.",
         )
-        .inputs([Input::required("data", Kind::List, "The items.").streaming()])
-        .outputs([
-            Output::new(
-                "raised",
-                Kind::List,
-                "The row of the rule, with `key`, `value` and `since` (a time).",
-            )
-            .streaming(),
-            Output::new("cleared", Kind::List, "The same, when the value is fine again, or with `removed: true` when the rule has left the table.").streaming(),
-        ])
+        .ports(In)
+        .ports(Out)
         .state(keyed::state_spec(["table", "value", "match", "columns"].map(StateSetting::Converted)))
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        keyed::syntax(parameter, &["value"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -113,7 +117,7 @@ impl NodeType for Rules {
             value: self.value.as_deref().map(PartialExpr::value).transpose()?.map(Arc::new),
             layout,
         };
-        Ok(settings.body(logic, 2))
+        Ok(settings.body(logic, Out::LEN))
     }
 }
 
@@ -155,6 +159,10 @@ impl KeyedLogic for RuleLogic {
         }
     }
 
+    fn state_bytes(&self, breaches: &Breaches) -> u64 {
+        breaches.len() as u64 * BREACH_BYTES
+    }
+
     fn on_item(&self, slot: &mut Option<Breaches>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         let Some(index) = &self.table.index else { return Ok(()) };
         let groups = index.groups_of(event.key);
@@ -163,7 +171,7 @@ impl KeyedLogic for RuleLogic {
 
         let breaches = slot.get_or_insert_default();
         for removed in follow_table(breaches, index, event.key, event.time, out) {
-            out.push(CLEARED, event.item.with_value(removed));
+            out.push(Out::CLEARED, event.item.with_value(removed));
         }
 
         for check in checks {
@@ -172,7 +180,7 @@ impl KeyedLogic for RuleLogic {
             if !rule.is_broken_by(check.float, is_raised) {
                 if let Some(mut breach) = breaches.remove(&rule.id).filter(|_| is_raised) {
                     breach.value = check.value;
-                    out.push(CLEARED, event.item.with_value(breach.report(&rule.row, event.key, out)));
+                    out.push(Out::CLEARED, event.item.with_value(breach.report(&rule.row, event.key, out)));
                 }
             } else if !is_raised {
                 let breach = breaches
@@ -180,7 +188,7 @@ impl KeyedLogic for RuleLogic {
                     .or_insert_with(|| Breach::new(rule, index, event.key, event.time));
                 breach.value = check.value;
                 if rule.hold == 0 {
-                    out.push(RAISED, event.item.with_value(breach.raise(rule, event.key, out)));
+                    out.push(Out::RAISED, event.item.with_value(breach.raise(rule, event.key, out)));
                 }
             }
         }
@@ -199,11 +207,11 @@ impl KeyedLogic for RuleLogic {
         let Some(first) = self.due(breaches) else { return };
 
         for removed in follow_table(breaches, index, key, now.max(first), out) {
-            out.push(CLEARED, removed);
+            out.push(Out::CLEARED, removed);
         }
         for (id, breach) in breaches.iter_mut().filter(|(_, breach)| breach.is_due_by(first)) {
             if let Some(rule) = index.get(id) {
-                out.push(RAISED, breach.raise(rule, key, out));
+                out.push(Out::RAISED, breach.raise(rule, key, out));
             }
         }
 

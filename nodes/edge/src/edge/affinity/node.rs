@@ -2,7 +2,8 @@
 
 use kailash_core::{
     Kind, Result,
-    node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
+    node::{Body, BuildContext, Effect, NodeType, Output, Setup, Spec},
+    ports,
 };
 use kailash_edge::orchestration::Orchestration;
 use kailash_nodes_kit::output_form::OutputForm;
@@ -34,10 +35,72 @@ pub struct EdgeAffinity {
     fail_on_error: bool,
 }
 
+ports! {
+    inputs In {
+        OPERATION as Data: with_default(
+            Kind::Text,
+            "select_host",
+            "One of select_host, list_hosts and allocate.",
+        ),
+        HOSTS as Data: optional(
+            Kind::List,
+            "Up to 4096 hosts to choose from, instead of the members of the cluster and the discovered hosts. Each has \
+             an `id` and any keys of list_hosts, or is a location of the Kailash SDK for Python.",
+        ),
+        IGNORE_LOAD: with_default(
+            Kind::Bool,
+            false,
+            "Whether to disregard the current use of CPU and memory. Otherwise a host takes new work only below 80 % CPU.",
+        ),
+        WORKLOAD as Data: with_default(
+            Kind::Text,
+            "workload",
+            "The name of the workload; for select_host. FLOW/NODE of a placed flow brings its rules, node types, peers \
+             and data, which the other inputs replace.",
+        ),
+        RULES as Data: optional(
+            Kind::Map,
+            "The placement rules, as for a node under `place` in a document; for select_host.",
+        ),
+        STRATEGY as Data: optional(
+            Kind::Text,
+            "The score that counts most: balanced, latency, geographic, data_locality, load or cost. `compliance` is \
+             balanced, and insists on a zone. Replaces the rule `optimize`.",
+        ),
+        LOCATION as Data: optional(
+            Kind::List,
+            "The position that the host should be close to: latitude and longitude in degrees. Replaces the rule `near`.",
+        ),
+        COMPLIANCE_ZONES as Data: optional(
+            Kind::List,
+            "The zones that the host must be in, such as `gdpr`. Replaces the rule `zones`.",
+        ),
+        NODE_TYPES as Data: optional(Kind::List, "The node types that the host must have; for select_host."),
+        PEERS as Data: optional(
+            Kind::List,
+            "The hosts that the workload exchanges data with; for select_host.",
+        ),
+        DATA_LOCATIONS as Data: optional(
+            Kind::Map,
+            "The bytes of the workload's data, by the host that has them; for select_host.",
+        ),
+        REQUESTS as Data: optional(
+            Kind::List,
+            "Up to 4096 workloads; for allocate. Each has a `workload`, and may have a `tenant` and the inputs from \
+             `rules` to `data_locations`.",
+        ),
+        POLICY as Data: with_default(
+            Kind::Text,
+            "least_fragmentation",
+            "One of least_fragmentation, first_fit, best_fit, round_robin, priority and fair_share; for allocate.",
+        ),
+    }
+}
+
 impl NodeType for EdgeAffinity {
     fn spec() -> Spec {
         Spec::new("EdgeAffinity", "edge", "Chooses the best host for a workload, and explains the choice.")
-            .inputs(inputs())
+            .ports(In)
             .outputs(outputs())
             // It changes nothing, but its result depends on the state of the cluster.
             .effect(Effect::Idempotent)
@@ -56,80 +119,6 @@ impl NodeType for EdgeAffinity {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         OPERATIONS.body(Self::spec().ports, OutputForm::Own, self.fail_on_error, cx, operations::run)
     }
-}
-
-fn inputs() -> impl IntoIterator<Item = Input> {
-    [
-        Input::with_default(
-            "operation",
-            Kind::Text,
-            "select_host",
-            "One of select_host, list_hosts and allocate.",
-        ),
-        Input::optional(
-            "hosts",
-            Kind::List,
-            "Up to 4096 hosts to choose from, instead of the members of the cluster and the discovered hosts. Each has \
-             an `id` and any keys of list_hosts, or is a location of the Kailash SDK for Python.",
-        ),
-        Input::with_default(
-            "ignore_load",
-            Kind::Bool,
-            false,
-            "Whether to disregard the current use of CPU and memory. Otherwise a host takes new work only below 80 % CPU.",
-        ),
-        Input::with_default(
-            "workload",
-            Kind::Text,
-            "workload",
-            "The name of the workload; for select_host. FLOW/NODE of a placed flow brings its rules, node types, peers \
-             and data, which the other inputs replace.",
-        ),
-        Input::optional(
-            "rules",
-            Kind::Map,
-            "The placement rules, as for a node under `place` in a document; for select_host.",
-        ),
-        Input::optional(
-            "strategy",
-            Kind::Text,
-            "The score that counts most: balanced, latency, geographic, data_locality, load or cost. `compliance` is \
-             balanced, and insists on a zone. Replaces the rule `optimize`.",
-        ),
-        Input::optional(
-            "location",
-            Kind::List,
-            "The position that the host should be close to: latitude and longitude in degrees. Replaces the rule `near`.",
-        ),
-        Input::optional(
-            "compliance_zones",
-            Kind::List,
-            "The zones that the host must be in, such as `gdpr`. Replaces the rule `zones`.",
-        ),
-        Input::optional("node_types", Kind::List, "The node types that the host must have; for select_host."),
-        Input::optional(
-            "peers",
-            Kind::List,
-            "The hosts that the workload exchanges data with; for select_host.",
-        ),
-        Input::optional(
-            "data_locations",
-            Kind::Map,
-            "The bytes of the workload's data, by the host that has them; for select_host.",
-        ),
-        Input::optional(
-            "requests",
-            Kind::List,
-            "Up to 4096 workloads; for allocate. Each has a `workload`, and may have a `tenant` and the inputs from \
-             `rules` to `data_locations`.",
-        ),
-        Input::with_default(
-            "policy",
-            Kind::Text,
-            "least_fragmentation",
-            "One of least_fragmentation, first_fit, best_fit, round_robin, priority and fair_share; for allocate.",
-        ),
-    ]
 }
 
 fn outputs() -> impl IntoIterator<Item = Output> {

@@ -3,7 +3,8 @@
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Retry, Value,
     import::{SdkConfig, SdkNode},
-    node::{Body, BuildContext, Context, Effect, Input, NodeType, Output, Setup, Spec},
+    node::{Body, BuildContext, Context, Effect, NodeType, Output, Setup, Spec},
+    ports,
 };
 use kailash_edge::{
     data::{DataService, check_name},
@@ -41,6 +42,99 @@ pub struct EdgeData {
     fail_on_error: bool,
 }
 
+ports! {
+    inputs In {
+        ACTION as Selector: with_default(
+            Kind::Text,
+            "read",
+            "One of read, write, replicate, sync, update, add, insert, remove, delete, list, conflicts and resolve.",
+        ),
+        KEY as Data: optional(Kind::Text, "The key of the entry, up to 1024 bytes."),
+        DATA as Data: optional(
+            Kind::Any,
+            "The value, for write and resolve; a map of members, for update; an integer, for add; a list of elements, \
+             for insert and remove.",
+        ),
+        COLLECTION as Selector: optional(
+            Kind::Text,
+            "The name of the collection. By default, it follows from the settings.",
+        ),
+        CONSISTENCY as Data: with_default(
+            Kind::Text,
+            "eventual",
+            "One of strong, eventual, causal and bounded_staleness. A strong write needs a strong collection, and \
+             creates one.",
+        ),
+        STALENESS_THRESHOLD_MS: with_default(
+            Kind::Int,
+            5000,
+            "A bounded_staleness read has every write that is older than this, in milliseconds.",
+        ),
+        TOKEN as Data: optional(
+            Kind::Text,
+            "The `token` of an earlier node, whose writes a causal access waits for.",
+        ),
+        WAIT_FOR_REPLICAS: with_default(Kind::Int, 0, "The number of other replicas that a write waits for."),
+        TIMEOUT_MS: with_default(
+            Kind::Int,
+            5000,
+            "The longest wait for other replicas, up to 60000 milliseconds.",
+        ),
+        REPLICATION_FACTOR: optional(
+            Kind::Int,
+            "The number of replicas, from 1 to 64; 3 in a new collection. It raises that of a named one, and never \
+             lowers it.",
+        ),
+        CONFLICT_RESOLUTION as Data: optional(
+            Kind::Text,
+            "Which concurrent value a read returns: last_write_wins (the default in a new collection), its synonym \
+             latest_wins, local_wins or remote_wins. Local is the host that created the collection.",
+        ),
+        MERGE as Data: optional(
+            Kind::Text,
+            "How concurrent writes merge: last_write, counter, set, map, register or function. By default, add creates \
+             a counter, insert and remove a set, and the others last_write.",
+        ),
+        FUNCTION as Code: optional(
+            Kind::Text,
+            "The expression that merges `values`, the list of concurrent values; for the merge type function.",
+        ),
+        COMPLIANCE_ZONES as Data: optional(
+            Kind::List,
+            "The zones that a host must all be in to store or read the entries, such as `gdpr`. Not for strong writes.",
+        ),
+        PREFERRED_LOCATIONS as Data: optional(
+            Kind::List,
+            "The hosts that get the replicas first, the best first.",
+        ),
+        EDGE_STRATEGY as Data: optional(
+            Kind::Text,
+            "The score that counts most when replicas are placed: balanced (the default), latency, geographic, load, \
+             cost, or a strategy of the Kailash SDK for Python.",
+        ),
+        TARGET_EDGES as Data: optional(
+            Kind::List,
+            "Up to 256 hosts that get a replica of the key's whole collection; for replicate.",
+        ),
+        KEYS as Data: optional(
+            Kind::List,
+            "Up to 1000 keys to report on; for sync, which exchanges whole collections.",
+        ),
+        PREFIX as Data: optional(Kind::Text, "Only keys that start with this; for list and conflicts."),
+        START_AFTER as Data: optional(Kind::Text, "The `next` of the previous page; for list and conflicts."),
+        LIMIT: with_default(Kind::Int, 100, "The most keys of a page, up to 1000; for list and conflicts."),
+        KEEP as Data: optional(Kind::Text, "The host or the id of the version that stays; for resolve."),
+        RESOLUTION as Data: optional(
+            Kind::Text,
+            "`current` keeps what reads return, and `delete` deletes the entry; for resolve without `keep` and `data`.",
+        ),
+        CONFLICT_ID as Data: optional(
+            Kind::Text,
+            "The `id` of the conflict; for resolve, which is then refused if another version has arrived.",
+        ),
+    }
+}
+
 impl NodeType for EdgeData {
     fn spec() -> Spec {
         Spec::new(
@@ -48,7 +142,7 @@ impl NodeType for EdgeData {
             "edge",
             "Reads and writes entries that are replicated between hosts, also offline.",
         )
-        .inputs(inputs())
+        .ports(In)
         .open_inputs()
         .outputs(outputs())
         .effect(Effect::Effectful)
@@ -146,131 +240,6 @@ fn drop_public_zone(config: &mut SdkConfig<'_>) {
     if others.len() < zones.len() && config.type_name().ends_with("Node") {
         config.set("compliance_zones", others);
     }
-}
-
-fn inputs() -> impl IntoIterator<Item = Input> {
-    [
-        Input::with_default(
-            "action",
-            Kind::Text,
-            "read",
-            "One of read, write, replicate, sync, update, add, insert, remove, delete, list, conflicts and resolve.",
-        ),
-        Input::optional("key", Kind::Text, "The key of the entry, up to 1024 bytes."),
-        Input::optional(
-            "data",
-            Kind::Any,
-            "The value, for write and resolve; a map of members, for update; an integer, for add; a list of elements, \
-             for insert and remove.",
-        ),
-        Input::optional(
-            "collection",
-            Kind::Text,
-            "The name of the collection. By default, it follows from the settings.",
-        ),
-        Input::with_default(
-            "consistency",
-            Kind::Text,
-            "eventual",
-            "One of strong, eventual, causal and bounded_staleness. A strong write needs a strong collection, and \
-             creates one.",
-        ),
-        Input::with_default(
-            "staleness_threshold_ms",
-            Kind::Int,
-            5000,
-            "A bounded_staleness read has every write that is older than this, in milliseconds.",
-        ),
-        Input::optional(
-            "token",
-            Kind::Text,
-            "The `token` of an earlier node, whose writes a causal access waits for.",
-        ),
-        Input::with_default(
-            "wait_for_replicas",
-            Kind::Int,
-            0,
-            "The number of other replicas that a write waits for.",
-        ),
-        Input::with_default(
-            "timeout_ms",
-            Kind::Int,
-            5000,
-            "The longest wait for other replicas, up to 60000 milliseconds.",
-        ),
-        Input::optional(
-            "replication_factor",
-            Kind::Int,
-            "The number of replicas, from 1 to 64; 3 in a new collection. It raises that of a named one, and never \
-             lowers it.",
-        ),
-        Input::optional(
-            "conflict_resolution",
-            Kind::Text,
-            "Which concurrent value a read returns: last_write_wins (the default in a new collection), its synonym \
-             latest_wins, local_wins or remote_wins. Local is the host that created the collection.",
-        ),
-        Input::optional(
-            "merge",
-            Kind::Text,
-            "How concurrent writes merge: last_write, counter, set, map, register or function. By default, add creates \
-             a counter, insert and remove a set, and the others last_write.",
-        ),
-        Input::optional(
-            "function",
-            Kind::Text,
-            "The expression that merges `values`, the list of concurrent values; for the merge type function.",
-        ),
-        Input::optional(
-            "compliance_zones",
-            Kind::List,
-            "The zones that a host must all be in to store or read the entries, such as `gdpr`. Not for strong writes.",
-        ),
-        Input::optional(
-            "preferred_locations",
-            Kind::List,
-            "The hosts that get the replicas first, the best first.",
-        ),
-        Input::optional(
-            "edge_strategy",
-            Kind::Text,
-            "The score that counts most when replicas are placed: balanced (the default), latency, geographic, load, \
-             cost, or a strategy of the Kailash SDK for Python.",
-        ),
-        Input::optional(
-            "target_edges",
-            Kind::List,
-            "Up to 256 hosts that get a replica of the key's whole collection; for replicate.",
-        ),
-        Input::optional(
-            "keys",
-            Kind::List,
-            "Up to 1000 keys to report on; for sync, which exchanges whole collections.",
-        ),
-        Input::optional("prefix", Kind::Text, "Only keys that start with this; for list and conflicts."),
-        Input::optional(
-            "start_after",
-            Kind::Text,
-            "The `next` of the previous page; for list and conflicts.",
-        ),
-        Input::with_default(
-            "limit",
-            Kind::Int,
-            100,
-            "The most keys of a page, up to 1000; for list and conflicts.",
-        ),
-        Input::optional("keep", Kind::Text, "The host or the id of the version that stays; for resolve."),
-        Input::optional(
-            "resolution",
-            Kind::Text,
-            "`current` keeps what reads return, and `delete` deletes the entry; for resolve without `keep` and `data`.",
-        ),
-        Input::optional(
-            "conflict_id",
-            Kind::Text,
-            "The `id` of the conflict; for resolve, which is then refused if another version has arrived.",
-        ),
-    ]
 }
 
 fn outputs() -> impl IntoIterator<Item = Output> {

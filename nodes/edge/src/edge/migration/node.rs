@@ -3,7 +3,8 @@
 use kailash_core::{
     Kind, Map, Result, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
+    node::{Body, BuildContext, Effect, NodeType, Output, Setup, Spec},
+    ports,
 };
 use kailash_edge::orchestration::{Orchestration, TransferOptions};
 use kailash_nodes_kit::output_form::OutputForm;
@@ -25,10 +26,79 @@ pub struct EdgeMigration {
     fail_on_error: bool,
 }
 
+ports! {
+    inputs In {
+        OPERATION as Data: required(
+            Kind::Text,
+            "One of plan_migration, execute_migration, get_progress, pause_migration, resume_migration, \
+             rollback_migration, get_active_migrations, get_history, get_metrics, start_migrator and stop_migrator.",
+        ),
+        SOURCE_EDGE as Data: optional(
+            Kind::Text,
+            "The host that has the workloads; for plan_migration. By default, the plan finds it.",
+        ),
+        TARGET_EDGE as Data: optional(
+            Kind::Text,
+            "The host that gets the workloads; for plan_migration. By default, the placer chooses it.",
+        ),
+        WORKLOADS as Data: optional(
+            Kind::List,
+            "The names of 1 to 256 workloads: FLOW, FLOW/NODE, run:ID, data:NAME or model:NAME; for plan_migration.",
+        ),
+        STRATEGY as Data: with_default(
+            Kind::Text,
+            "live",
+            "One of live, staged, bulk, incremental and emergency; for plan_migration.",
+        ),
+        CONSTRAINTS as Data: with_default(
+            Kind::Map,
+            Map::new(),
+            "Placement rules for the target, and `max_duration_s`; for plan_migration. Other keys are only stored.",
+        ),
+        PRIORITY: with_default(
+            Kind::Int,
+            5,
+            "From 1 to 10; for plan_migration. Of the migrations that wait for each other, the highest goes first.",
+        ),
+        MIGRATION_ID as Data: optional(
+            Kind::Text,
+            "The id from the plan; for get_progress, and to execute, pause, resume or roll back.",
+        ),
+        CHECKPOINT_ID as Data: optional(
+            Kind::Text,
+            "The checkpoint that rollback_migration returns to. By default, it undoes the whole migration.",
+        ),
+        CHECKPOINT_INTERVAL: with_default(
+            Kind::Int,
+            TransferOptions::default().checkpoint_interval,
+            "The interval at which a long transfer stores a checkpoint, in seconds; for plan_migration.",
+        ),
+        SYNC_BATCH_SIZE: with_default(
+            Kind::Int,
+            TransferOptions::default().sync_batch_size,
+            "The backlog in records at which an incremental migration cuts over; for plan_migration.",
+        ),
+        BANDWIDTH_LIMIT_MBPS: optional(
+            Kind::Number,
+            "The bandwidth limit in megabits per second, at least 0.01; for plan_migration.",
+        ),
+        ENABLE_COMPRESSION: with_default(
+            Kind::Bool,
+            TransferOptions::default().enable_compression,
+            "Whether the transfer is compressed; for plan_migration.",
+        ),
+        WAIT: with_default(
+            Kind::Bool,
+            true,
+            "Whether execute_migration and rollback_migration wait for the end.",
+        ),
+    }
+}
+
 impl NodeType for EdgeMigration {
     fn spec() -> Spec {
         Spec::new("EdgeMigration", "edge", "Moves running workloads between the hosts of a cluster.")
-            .inputs(inputs())
+            .ports(In)
             .open_inputs()
             .outputs(outputs())
             .effect(Effect::Effectful)
@@ -62,90 +132,6 @@ impl NodeType for EdgeMigration {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         OPERATIONS.body(Self::spec().ports, self.outputs, self.fail_on_error, cx, operations::run)
     }
-}
-
-fn inputs() -> impl IntoIterator<Item = Input> {
-    let transfer = TransferOptions::default();
-    [
-        Input::required(
-            "operation",
-            Kind::Text,
-            "One of plan_migration, execute_migration, get_progress, pause_migration, resume_migration, \
-             rollback_migration, get_active_migrations, get_history, get_metrics, start_migrator and stop_migrator.",
-        ),
-        Input::optional(
-            "source_edge",
-            Kind::Text,
-            "The host that has the workloads; for plan_migration. By default, the plan finds it.",
-        ),
-        Input::optional(
-            "target_edge",
-            Kind::Text,
-            "The host that gets the workloads; for plan_migration. By default, the placer chooses it.",
-        ),
-        Input::optional(
-            "workloads",
-            Kind::List,
-            "The names of 1 to 256 workloads: FLOW, FLOW/NODE, run:ID, data:NAME or model:NAME; for plan_migration.",
-        ),
-        Input::with_default(
-            "strategy",
-            Kind::Text,
-            "live",
-            "One of live, staged, bulk, incremental and emergency; for plan_migration.",
-        ),
-        Input::with_default(
-            "constraints",
-            Kind::Map,
-            Map::new(),
-            "Placement rules for the target, and `max_duration_s`; for plan_migration. Other keys are only stored.",
-        ),
-        Input::with_default(
-            "priority",
-            Kind::Int,
-            5,
-            "From 1 to 10; for plan_migration. Of the migrations that wait for each other, the highest goes first.",
-        ),
-        Input::optional(
-            "migration_id",
-            Kind::Text,
-            "The id from the plan; for get_progress, and to execute, pause, resume or roll back.",
-        ),
-        Input::optional(
-            "checkpoint_id",
-            Kind::Text,
-            "The checkpoint that rollback_migration returns to. By default, it undoes the whole migration.",
-        ),
-        Input::with_default(
-            "checkpoint_interval",
-            Kind::Int,
-            transfer.checkpoint_interval,
-            "The interval at which a long transfer stores a checkpoint, in seconds; for plan_migration.",
-        ),
-        Input::with_default(
-            "sync_batch_size",
-            Kind::Int,
-            transfer.sync_batch_size,
-            "The backlog in records at which an incremental migration cuts over; for plan_migration.",
-        ),
-        Input::optional(
-            "bandwidth_limit_mbps",
-            Kind::Number,
-            "The bandwidth limit in megabits per second, at least 0.01; for plan_migration.",
-        ),
-        Input::with_default(
-            "enable_compression",
-            Kind::Bool,
-            transfer.enable_compression,
-            "Whether the transfer is compressed; for plan_migration.",
-        ),
-        Input::with_default(
-            "wait",
-            Kind::Bool,
-            true,
-            "Whether execute_migration and rollback_migration wait for the end.",
-        ),
-    ]
 }
 
 fn outputs() -> impl IntoIterator<Item = Output> {

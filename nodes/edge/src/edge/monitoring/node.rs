@@ -3,7 +3,8 @@
 use kailash_core::{
     Kind, Map,
     import::SdkNode,
-    node::{Effect, Input, NodeType, Output, Spec},
+    node::{Effect, NodeType, Output, Spec},
+    ports,
 };
 use kailash_edge::monitor::Monitoring;
 use kailash_nodes_kit::output_form::OutputForm;
@@ -26,78 +27,71 @@ pub struct EdgeMonitoring {
     fail_on_error: bool,
 }
 
+ports! {
+    inputs In {
+        OPERATION as Data: required(
+            Kind::Text,
+            "One of record_metric, query_metrics, get_health, get_alerts, get_analytics, set_threshold, get_summary, \
+             start_monitor and stop_monitor.",
+        ),
+        EDGE_NODE as Data: optional(
+            Kind::Text,
+            "The edge. If omitted, query_metrics and get_alerts cover all edges, and the others use `local`.",
+        ),
+        METRIC_TYPE as Data: optional(
+            Kind::Text,
+            "The metric: latency (seconds), throughput (per second), error_rate, resource_usage, availability or \
+             cache_hit_rate (0 to 1). Any other name can be recorded and queried, but has no thresholds.",
+        ),
+        VALUE: optional(Kind::Number, "The measured value; for record_metric."),
+        TAGS as Data: with_default(
+            Kind::Map,
+            Map::new(),
+            "Tags that identify the series, by name. For query_metrics, the tags that a series must have.",
+        ),
+        TIME_RANGE_MINUTES: with_default(
+            Kind::Number,
+            60,
+            "The query window, in minutes; for query_metrics, get_alerts and get_analytics.",
+        ),
+        SEVERITY as Data: optional(
+            Kind::Text,
+            "One of warning, error and critical. If omitted, get_alerts returns all, and set_threshold uses warning.",
+        ),
+        ACTIVE_ONLY: with_default(Kind::Bool, false, "Whether to omit resolved alerts; for get_alerts."),
+        THRESHOLD_VALUE: optional(
+            Kind::Number,
+            "The value at which the metric reaches `severity`; for set_threshold.",
+        ),
+        RETENTION_PERIOD: with_default(
+            Kind::Number,
+            86_400,
+            "Minimum retention of metrics, in seconds, up to a year; for start_monitor.",
+        ),
+        ALERT_COOLDOWN: with_default(
+            Kind::Number,
+            300,
+            "Minimum time between notifications of the same kind, in seconds; for start_monitor.",
+        ),
+        HEALTH_CHECK_INTERVAL: with_default(
+            Kind::Number,
+            30,
+            "Interval between machine samples and health checks, in seconds; for start_monitor. A host that already \
+             monitors itself uses its `monitor.interval_s`.",
+        ),
+        ANOMALY_DETECTION: with_default(
+            Kind::Bool,
+            true,
+            "Whether anomalies also raise alerts, if the host can detect them; for start_monitor.",
+        ),
+    }
+}
+
 impl NodeType for EdgeMonitoring {
     fn spec() -> Spec {
         let output = |name: &'static str, kind, doc: &'static str| Output::new(name, kind, doc);
         Spec::new("EdgeMonitoring", "edge", "Records metrics of edges and reports their health, alerts and trends.")
-            .inputs([
-                Input::required(
-                    "operation",
-                    Kind::Text,
-                    "One of record_metric, query_metrics, get_health, get_alerts, get_analytics, set_threshold, get_summary, \
-                     start_monitor and stop_monitor.",
-                ),
-                Input::optional(
-                    "edge_node",
-                    Kind::Text,
-                    "The edge. If omitted, query_metrics and get_alerts cover all edges, and the others use `local`.",
-                ),
-                Input::optional(
-                    "metric_type",
-                    Kind::Text,
-                    "The metric: latency (seconds), throughput (per second), error_rate, resource_usage, availability or \
-                     cache_hit_rate (0 to 1). Any other name can be recorded and queried, but has no thresholds.",
-                ),
-                Input::optional("value", Kind::Number, "The measured value; for record_metric."),
-                Input::with_default(
-                    "tags",
-                    Kind::Map,
-                    Map::new(),
-                    "Tags that identify the series, by name. For query_metrics, the tags that a series must have.",
-                ),
-                Input::with_default(
-                    "time_range_minutes",
-                    Kind::Number,
-                    60,
-                    "The query window, in minutes; for query_metrics, get_alerts and get_analytics.",
-                ),
-                Input::optional(
-                    "severity",
-                    Kind::Text,
-                    "One of warning, error and critical. If omitted, get_alerts returns all, and set_threshold uses warning.",
-                ),
-                Input::with_default("active_only", Kind::Bool, false, "Whether to omit resolved alerts; for get_alerts."),
-                Input::optional(
-                    "threshold_value",
-                    Kind::Number,
-                    "The value at which the metric reaches `severity`; for set_threshold.",
-                ),
-                Input::with_default(
-                    "retention_period",
-                    Kind::Number,
-                    86_400,
-                    "Minimum retention of metrics, in seconds, up to a year; for start_monitor.",
-                ),
-                Input::with_default(
-                    "alert_cooldown",
-                    Kind::Number,
-                    300,
-                    "Minimum time between notifications of the same kind, in seconds; for start_monitor.",
-                ),
-                Input::with_default(
-                    "health_check_interval",
-                    Kind::Number,
-                    30,
-                    "Interval between machine samples and health checks, in seconds; for start_monitor. A host that already \
-                     monitors itself uses its `monitor.interval_s`.",
-                ),
-                Input::with_default(
-                    "anomaly_detection",
-                    Kind::Bool,
-                    true,
-                    "Whether anomalies also raise alerts, if the host can detect them; for start_monitor.",
-                ),
-            ])
+            .ports(In)
             .open_inputs()
             .outputs([
                 output("status", Kind::Text, "`success`, or `error` if the operation is currently not possible."),

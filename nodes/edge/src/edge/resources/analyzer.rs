@@ -1,11 +1,11 @@
 //! `ResourceAnalyzer`: finds patterns, bottlenecks and anomalies in resource usage.
 
 use kailash_core::{
-    Kind, Map, Result, Value,
+    Kind, Map, Result,
     comparison::as_number,
     import::SdkNode,
-    node::{Effect, Input, NodeType, Output, Spec},
-    value,
+    node::{Effect, NodeType, Output, Spec},
+    ports, value,
 };
 use kailash_edge::resources::{
     Allocation, Routine,
@@ -39,56 +39,69 @@ pub struct ResourceAnalyzer {
     fail_on_error: bool,
 }
 
+ports! {
+    inputs In {
+        OPERATION as Data: required(
+            Kind::Text,
+            "One of record_metric, analyze, get_trends, get_recommendations, start_analyzer and stop_analyzer.",
+        ),
+        EDGE_NODE as Data: optional(
+            Kind::Text,
+            "The edge. If omitted, record_metric uses `local`, and the others cover all edges.",
+        ),
+        RESOURCE_TYPE as Data: optional(
+            Kind::Text,
+            "The resource, such as cpu or memory. Required by record_metric; the others default to all resources.",
+        ),
+        USED: optional(Kind::Number, "The amount in use, in any unit; for record_metric."),
+        AVAILABLE: optional(Kind::Number, "The free amount. Defaults to `total` minus `used`."),
+        TOTAL: optional(Kind::Number, "The total amount. Defaults to `used` plus `available`."),
+        METADATA as Data: with_default(
+            Kind::Map,
+            Map::new(),
+            "Arbitrary data about the record. `requested` is the largest amount that one task requested at once; it \
+             enables detection of free fragments that are too small.",
+        ),
+        INCLUDE_PATTERNS: with_default(Kind::Bool, true, "Whether analyze reports patterns."),
+        INCLUDE_BOTTLENECKS: with_default(
+            Kind::Bool,
+            true,
+            "Whether analyze reports bottlenecks, contention, fragmentation and imbalance.",
+        ),
+        INCLUDE_ANOMALIES: with_default(Kind::Bool, true, "Whether analyze reports anomalies."),
+        DURATION_MINUTES: with_default(
+            Kind::Int,
+            60,
+            "The analysis window, in minutes; at most the history window.",
+        ),
+        HISTORY_WINDOW: with_default(
+            Kind::Int,
+            3600,
+            "Retention of records, in seconds, stored as 240 bucket means; for start_analyzer. Applies to all nodes.",
+        ),
+        ANALYSIS_INTERVAL: with_default(
+            Kind::Number,
+            60,
+            "Interval between background analyses, in seconds; for start_analyzer.",
+        ),
+        ANOMALY_THRESHOLD: with_default(
+            Kind::Number,
+            2.5,
+            "Distance from the median, in robust deviations, at which a value is an anomaly.",
+        ),
+        PATTERN_CONFIDENCE_THRESHOLD: with_default(
+            Kind::Number,
+            0.7,
+            "Minimum confidence of a reported pattern, from 0 to 1.",
+        ),
+    }
+}
+
 impl NodeType for ResourceAnalyzer {
     fn spec() -> Spec {
         let output = |name: &'static str, kind, doc: &'static str| Output::new(name, kind, doc);
-        let flag = |name, doc| Input::with_default(name, Kind::Bool, true, doc);
-        let number = |name, default: Value, doc| Input::with_default(name, Kind::Number, default, doc);
-        let integer = |name, default: i64, doc| Input::with_default(name, Kind::Int, default, doc);
         Spec::new("ResourceAnalyzer", "edge", "Records resource usage of edges and finds patterns, bottlenecks and anomalies.")
-            .inputs([
-                Input::required(
-                    "operation",
-                    Kind::Text,
-                    "One of record_metric, analyze, get_trends, get_recommendations, start_analyzer and stop_analyzer.",
-                ),
-                Input::optional(
-                    "edge_node",
-                    Kind::Text,
-                    "The edge. If omitted, record_metric uses `local`, and the others cover all edges.",
-                ),
-                Input::optional(
-                    "resource_type",
-                    Kind::Text,
-                    "The resource, such as cpu or memory. Required by record_metric; the others default to all resources.",
-                ),
-                Input::optional("used", Kind::Number, "The amount in use, in any unit; for record_metric."),
-                Input::optional("available", Kind::Number, "The free amount. Defaults to `total` minus `used`."),
-                Input::optional("total", Kind::Number, "The total amount. Defaults to `used` plus `available`."),
-                Input::with_default(
-                    "metadata",
-                    Kind::Map,
-                    Map::new(),
-                    "Arbitrary data about the record. `requested` is the largest amount that one task requested at once; it \
-                     enables detection of free fragments that are too small.",
-                ),
-                flag("include_patterns", "Whether analyze reports patterns."),
-                flag("include_bottlenecks", "Whether analyze reports bottlenecks, contention, fragmentation and imbalance."),
-                flag("include_anomalies", "Whether analyze reports anomalies."),
-                integer("duration_minutes", 60, "The analysis window, in minutes; at most the history window."),
-                integer(
-                    "history_window",
-                    3600,
-                    "Retention of records, in seconds, stored as 240 bucket means; for start_analyzer. Applies to all nodes.",
-                ),
-                number("analysis_interval", 60.into(), "Interval between background analyses, in seconds; for start_analyzer."),
-                number(
-                    "anomaly_threshold",
-                    2.5.into(),
-                    "Distance from the median, in robust deviations, at which a value is an anomaly.",
-                ),
-                number("pattern_confidence_threshold", 0.7.into(), "Minimum confidence of a reported pattern, from 0 to 1."),
-            ])
+            .ports(In)
             .open_inputs()
             .outputs([
                 output("status", Kind::Text, "`success`, or `error` if the operation is currently not possible."),

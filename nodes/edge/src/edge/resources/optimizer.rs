@@ -5,8 +5,8 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Map, Result, Value, from_value,
     import::SdkNode,
-    node::{Effect, Input, NodeType, Output, Spec},
-    value,
+    node::{Effect, NodeType, Output, Spec},
+    ports, value,
 };
 use kailash_edge::resources::{
     Allocation, Routine,
@@ -48,55 +48,88 @@ pub struct ResourceOptimizer {
     fail_on_error: bool,
 }
 
+ports! {
+    inputs In {
+        OPERATION as Data: required(
+            Kind::Text,
+            "One of record_cost, optimize_costs, get_spot_recommendations, get_reservation_recommendations, calculate_roi, \
+             get_cost_forecast, start_optimizer and stop_optimizer.",
+        ),
+        EDGE_NODE as Data: optional(Kind::Text, "The edge, `local` by default; for record_cost."),
+        RESOURCE_TYPE as Data: optional(Kind::Text, "The resource, such as cpu; for record_cost."),
+        PROVIDER as Data: with_default(
+            Kind::Text,
+            "aws",
+            "The provider: aws, gcp, azure, alibaba or edge_local; for record_cost.",
+        ),
+        INSTANCE_TYPE as Data: with_default(
+            Kind::Text,
+            "on_demand",
+            "The pricing model: on_demand, spot, reserved, savings_plan or dedicated.",
+        ),
+        COST_PER_HOUR: optional(Kind::Number, "The price per hour; for record_cost."),
+        USAGE_HOURS: optional(Kind::Number, "The number of billed hours; for record_cost."),
+        CURRENCY as Data: with_default(
+            Kind::Text,
+            "USD",
+            "Three capital letters. All costs of a host use the currency of the first record.",
+        ),
+        MACHINE as Data: optional(
+            Kind::Map,
+            "The machine's region and instance_type in the price table. Required for recommendations; for record_cost.",
+        ),
+        CPU_USED: with_default(
+            Kind::Number,
+            0,
+            "Peak number of cores in use. Required for resizing advice; for record_cost.",
+        ),
+        MEMORY_USED: with_default(Kind::Number, 0, "Peak memory in use, in GiB; see cpu_used."),
+        STRATEGY as Data: with_default(
+            Kind::Text,
+            "balance_cost_performance",
+            "The goal: minimize_cost, balance_cost_performance, maximize_performance, predictable_cost or risk_averse.",
+        ),
+        EDGE_NODES as Data: optional(Kind::List, "The edges to search for savings. Defaults to all."),
+        PROVIDERS as Data: optional(Kind::List, "The providers to search for reservations. Defaults to all."),
+        OPTIMIZATION_ID: optional(
+            Kind::Int,
+            "The id of one of the most recently found optimizations; for calculate_roi.",
+        ),
+        IMPLEMENTATION_COST: with_default(
+            Kind::Number,
+            0,
+            "The one-time cost of implementing the optimization; for calculate_roi.",
+        ),
+        FORECAST_MONTHS: with_default(Kind::Int, 12, "The number of months to forecast, at most 60."),
+        INCLUDE_OPTIMIZATIONS: with_default(
+            Kind::Bool,
+            true,
+            "Whether the forecast also shows the costs with the most recently found optimizations.",
+        ),
+        COST_HISTORY_DAYS: with_default(Kind::Int, 30, "Minimum retention of cost records, in days."),
+        OPTIMIZATION_INTERVAL: with_default(
+            Kind::Number,
+            3600,
+            "Interval between background searches, in seconds; for start_optimizer.",
+        ),
+        SAVINGS_THRESHOLD: with_default(
+            Kind::Number,
+            0.1,
+            "The smallest saving to report, as a fraction of the current cost.",
+        ),
+        RISK_TOLERANCE as Data: with_default(
+            Kind::Text,
+            "medium",
+            "Acceptable monthly probability of an interruption: low (5 %), medium (15 %) or high.",
+        ),
+    }
+}
+
 impl NodeType for ResourceOptimizer {
     fn spec() -> Spec {
         let output = |name: &'static str, kind, doc: &'static str| Output::new(name, kind, doc);
-        let number = |name, default: Value, doc| Input::with_default(name, Kind::Number, default, doc);
-        let integer = |name, default: i64, doc| Input::with_default(name, Kind::Int, default, doc);
-        let text = |name, default: &str, doc| Input::with_default(name, Kind::Text, default, doc);
         Spec::new("ResourceOptimizer", "edge", "Tracks resource costs and finds savings.")
-            .inputs([
-                Input::required(
-                    "operation",
-                    Kind::Text,
-                    "One of record_cost, optimize_costs, get_spot_recommendations, get_reservation_recommendations, calculate_roi, \
-                     get_cost_forecast, start_optimizer and stop_optimizer.",
-                ),
-                Input::optional("edge_node", Kind::Text, "The edge, `local` by default; for record_cost."),
-                Input::optional("resource_type", Kind::Text, "The resource, such as cpu; for record_cost."),
-                text("provider", "aws", "The provider: aws, gcp, azure, alibaba or edge_local; for record_cost."),
-                text("instance_type", "on_demand", "The pricing model: on_demand, spot, reserved, savings_plan or dedicated."),
-                Input::optional("cost_per_hour", Kind::Number, "The price per hour; for record_cost."),
-                Input::optional("usage_hours", Kind::Number, "The number of billed hours; for record_cost."),
-                text("currency", "USD", "Three capital letters. All costs of a host use the currency of the first record."),
-                Input::optional(
-                    "machine",
-                    Kind::Map,
-                    "The machine's region and instance_type in the price table. Required for recommendations; for record_cost.",
-                ),
-                number("cpu_used", 0.into(), "Peak number of cores in use. Required for resizing advice; for record_cost."),
-                number("memory_used", 0.into(), "Peak memory in use, in GiB; see cpu_used."),
-                text(
-                    "strategy",
-                    "balance_cost_performance",
-                    "The goal: minimize_cost, balance_cost_performance, maximize_performance, predictable_cost or risk_averse.",
-                ),
-                Input::optional("edge_nodes", Kind::List, "The edges to search for savings. Defaults to all."),
-                Input::optional("providers", Kind::List, "The providers to search for reservations. Defaults to all."),
-                Input::optional("optimization_id", Kind::Int, "The id of one of the most recently found optimizations; for calculate_roi."),
-                number("implementation_cost", 0.into(), "The one-time cost of implementing the optimization; for calculate_roi."),
-                integer("forecast_months", 12, "The number of months to forecast, at most 60."),
-                Input::with_default(
-                    "include_optimizations",
-                    Kind::Bool,
-                    true,
-                    "Whether the forecast also shows the costs with the most recently found optimizations.",
-                ),
-                integer("cost_history_days", 30, "Minimum retention of cost records, in days."),
-                number("optimization_interval", 3600.into(), "Interval between background searches, in seconds; for start_optimizer."),
-                number("savings_threshold", 0.1.into(), "The smallest saving to report, as a fraction of the current cost."),
-                text("risk_tolerance", "medium", "Acceptable monthly probability of an interruption: low (5 %), medium (15 %) or high."),
-            ])
+            .ports(In)
             .open_inputs()
             .outputs([
                 output("status", Kind::Text, "`success`, or `error` if the operation is currently not possible."),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use kailash_core::{
     ErrorKind, Kind, Result, Value,
     import::SdkNode,
-    node::{Effect, Input, NodeType, Output, Spec},
-    value,
+    node::{Effect, NodeType, Output, Spec},
+    ports, value,
 };
 use kailash_edge::resources::{
     Allocation, Routine,
@@ -42,62 +42,82 @@ pub struct ResourceScaler {
     fail_on_error: bool,
 }
 
+ports! {
+    inputs In {
+        OPERATION as Data: required(
+            Kind::Text,
+            "One of record_usage, predict_scaling, get_forecast, evaluate_decision, start_scaler and stop_scaler.",
+        ),
+        EDGE_NODE as Data: optional(
+            Kind::Text,
+            "The edge. If omitted, record_usage and get_forecast use `local`, and the others cover all edges.",
+        ),
+        RESOURCE_TYPE as Data: optional(
+            Kind::Text,
+            "The resource, such as cpu. Required by record_usage and get_forecast; the others default to all.",
+        ),
+        USAGE: optional(Kind::Number, "The amount in use, in any unit; for record_usage."),
+        CAPACITY: optional(Kind::Number, "The capacity, in the same unit; for record_usage."),
+        STRATEGY as Data: with_default(
+            Kind::Text,
+            "hybrid",
+            "The sizing strategy: reactive (thresholds), predictive (forecast), scheduled (same as yesterday), hybrid \
+             (forecast once there is one), aggressive (more headroom) or conservative (fewer changes).",
+        ),
+        HORIZONS as Data: optional(
+            Kind::List,
+            "The decision horizons: immediate (5 minutes), short (15 minutes), medium (an hour) or long (a day). \
+             Defaults to immediate.",
+        ),
+        FORECAST_MINUTES: with_default(
+            Kind::Int,
+            60,
+            "The horizon of get_forecast, in minutes; at most a day.",
+        ),
+        DECISION_ID: optional(Kind::Int, "The decision to evaluate: one of the last eight for a resource."),
+        ACTUAL_USAGE: optional(Kind::Number, "The actual demand; for evaluate_decision."),
+        FEEDBACK as Data: optional(
+            Kind::Text,
+            "The outcome: too_little, right or too_much. If omitted, it is derived from the usage; for evaluate_decision.",
+        ),
+        PREDICTION_WINDOW: with_default(
+            Kind::Int,
+            3600,
+            "How long the newest record counts as current, in seconds.",
+        ),
+        UPDATE_INTERVAL: with_default(
+            Kind::Number,
+            60,
+            "Interval between background decisions, in seconds; for start_scaler.",
+        ),
+        CONFIDENCE_THRESHOLD: with_default(
+            Kind::Number,
+            0.7,
+            "Minimum probability that the current capacity suffices for the conservative strategy to keep it, from 0 to 1.",
+        ),
+        SCALE_UP_THRESHOLD: with_default(
+            Kind::Number,
+            0.8,
+            "The utilization fraction above which a resource is scarce.",
+        ),
+        SCALE_DOWN_THRESHOLD: with_default(
+            Kind::Number,
+            0.3,
+            "The utilization fraction below which a resource is idle.",
+        ),
+        MIN_DATA_POINTS: with_default(
+            Kind::Int,
+            30,
+            "History that the hybrid strategy needs before it trusts forecasts, in five-minute steps.",
+        ),
+    }
+}
+
 impl NodeType for ResourceScaler {
     fn spec() -> Spec {
         let output = |name: &'static str, kind, doc: &'static str| Output::new(name, kind, doc);
-        let number = |name, default: Value, doc| Input::with_default(name, Kind::Number, default, doc);
-        let integer = |name, default: i64, doc| Input::with_default(name, Kind::Int, default, doc);
         Spec::new("ResourceScaler", "edge", "Forecasts the resource demand of edges and recommends capacity.")
-            .inputs([
-                Input::required(
-                    "operation",
-                    Kind::Text,
-                    "One of record_usage, predict_scaling, get_forecast, evaluate_decision, start_scaler and stop_scaler.",
-                ),
-                Input::optional(
-                    "edge_node",
-                    Kind::Text,
-                    "The edge. If omitted, record_usage and get_forecast use `local`, and the others cover all edges.",
-                ),
-                Input::optional(
-                    "resource_type",
-                    Kind::Text,
-                    "The resource, such as cpu. Required by record_usage and get_forecast; the others default to all.",
-                ),
-                Input::optional("usage", Kind::Number, "The amount in use, in any unit; for record_usage."),
-                Input::optional("capacity", Kind::Number, "The capacity, in the same unit; for record_usage."),
-                Input::with_default(
-                    "strategy",
-                    Kind::Text,
-                    "hybrid",
-                    "The sizing strategy: reactive (thresholds), predictive (forecast), scheduled (same as yesterday), hybrid \
-                     (forecast once there is one), aggressive (more headroom) or conservative (fewer changes).",
-                ),
-                Input::optional(
-                    "horizons",
-                    Kind::List,
-                    "The decision horizons: immediate (5 minutes), short (15 minutes), medium (an hour) or long (a day). \
-                     Defaults to immediate.",
-                ),
-                integer("forecast_minutes", 60, "The horizon of get_forecast, in minutes; at most a day."),
-                Input::optional("decision_id", Kind::Int, "The decision to evaluate: one of the last eight for a resource."),
-                Input::optional("actual_usage", Kind::Number, "The actual demand; for evaluate_decision."),
-                Input::optional(
-                    "feedback",
-                    Kind::Text,
-                    "The outcome: too_little, right or too_much. If omitted, it is derived from the usage; for evaluate_decision.",
-                ),
-                integer("prediction_window", 3600, "How long the newest record counts as current, in seconds."),
-                number("update_interval", 60.into(), "Interval between background decisions, in seconds; for start_scaler."),
-                number(
-                    "confidence_threshold",
-                    0.7.into(),
-                    "Minimum probability that the current capacity suffices for the conservative strategy to keep it, from 0 to 1.",
-                ),
-                number("scale_up_threshold", 0.8.into(), "The utilization fraction above which a resource is scarce."),
-                number("scale_down_threshold", 0.3.into(), "The utilization fraction below which a resource is idle."),
-                integer("min_data_points", 30, "History that the hybrid strategy needs before it trusts forecasts, in five-minute steps."),
-            ])
+            .ports(In)
             .open_inputs()
             .outputs([
                 output("status", Kind::Text, "`success`, or `error` if the operation is currently not possible."),

@@ -3,7 +3,8 @@
 use kailash_core::{
     Kind, Result, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
+    node::{Body, BuildContext, Effect, NodeType, Output, Setup, Spec},
+    ports,
     validate::Issue,
 };
 use kailash_edge::coordination::Coordination;
@@ -36,64 +37,91 @@ impl Default for EdgeStateMachine {
     }
 }
 
+ports! {
+    pub(super) inputs In {
+        STATE_ID as Data: required(Kind::Text, "The id of the state."),
+        OPERATION as Data: with_default(
+            Kind::Text,
+            "get",
+            "One of get, set, update, delete, increment, append, lock, unlock and transition.",
+        ),
+        KEY as Data: optional(
+            Kind::Text,
+            "The key of the value. Without a key, get returns the whole state.",
+        ),
+        VALUE as Data: optional(Kind::Any, "The value; for set and append."),
+        UPDATE_FN as Code: optional(
+            Kind::Text,
+            "The function that update applies: an expression of `value`, or Python (`lambda x: ...` or a `def` with \
+             one parameter), which runs confined.",
+        ),
+        INCREMENT as Data: with_default(Kind::Any, 1, "The number to add; for increment."),
+        LOCK_NAME as Data: optional(Kind::Text, "The name of the lock; for lock and unlock."),
+        TIMEOUT_MS: with_default(Kind::Int, 30_000, "Maximum time that lock waits, in milliseconds."),
+        LEASE_DURATION_MS: with_default(
+            Kind::Int,
+            30_000,
+            "Time after which a lock expires unless it is released, in milliseconds.",
+        ),
+        SIGNAL as Data: optional(
+            Kind::Text,
+            "The lifecycle signal, for transition: warm, ready, drain, drained or fail.",
+        ),
+    }
+}
+
 impl NodeType for EdgeStateMachine {
     fn spec() -> Spec {
         let output = |name: &'static str, kind, doc: &'static str| Output::new(name, kind, doc);
-        Spec::new("EdgeStateMachine", "edge", "Stores values, locks and a lifecycle under an id, replicated across the cluster.")
-            .inputs([
-                Input::required("state_id", Kind::Text, "The id of the state."),
-                Input::with_default(
-                    "operation",
-                    Kind::Text,
-                    "get",
-                    "One of get, set, update, delete, increment, append, lock, unlock and transition.",
-                ),
-                Input::optional("key", Kind::Text, "The key of the value. Without a key, get returns the whole state."),
-                Input::optional("value", Kind::Any, "The value; for set and append."),
-                Input::optional(
-                    "update_fn",
-                    Kind::Text,
-                    "The function that update applies: an expression of `value`, or Python (`lambda x: ...` or a `def` with \
-                     one parameter), which runs confined.",
-                ),
-                Input::with_default("increment", Kind::Any, 1, "The number to add; for increment."),
-                Input::optional("lock_name", Kind::Text, "The name of the lock; for lock and unlock."),
-                Input::with_default("timeout_ms", Kind::Int, 30_000, "Maximum time that lock waits, in milliseconds."),
-                Input::with_default(
-                    "lease_duration_ms",
-                    Kind::Int,
-                    30_000,
-                    "Time after which a lock expires unless it is released, in milliseconds.",
-                ),
-                Input::optional("signal", Kind::Text, "The lifecycle signal, for transition: warm, ready, drain, drained or fail."),
-            ])
-            .open_inputs()
-            .outputs([
-                output("success", Kind::Bool, "Whether the operation succeeded."),
-                output("key", Kind::Text, "The key."),
-                output("value", Kind::Any, "The value, null if there is none; for get and set."),
-                output("exists", Kind::Bool, "Whether the key has a value; for get."),
-                output("metadata", Kind::Map, "Version of the entry and log indices of its first and last change; for get."),
-                output("state", Kind::Any, "All values by key, for get without a key; the lifecycle state, for transition."),
-                output("old_value", Kind::Any, "The previous value; for set, update and increment."),
-                output("new_value", Kind::Any, "The new value; for set, update and increment."),
-                output("version", Kind::Int, "The number of changes to the value; for operations that change it."),
-                output("deleted", Kind::Bool, "Whether the key had a value; for delete."),
-                output("list_size", Kind::Int, "The new length of the list; for append."),
-                output("appended_value", Kind::Any, "The appended value; for append."),
-                output("lock_name", Kind::Text, "The name of the lock; for lock and unlock."),
-                output("timeout_ms", Kind::Int, "The maximum wait, in milliseconds; for lock."),
-                output("holder", Kind::Text, "The run that holds the lock; for lock."),
-                output("token", Kind::Int, "The fencing token of the lock, larger than all earlier ones; for lock."),
-                output("released", Kind::Bool, "Whether the run held the lock; for unlock."),
-                output("served_by", Kind::Text, "The host that owns the state and executed the operation."),
-                output("redirect", Kind::Bool, "True if the owner cannot be reached."),
-                output("primary_edge", Kind::Text, "The host that owns the state, if it cannot be reached."),
-                output("message", Kind::Text, "The reason for a failure."),
-            ])
-            .effect(Effect::Effectful)
-            .requires::<Coordination>("coordination")
-            .host_local()
+        Spec::new(
+            "EdgeStateMachine",
+            "edge",
+            "Stores values, locks and a lifecycle under an id, replicated across the cluster.",
+        )
+        .ports(In)
+        .open_inputs()
+        .outputs([
+            output("success", Kind::Bool, "Whether the operation succeeded."),
+            output("key", Kind::Text, "The key."),
+            output("value", Kind::Any, "The value, null if there is none; for get and set."),
+            output("exists", Kind::Bool, "Whether the key has a value; for get."),
+            output(
+                "metadata",
+                Kind::Map,
+                "Version of the entry and log indices of its first and last change; for get.",
+            ),
+            output(
+                "state",
+                Kind::Any,
+                "All values by key, for get without a key; the lifecycle state, for transition.",
+            ),
+            output("old_value", Kind::Any, "The previous value; for set, update and increment."),
+            output("new_value", Kind::Any, "The new value; for set, update and increment."),
+            output(
+                "version",
+                Kind::Int,
+                "The number of changes to the value; for operations that change it.",
+            ),
+            output("deleted", Kind::Bool, "Whether the key had a value; for delete."),
+            output("list_size", Kind::Int, "The new length of the list; for append."),
+            output("appended_value", Kind::Any, "The appended value; for append."),
+            output("lock_name", Kind::Text, "The name of the lock; for lock and unlock."),
+            output("timeout_ms", Kind::Int, "The maximum wait, in milliseconds; for lock."),
+            output("holder", Kind::Text, "The run that holds the lock; for lock."),
+            output(
+                "token",
+                Kind::Int,
+                "The fencing token of the lock, larger than all earlier ones; for lock.",
+            ),
+            output("released", Kind::Bool, "Whether the run held the lock; for unlock."),
+            output("served_by", Kind::Text, "The host that owns the state and executed the operation."),
+            output("redirect", Kind::Bool, "True if the owner cannot be reached."),
+            output("primary_edge", Kind::Text, "The host that owns the state, if it cannot be reached."),
+            output("message", Kind::Text, "The reason for a failure."),
+        ])
+        .effect(Effect::Effectful)
+        .requires::<Coordination>("coordination")
+        .host_local()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

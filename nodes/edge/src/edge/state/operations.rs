@@ -12,23 +12,13 @@ use kailash_edge::coordination::{
 use kailash_nodes_kit::operation;
 use kailash_nodes_python::python::PythonPool;
 
+use super::machine::In;
 use super::{
     super::update::UpdateFunction,
     machine::validate_operation,
     outputs::{failure, success},
 };
 use crate::edge::outputs::{OperationOutputs, to_port_outputs};
-
-const STATE_ID: usize = 0;
-const OPERATION: usize = 1;
-const KEY: usize = 2;
-const VALUE: usize = 3;
-const UPDATE_FN: usize = 4;
-const INCREMENT: usize = 5;
-const LOCK_NAME: usize = 6;
-const TIMEOUT_MS: usize = 7;
-const LEASE_MS: usize = 8;
-const SIGNAL: usize = 9;
 
 /// The maximum number of compare-and-swap attempts while other writers change the value.
 pub(super) const MAX_UPDATE_ATTEMPTS: usize = 20;
@@ -60,41 +50,47 @@ impl StateOperations<'_> {
     /// # Errors
     /// Fails on permanent errors, including corrupt storage.
     pub(super) async fn run(&self, ports: &Ports, mut inputs: Inputs) -> Result<Outputs> {
-        let state_id = inputs.text(STATE_ID)?;
-        let operation = inputs.text(OPERATION)?;
+        let state_id = inputs.text(In::STATE_ID)?;
+        let operation = inputs.text(In::OPERATION)?;
         validate_operation(&operation)?;
         let result = match &*operation {
-            "get" => self.get(&state_id, operation::optional_text(&mut inputs, KEY)).await,
+            "get" => self.get(&state_id, operation::optional_text(&mut inputs, In::KEY)).await,
             "set" => {
-                let key = required_text(&mut inputs, KEY, "key", "set")?;
-                self.set(&state_id, key, inputs.take(VALUE).unwrap_or_default()).await
+                let key = required_text(&mut inputs, In::KEY, "key", "set")?;
+                self.set(&state_id, key, inputs.take(In::VALUE).unwrap_or_default()).await
             }
             "update" => {
-                let key = required_text(&mut inputs, KEY, "key", "update")?;
-                let update =
-                    UpdateFunction::parse(&required_text(&mut inputs, UPDATE_FN, "update_fn", "update")?)?;
+                let key = required_text(&mut inputs, In::KEY, "key", "update")?;
+                let update = UpdateFunction::parse(&required_text(
+                    &mut inputs,
+                    In::UPDATE_FN,
+                    "update_fn",
+                    "update",
+                )?)?;
                 self.update(&state_id, key, &update).await
             }
-            "delete" => self.delete(&state_id, required_text(&mut inputs, KEY, "key", "delete")?).await,
+            "delete" => self.delete(&state_id, required_text(&mut inputs, In::KEY, "key", "delete")?).await,
             "increment" => {
-                let key = required_text(&mut inputs, KEY, "key", "increment")?;
-                self.increment(&state_id, key, &inputs.take(INCREMENT).unwrap_or(Value::Int(1))).await
+                let key = required_text(&mut inputs, In::KEY, "key", "increment")?;
+                self.increment(&state_id, key, &inputs.take(In::INCREMENT).unwrap_or(Value::Int(1))).await
             }
             "append" => {
-                let key = required_text(&mut inputs, KEY, "key", "append")?;
-                self.append(&state_id, key, inputs.take(VALUE).unwrap_or_default()).await
+                let key = required_text(&mut inputs, In::KEY, "key", "append")?;
+                self.append(&state_id, key, inputs.take(In::VALUE).unwrap_or_default()).await
             }
             "lock" => {
-                let name = required_text(&mut inputs, LOCK_NAME, "lock_name", "lock")?;
-                let timeout = millis(&mut inputs, TIMEOUT_MS)?;
-                let lease = millis(&mut inputs, LEASE_MS)?;
+                let name = required_text(&mut inputs, In::LOCK_NAME, "lock_name", "lock")?;
+                let timeout = millis(&mut inputs, In::TIMEOUT_MS)?;
+                let lease = millis(&mut inputs, In::LEASE_DURATION_MS)?;
                 self.lock(&state_id, name, timeout, lease).await
             }
             "unlock" => {
-                self.unlock(&state_id, required_text(&mut inputs, LOCK_NAME, "lock_name", "unlock")?).await
+                self.unlock(&state_id, required_text(&mut inputs, In::LOCK_NAME, "lock_name", "unlock")?)
+                    .await
             }
             _ => {
-                self.transition(&state_id, &required_text(&mut inputs, SIGNAL, "signal", "transition")?).await
+                self.transition(&state_id, &required_text(&mut inputs, In::SIGNAL, "signal", "transition")?)
+                    .await
             }
         };
         match result {

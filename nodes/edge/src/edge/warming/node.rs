@@ -3,7 +3,8 @@
 use kailash_core::{
     Kind, Map,
     import::SdkNode,
-    node::{Effect, Input, NodeType, Output, Spec},
+    node::{Effect, NodeType, Output, Spec},
+    ports,
 };
 use kailash_edge::warming::Warming;
 use kailash_nodes_kit::output_form::OutputForm;
@@ -26,65 +27,77 @@ pub struct EdgeWarming {
     fail_on_error: bool,
 }
 
+ports! {
+    inputs In {
+        OPERATION as Data: required(
+            Kind::Text,
+            "One of record_usage, predict, warm_nodes, evaluate, get_metrics, start_auto and stop_auto.",
+        ),
+        EDGE_NODE as Data: optional(
+            Kind::Text,
+            "The edge; to be warmed, it must be the name of a workflow on the host. For record_usage and evaluate.",
+        ),
+        USER_ID as Data: optional(Kind::Text, "The user; for record_usage, and as a filter for predict."),
+        LOCATION as Data: optional(
+            Kind::List,
+            "The origin of the use: latitude and longitude in degrees; for record_usage, and for predict to find nearby uses.",
+        ),
+        WORKLOAD_TYPE as Data: with_default(
+            Kind::Text,
+            "general",
+            "The type of workload; for record_usage and predict.",
+        ),
+        RESPONSE_TIME: with_default(
+            Kind::Number,
+            0.0,
+            "The duration of the use, in seconds; 0 if it was not measured.",
+        ),
+        RESOURCE_USAGE as Data: with_default(
+            Kind::Map,
+            Map::new(),
+            "The amounts consumed, by resource name; for record_usage.",
+        ),
+        STRATEGY as Data: with_default(
+            Kind::Text,
+            "hybrid",
+            "The strategy of predict: time_series, geographic, user_behavior, workload, or hybrid (all, weighted by accuracy).",
+        ),
+        MAX_NODES: optional(Kind::Int, "Maximum number of predictions. Defaults to max_prewarmed_nodes."),
+        AUTO_EXECUTE: with_default(
+            Kind::Bool,
+            false,
+            "Whether predict also warms its predictions. Without `nodes_to_warm`, warm_nodes then does the same.",
+        ),
+        NODES_TO_WARM as Data: optional(Kind::List, "The names of the targets to warm; for warm_nodes."),
+        WAS_USED: optional(Kind::Bool, "Whether the edge was used as predicted; for evaluate."),
+        HISTORY_WINDOW: with_default(
+            Kind::Number,
+            604_800.0,
+            "The length of the usage history to consider, in seconds; for predict and start_auto.",
+        ),
+        PREDICTION_HORIZON: with_default(
+            Kind::Number,
+            300.0,
+            "The prediction horizon, in seconds, at most a day; for predict and start_auto.",
+        ),
+        CONFIDENCE_THRESHOLD: with_default(
+            Kind::Number,
+            0.7,
+            "Minimum probability of a predicted use, from 0 to 1; for predict and start_auto.",
+        ),
+        MAX_PREWARMED_NODES: with_default(
+            Kind::Int,
+            10,
+            "Maximum number of targets warmed at a time; for predict and start_auto.",
+        ),
+    }
+}
+
 impl NodeType for EdgeWarming {
     fn spec() -> Spec {
         let output = |name: &'static str, kind, doc: &'static str| Output::new(name, kind, doc);
-        let number = |name, default: f64, doc| Input::with_default(name, Kind::Number, default, doc);
         Spec::new("EdgeWarming", "edge", "Predicts which edges will be used soon, and warms them.")
-            .inputs([
-                Input::required(
-                    "operation",
-                    Kind::Text,
-                    "One of record_usage, predict, warm_nodes, evaluate, get_metrics, start_auto and stop_auto.",
-                ),
-                Input::optional(
-                    "edge_node",
-                    Kind::Text,
-                    "The edge; to be warmed, it must be the name of a workflow on the host. For record_usage and evaluate.",
-                ),
-                Input::optional("user_id", Kind::Text, "The user; for record_usage, and as a filter for predict."),
-                Input::optional(
-                    "location",
-                    Kind::List,
-                    "The origin of the use: latitude and longitude in degrees; for record_usage, and for predict to find nearby uses.",
-                ),
-                Input::with_default("workload_type", Kind::Text, "general", "The type of workload; for record_usage and predict."),
-                number("response_time", 0.0, "The duration of the use, in seconds; 0 if it was not measured."),
-                Input::with_default(
-                    "resource_usage",
-                    Kind::Map,
-                    Map::new(),
-                    "The amounts consumed, by resource name; for record_usage.",
-                ),
-                Input::with_default(
-                    "strategy",
-                    Kind::Text,
-                    "hybrid",
-                    "The strategy of predict: time_series, geographic, user_behavior, workload, or hybrid (all, weighted by accuracy).",
-                ),
-                Input::optional("max_nodes", Kind::Int, "Maximum number of predictions. Defaults to max_prewarmed_nodes."),
-                Input::with_default(
-                    "auto_execute",
-                    Kind::Bool,
-                    false,
-                    "Whether predict also warms its predictions. Without `nodes_to_warm`, warm_nodes then does the same.",
-                ),
-                Input::optional("nodes_to_warm", Kind::List, "The names of the targets to warm; for warm_nodes."),
-                Input::optional("was_used", Kind::Bool, "Whether the edge was used as predicted; for evaluate."),
-                number("history_window", 604_800.0, "The length of the usage history to consider, in seconds; for predict and start_auto."),
-                number("prediction_horizon", 300.0, "The prediction horizon, in seconds, at most a day; for predict and start_auto."),
-                number(
-                    "confidence_threshold",
-                    0.7,
-                    "Minimum probability of a predicted use, from 0 to 1; for predict and start_auto.",
-                ),
-                Input::with_default(
-                    "max_prewarmed_nodes",
-                    Kind::Int,
-                    10,
-                    "Maximum number of targets warmed at a time; for predict and start_auto.",
-                ),
-            ])
+            .ports(In)
             .open_inputs()
             .outputs([
                 output("status", Kind::Text, "`success`, or `error` if the operation failed entirely."),

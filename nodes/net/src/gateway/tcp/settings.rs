@@ -2,7 +2,11 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use kailash_core::{Result, node::Setup, validate::Issue};
+use kailash_core::{
+    Result,
+    node::{Role, Setup},
+    validate::Issue,
+};
 use kailash_nodes_kit::seconds::check_seconds;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -21,9 +25,11 @@ const MAX_COUNT: usize = 1024;
 #[non_exhaustive]
 pub struct TcpFrames {
     /// The address to listen on. Port 0 selects a free port, which is logged.
+    #[schemars(transform = Role::Listen)]
     pub listen: SocketAddr,
     /// The addresses and networks that may connect, such as `10.0.0.7` or `10.0.1.0/24`. Required unless `listen` is a
     /// loopback address (127.0.0.1).
+    #[schemars(transform = Role::Data)]
     pub senders: Vec<String>,
     /// The maximum size of a frame in bytes, at most 256 MiB. A larger one closes its connection.
     pub max_frame_bytes: usize,

@@ -4,12 +4,13 @@ use std::{collections::HashSet, sync::Arc};
 
 use kailash_core::{
     Error, Map, Result, Value,
-    node::{Context, Outputs},
+    node::{Context, Outputs, Role},
     validate::Issue,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::node::Out;
 use super::node::{GraphQlRequest, GraphQlService};
 use crate::http::{
     pages::{PageBudget, PageStream, repeated_page},
@@ -23,15 +24,18 @@ use crate::http::{
 pub struct ConnectionPages {
     /// The location of the connection in the data, as a dot path. The items are its `nodes`, or the `node` of each of
     /// its `edges`.
+    #[schemars(transform = Role::Data)]
     pub connection_path: String,
     /// The number of items to request per page.
     #[serde(default = "page_size")]
     pub page_size: u32,
     /// The query variable for the page size.
     #[serde(default = "first_variable")]
+    #[schemars(transform = Role::Data)]
     pub first_variable: String,
     /// The query variable for the cursor after which a page starts.
     #[serde(default = "after_variable")]
+    #[schemars(transform = Role::Data)]
     pub after_variable: String,
     /// The maximum number of pages to fetch. Further pages are not an error, but set `page_info.truncated`.
     #[serde(default = "max_pages")]
@@ -202,16 +206,16 @@ impl PageStream for ConnectionReader {
     }
 
     fn outputs(&self) -> Outputs {
-        let mut outputs = Outputs::none(5);
-        outputs.set(1, Value::list(Vec::new()));
-        outputs.set(2, self.extensions.clone());
-        outputs.set(3, true);
+        let mut outputs = Outputs::none(Out::METADATA);
+        outputs.set(Out::ERRORS, Value::list(Vec::new()));
+        outputs.set(Out::EXTENSIONS, self.extensions.clone());
+        outputs.set(Out::SUCCESS, true);
         let mut info = Map::with_capacity(4);
         info.insert("pages", self.budget.pages);
         info.insert("items", self.budget.items);
         info.insert("truncated", self.budget.truncated);
         info.insert("end_cursor", self.cursor.clone());
-        outputs.set(4, info);
+        outputs.set(Out::PAGE_INFO, info);
         outputs
     }
 }

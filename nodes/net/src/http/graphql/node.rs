@@ -5,10 +5,8 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Map, Result, Text, Value,
     import::SdkNode,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Source, Spec,
-        TextSyntax,
-    },
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Role, Setup, Source, Spec},
+    ports,
     validate::Issue,
 };
 use reqwest::{
@@ -31,13 +29,6 @@ use crate::http::{
     sdk_config::remove_empty_auth,
 };
 
-const QUERY: usize = 0;
-const VARIABLES: usize = 1;
-const OPERATION_NAME: usize = 2;
-const HEADERS: usize = 3;
-/// The output `metadata`.
-const METADATA: usize = 5;
-
 request_config! {
     /// Sends a query or a mutation to a GraphQL service over HTTP.
     ///
@@ -46,6 +37,7 @@ request_config! {
     /// attempt.
     pub struct GraphQl {
         /// The URL of the service, http or https.
+        #[schemars(transform = Role::Url)]
         endpoint: String,
         /// Whether errors in a response fail the node. With pagination or over a stream, they always do.
         #[serde(default = "crate::http::config::default_true")]
@@ -61,6 +53,30 @@ request_config! {
     }
 }
 
+ports! {
+    inputs In {
+        // Values belong in `variables`, where they cannot change the query.
+        QUERY as Verbatim: required(Kind::Text, "The GraphQL document: a query or a mutation."),
+        VARIABLES as Data: optional(Kind::Map, "The values of the query's variables, by name."),
+        OPERATION_NAME as Data: optional(Kind::Text, "The operation to execute, if the query has several."),
+        HEADERS as Data: optional(Kind::Map, "Headers by name. Use `auth` for secrets."),
+    }
+    pub(super) outputs Out {
+        DATA: new(Kind::Any, "The data; with pagination, the items of the connection.").streaming(),
+        ERRORS: new(Kind::List, "The errors that the service reports: maps of message, path and so on."),
+        EXTENSIONS: new(Kind::Any, "The `extensions` of the response, or null."),
+        SUCCESS: new(Kind::Bool, "Whether there is no error."),
+        PAGE_INFO: new(
+            Kind::Map,
+            "With pagination: pages, items, truncated, and end_cursor of the last page.",
+        ),
+        METADATA: new(
+            Kind::Map,
+            "Without pagination: endpoint, operation_name, status_code and response_time_ms.",
+        ),
+    }
+}
+
 impl NodeType for GraphQl {
     fn spec() -> Spec {
         Spec::new(
@@ -69,46 +85,9 @@ impl NodeType for GraphQl {
             "Sends a query or a mutation to a GraphQL service, with optional pagination.",
         )
         .aliases(&["GraphQLClient"])
-        .inputs([
-            Input::required("query", Kind::Text, "The GraphQL document: a query or a mutation."),
-            Input::optional("variables", Kind::Map, "The values of the query's variables, by name."),
-            Input::optional(
-                "operation_name",
-                Kind::Text,
-                "The operation to execute, if the query has several.",
-            ),
-            Input::optional("headers", Kind::Map, "Headers by name. Use `auth` for secrets."),
-        ])
-        .outputs([
-            Output::new("data", Kind::Any, "The data; with pagination, the items of the connection.")
-                .streaming(),
-            Output::new(
-                "errors",
-                Kind::List,
-                "The errors that the service reports: maps of message, path and so on.",
-            ),
-            Output::new("extensions", Kind::Any, "The `extensions` of the response, or null."),
-            Output::new("success", Kind::Bool, "Whether there is no error."),
-            Output::new(
-                "page_info",
-                Kind::Map,
-                "With pagination: pages, items, truncated, and end_cursor of the last page.",
-            ),
-            Output::new(
-                "metadata",
-                Kind::Map,
-                "Without pagination: endpoint, operation_name, status_code and response_time_ms.",
-            ),
-        ])
+        .ports(In)
+        .ports(Out)
         .effect(Effect::Effectful)
-    }
-
-    fn syntax(parameter: &str) -> TextSyntax {
-        match parameter {
-            // Values belong in `variables`, where they cannot change the query.
-            "query" => TextSyntax::Verbatim,
-            _ => TextSyntax::of_name(parameter),
-        }
     }
 
     fn sdk(_: &str) -> SdkNode {
@@ -223,8 +202,8 @@ pub(super) struct GraphQlService {
 impl GraphQlService {
     fn build_request(&self, mut inputs: Inputs) -> Result<GraphQlRequest> {
         let secret = self.auth.as_ref().map(|auth| auth.auth_header(&mut inputs)).transpose()?;
-        let query = inputs.text(QUERY)?;
-        let operation_name = match inputs.take(OPERATION_NAME) {
+        let query = inputs.text(In::QUERY)?;
+        let operation_name = match inputs.take(In::OPERATION_NAME) {
             Some(Value::Str(name)) if !name.is_empty() => Some(name),
             _ => None,
         };
@@ -245,12 +224,12 @@ impl GraphQlService {
         }
         let map =
             |inputs: &Inputs, index| inputs.get(index).and_then(Value::as_map).cloned().unwrap_or_default();
-        let mut headers = header_map(&map(&inputs, HEADERS))?;
+        let mut headers = header_map(&map(&inputs, In::HEADERS))?;
         let accept = HeaderValue::from_static("application/graphql-response+json, application/json;q=0.9");
         headers.entry(ACCEPT).or_insert(accept);
         Ok(GraphQlRequest {
             query,
-            variables: map(&inputs, VARIABLES),
+            variables: map(&inputs, In::VARIABLES),
             operation_name,
             headers,
             secret,
@@ -306,7 +285,7 @@ impl GraphQlService {
         metadata.insert("status_code", reply.status);
         metadata.insert("response_time_ms", reply.elapsed.as_secs_f64() * 1e3);
         let mut outputs = reply.into_outputs();
-        outputs.set(METADATA, metadata);
+        outputs.set(Out::METADATA, metadata);
         Ok(outputs)
     }
 }

@@ -8,6 +8,7 @@ use kailash_core::{
 };
 use reqwest::Url;
 
+use super::node::Out;
 use crate::http::{ResponseFormat, error::redacted_url, response::BufferedResponse};
 
 /// The maximum number of GraphQL errors in one error message.
@@ -82,11 +83,11 @@ impl GraphQlReply {
 
     /// Converts the response to the outputs of the node.
     pub(super) fn into_outputs(self) -> Outputs {
-        let mut outputs = Outputs::none(5);
-        outputs.set(0, self.data);
-        outputs.set(1, Value::list(self.errors));
-        outputs.set(2, self.extensions);
-        outputs.set(3, self.success);
+        let mut outputs = Outputs::none(Out::METADATA);
+        outputs.set(Out::DATA, self.data);
+        outputs.set(Out::ERRORS, Value::list(self.errors));
+        outputs.set(Out::EXTENSIONS, self.extensions);
+        outputs.set(Out::SUCCESS, self.success);
         outputs
     }
 }

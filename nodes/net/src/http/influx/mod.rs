@@ -9,7 +9,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Value,
-    node::{Body, BuildContext, Context, Effect, Input, NodeType, Output, Setup, Spec},
+    node::{Body, BuildContext, Context, Effect, NodeType, Role, Setup, Spec},
+    ports,
 };
 use reqwest::{Method, Url, header::HeaderMap};
 
@@ -33,25 +34,34 @@ request_config! {
     /// A point that the server refuses fails alone. Writing a point again changes nothing, because it has its own time.
     pub(super) struct InfluxDbWriter {
         /// The server, such as `http://127.0.0.1:8086`. Give a token as `auth: {bearer: env:NAME}`.
+        #[schemars(transform = Role::Url)]
         url: String,
         /// The database of InfluxDB 1, with an optional `/RETENTION_POLICY`.
+        #[schemars(transform = Role::Data)]
         database: Option<String>,
         /// In place of `database`, the bucket of InfluxDB 2 or the database of InfluxDB 3.
+        #[schemars(transform = Role::Data)]
         bucket: Option<String>,
         /// The organisation of `bucket` in InfluxDB 2.
+        #[schemars(transform = Role::Data)]
         org: Option<String>,
         /// The measurement of all points.
+        #[schemars(transform = Role::Data)]
         measurement: String,
         /// The fields of an item that become tags. The last part of a dot path is the name. Points with the same tags
         /// and time replace each other [default: `name`, which tells readings apart].
+        #[schemars(transform = Role::Data)]
         tags: Option<Vec<String>>,
         /// The fields of an item that become fields, by name or dot path [default: all others].
+        #[schemars(transform = Role::Data)]
         fields: Option<Vec<String>>,
         /// The names of the fields that are integers. Other numbers are floats, so that 20 and 20.5 have one type.
         #[serde(default)]
+        #[schemars(transform = Role::Data)]
         integers: Vec<String>,
         /// The field with the time of an item: RFC 3339, or a number since 1970. Text without an offset is UTC
         /// [default: time].
+        #[schemars(transform = Role::Data)]
         time: Option<String>,
     }
 }
@@ -82,11 +92,20 @@ impl InfluxDbWriter {
     }
 }
 
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items: maps, each with a time.").streaming(),
+    }
+    outputs Out {
+        WRITTEN: new(Kind::Int, "The number of points that the server has stored."),
+    }
+}
+
 impl NodeType for InfluxDbWriter {
     fn spec() -> Spec {
         Spec::new("InfluxDBWriter", "http", "Writes items to InfluxDB.")
-            .inputs([Input::required("data", Kind::List, "The items: maps, each with a time.").streaming()])
-            .outputs([Output::new("written", Kind::Int, "The number of points that the server has stored.")])
+            .ports(In)
+            .ports(Out)
             .effect(Effect::Idempotent)
             .with_peer()
     }

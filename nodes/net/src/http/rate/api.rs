@@ -5,10 +5,11 @@ use std::{sync::Arc, time::Duration};
 use kailash_core::{
     Kind, Result, Text, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Effect, NodeType, Output, Setup, Spec},
+    node::{Body, BuildContext, Effect, NodeType, Output, Role, Setup, Spec},
     validate::Issue,
 };
 use kailash_nodes_kit::output_form::OutputForm;
+use kailash_nodes_kit::secret::SecretRef;
 
 use super::{
     limiter::{RateLimit, Strategy},
@@ -16,9 +17,9 @@ use super::{
 };
 use crate::http::{
     ResponseFormat,
-    config::{bind_auth, check_seconds, check_url, duration, request_config},
+    config::{bind_auth, check_seconds, check_url, duration, request_config, secret_url},
     parts::parse_method,
-    request::{RequestRunner, inputs, outputs},
+    request::{In, Out, RequestRunner, checked_reference},
     status_check::StatusCheck,
 };
 
@@ -50,6 +51,7 @@ request_config! {
         max_wait_s: f64,
         /// The key under which requests are counted together. Defaults to the origin of the URL.
         #[serde(default)]
+        #[schemars(transform = Role::Data)]
         limit_key: Option<String>,
         /// The format in which the response body is decoded.
         #[serde(default)]
@@ -59,6 +61,8 @@ request_config! {
         raise_for_status: Option<bool>,
         #[serde(skip)]
         status_check: StatusCheck,
+        #[serde(skip)]
+        secret_url: Option<SecretRef>,
     }
 }
 
@@ -74,6 +78,9 @@ fn max_wait_s() -> f64 {
     60.0
 }
 
+/// The output that follows those of a request.
+const WAITED_MS: usize = Out::LEN;
+
 impl NodeType for RateLimitedApi {
     fn spec() -> Spec {
         let waited = Output::new(
@@ -81,14 +88,18 @@ impl NodeType for RateLimitedApi {
             Kind::Number,
             "The time that the requests waited for the rate limit, in milliseconds.",
         );
-        Spec::new(
+        let spec = Spec::new(
             "RateLimitedAPI",
             "http",
             "Sends an HTTP request under a rate limit that all runs of a host share.",
         )
-        .inputs(inputs())
-        .outputs(outputs().into_iter().chain([waited]))
-        .effect(Effect::Effectful)
+        .ports(In)
+        .checks_access()
+        .ports(Out)
+        .effect(Effect::Effectful);
+
+        let outputs = spec.ports.outputs.to_vec();
+        spec.outputs(outputs.into_iter().chain([waited]))
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -96,6 +107,7 @@ impl NodeType for RateLimitedApi {
         self.status_check = StatusCheck::from_config(self.raise_for_status);
         self.send_options().validate(setup);
         check_url(setup);
+        self.secret_url = secret_url(setup);
         self.bound_url = bind_auth(setup, self.auth.as_ref(), "url", crate::http::parts::parse_url);
         check_seconds(setup, "time_window_s", self.time_window_s, 0.001);
         check_seconds(setup, "max_wait_s", self.max_wait_s, 0.0);
@@ -148,14 +160,16 @@ impl NodeType for RateLimitedApi {
         let format = self.response_format;
         let status_check = self.status_check;
         let idempotent = self.idempotent;
-        let auth = self.send_options().input_auth(inputs().len())?;
+        let auth = self.send_options().input_auth(In::LEN)?;
         let form = OutputForm::Own;
-        let runner = Arc::new(RequestRunner { executor, format, status_check, idempotent, auth, form });
+        let secret_url = checked_reference(self.secret_url.as_ref(), cx)?;
+        let runner =
+            Arc::new(RequestRunner { executor, format, status_check, idempotent, auth, form, secret_url });
         Ok(Body::future(move |inputs, cx| {
             let runner = Arc::clone(&runner);
             async move {
                 let (mut outputs, waited) = runner.run(inputs, &cx).await?;
-                outputs.set(3, millis(waited));
+                outputs.set(WAITED_MS, millis(waited));
                 Ok(outputs.into())
             }
         }))

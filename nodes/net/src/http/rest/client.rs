@@ -6,8 +6,9 @@ use kailash_core::{
     Error, Kind, Map, Result, Value,
     import::SdkNode,
     node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Source, Spec,
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outputs, Role, Setup, Source, Spec,
     },
+    ports,
     validate::Issue,
 };
 use kailash_nodes_kit::output_form::OutputForm;
@@ -36,12 +37,6 @@ use crate::http::{
     status_check::StatusCheck,
 };
 
-const RESOURCE: usize = 0;
-const METHOD: usize = 1;
-const PATH_PARAMS: usize = 2;
-const QUERY_PARAMS: usize = 3;
-const HEADERS: usize = 4;
-const DATA: usize = 5;
 /// The input that supplies the base URL if the config has none.
 const BASE_URL: &str = "base_url";
 
@@ -56,9 +51,11 @@ request_config! {
         /// input, and credentials are sent to any URL that a run supplies.
         #[serde(default)]
         #[schemars(required)]
+        #[schemars(transform = Role::Url)]
         base_url: Option<String>,
         /// Headers for every request, by name. The `headers` input overrides them. Use `auth` for secrets.
         #[serde(default)]
+        #[schemars(transform = Role::Data)]
         default_headers: BTreeMap<String, String>,
         /// The format in which a response body is decoded.
         #[serde(default)]
@@ -74,6 +71,7 @@ request_config! {
         pagination: Option<Pagination>,
         /// The version of the service, such as `v1`. It becomes the first path segment after `base_url`.
         #[serde(default)]
+        #[schemars(transform = Role::Data)]
         version: Option<String>,
         /// The form of `data` and `metadata`: `own`, or `sdk` to match the Kailash SDK for Python. With `sdk`, the node
         /// also requests JSON and labels a text body as JSON.
@@ -82,55 +80,40 @@ request_config! {
     }
 }
 
+ports! {
+    inputs In {
+        RESOURCE as UrlPath: with_default(
+            Kind::Text,
+            "",
+            "The path below the base URL, with `{name}` for path parameters.",
+        ),
+        METHOD as Data: with_default(Kind::Text, "GET", "GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS"),
+        PATH_PARAMS as Data: optional(Kind::Map, "The values of `{name}` in the resource, by name."),
+        QUERY_PARAMS as Data: optional(Kind::Map, "Query parameters by name; a list repeats the parameter."),
+        HEADERS as Data: optional(Kind::Map, "Headers by name. Use `auth` for secrets."),
+        DATA as Data: optional(
+            Kind::Any,
+            "The request body: text, bytes, or a map, list or other value that is sent as JSON.",
+        ),
+    }
+    pub(super) outputs Out {
+        DATA: new(Kind::Any, "The response body; with pagination, the items of all pages.").streaming(),
+        STATUS_CODE: new(Kind::Int, "The status of the last response."),
+        SUCCESS: new(Kind::Bool, "Whether the status is 2xx."),
+        METADATA: new(
+            Kind::Map,
+            "The url, method, response_time_ms, headers and rate_limit (the rate limit headers) of the last \
+             response; with pagination or over a stream also pages, items and truncated.",
+        ),
+    }
+}
+
 impl NodeType for RestClient {
     fn spec() -> Spec {
         Spec::new("RESTClient", "http", "Sends requests to a REST service, with optional pagination.")
-            .inputs([
-                Input::with_default(
-                    "resource",
-                    Kind::Text,
-                    "",
-                    "The path below the base URL, with `{name}` for path parameters.",
-                ),
-                Input::with_default(
-                    "method",
-                    Kind::Text,
-                    "GET",
-                    "GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS",
-                ),
-                Input::optional("path_params", Kind::Map, "The values of `{name}` in the resource, by name."),
-                Input::optional(
-                    "query_params",
-                    Kind::Map,
-                    "Query parameters by name; a list repeats the parameter.",
-                ),
-                Input::optional(
-                    "headers",
-                    Kind::Map,
-                    "Headers by name. Use `auth` for secrets.",
-                ),
-                Input::optional(
-                    "data",
-                    Kind::Any,
-                    "The request body: text, bytes, or a map, list or other value that is sent as JSON.",
-                ),
-            ])
-            .outputs([
-                Output::new(
-                    "data",
-                    Kind::Any,
-                    "The response body; with pagination, the items of all pages.",
-                )
-                .streaming(),
-                Output::new("status_code", Kind::Int, "The status of the last response."),
-                Output::new("success", Kind::Bool, "Whether the status is 2xx."),
-                Output::new(
-                    "metadata",
-                    Kind::Map,
-                    "The url, method, response_time_ms, headers and rate_limit (the rate limit headers) of the last \
-                     response; with pagination or over a stream also pages, items and truncated.",
-                ),
-            ])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Effectful)
     }
 
@@ -283,10 +266,10 @@ impl RestService {
 
     fn build_request(&self, mut inputs: Inputs) -> Result<PreparedRequest> {
         if self.form.is_sdk() {
-            format_bools_as_python(&mut inputs, QUERY_PARAMS);
+            format_bools_as_python(&mut inputs, In::QUERY_PARAMS);
         }
-        let resource = inputs.text(RESOURCE)?;
-        let method = parse_method(&inputs.text(METHOD)?)?;
+        let resource = inputs.text(In::RESOURCE)?;
+        let method = parse_method(&inputs.text(In::METHOD)?)?;
         if self.pagination.is_some() && method != Method::GET {
             return Err(get_required_error());
         }
@@ -294,15 +277,15 @@ impl RestService {
         let map = |index| inputs.get(index).and_then(Value::as_map).unwrap_or(&empty);
         let base = self.base.as_ref();
         let base = base.ok_or_else(|| Error::missing("http.url", "no base URL is set").at(BASE_URL))?;
-        let mut url = path::join(base, &resource, map(PATH_PARAMS))?;
-        add_params(&mut url, map(QUERY_PARAMS))?;
+        let mut url = path::join(base, &resource, map(In::PATH_PARAMS))?;
+        add_params(&mut url, map(In::QUERY_PARAMS))?;
         let mut headers = self.headers.clone();
-        let overrides = header_map(map(HEADERS))?;
+        let overrides = header_map(map(In::HEADERS))?;
         for name in overrides.keys() {
             headers.remove(name);
         }
         headers.extend(overrides);
-        let content = inputs.take(DATA).filter(|data| !data.is_null()).map(encode_body).transpose()?;
+        let content = inputs.take(In::DATA).filter(|data| !data.is_null()).map(encode_body).transpose()?;
         if self.form.is_sdk() {
             let json = HeaderValue::from_static("application/json");
             headers.entry(ACCEPT).or_insert(json.clone());
@@ -355,7 +338,12 @@ impl RestService {
             OutputForm::Own => metadata(&response, &request),
             OutputForm::Sdk => sdk_metadata(&response, &request, &data),
         };
-        let outputs = [data, status.as_u16().into(), status.is_success().into(), metadata.into()];
-        Ok(outputs.into_iter().map(Some).collect())
+        let outputs = [
+            (Out::DATA, data),
+            (Out::STATUS_CODE, status.as_u16().into()),
+            (Out::SUCCESS, status.is_success().into()),
+            (Out::METADATA, metadata.into()),
+        ];
+        Ok(Outputs::of(outputs))
     }
 }

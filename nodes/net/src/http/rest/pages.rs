@@ -10,6 +10,7 @@ use kailash_core::{
 use kailash_nodes_kit::output_form::OutputForm;
 use reqwest::{Url, header::HeaderMap};
 
+use super::client::Out;
 use super::{paginator::Paginator, sdk_metadata::sdk_metadata};
 use crate::http::{
     ResponseFormat,
@@ -68,19 +69,19 @@ impl PageStream for RestPages {
     }
 
     fn outputs(&self) -> Outputs {
-        let mut outputs = Outputs::none(4);
+        let mut outputs = Outputs::none(Out::LEN);
         if let Some(response) = &self.last_response {
-            outputs.set(1, response.status.as_u16());
-            outputs.set(2, response.status.is_success());
+            outputs.set(Out::STATUS_CODE, response.status.as_u16());
+            outputs.set(Out::SUCCESS, response.status.is_success());
             if let Some(metadata) = &self.metadata {
-                outputs.set(3, metadata.clone());
+                outputs.set(Out::METADATA, metadata.clone());
                 return outputs;
             }
             let mut metadata = metadata(response, &self.request);
             metadata.insert("pages", self.budget.pages);
             metadata.insert("items", self.budget.items);
             metadata.insert("truncated", self.budget.truncated);
-            outputs.set(3, metadata);
+            outputs.set(Out::METADATA, metadata);
         }
         outputs
     }

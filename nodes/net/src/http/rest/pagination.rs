@@ -1,6 +1,6 @@
 //! The `pagination` config of `RESTClient`.
 
-use kailash_core::validate::Issue;
+use kailash_core::{node::Role, validate::Issue};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -28,28 +28,35 @@ pub struct Pagination {
     /// The location of the items in a response, as a dot path. Defaults to the whole response. A name with dots needs
     /// no quotes if the path is unambiguous; otherwise use brackets: `d['odata.items']`.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     pub items_path: Option<String>,
     /// The query parameter for the page number. Defaults to `page`.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     pub page_param: Option<String>,
     /// The number of the first page. Defaults to 1.
     #[serde(default)]
     pub first_page: Option<u64>,
     /// The query parameter for the number of items to skip. Defaults to `offset`.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     pub offset_param: Option<String>,
     /// The query parameter for the cursor. Defaults to `cursor`.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     pub cursor_param: Option<String>,
     /// The location of the next cursor in a response, as a dot path. A missing, null or empty cursor ends the
     /// pagination.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     pub cursor_path: Option<String>,
     /// The location of the next page's URL in a response, as a dot path. It is used instead of the `Link` header.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     pub next_path: Option<String>,
     /// The query parameter for `page_size`. Defaults to `per_page` for the type `page`, and to `limit` for all others.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     pub limit_param: Option<String>,
     /// The number of items to request per page. By default, the service decides.
     #[serde(default)]
@@ -75,6 +82,7 @@ pub struct Pagination {
     /// Origins other than that of the base URL to which links and redirects may lead, as `https://host`. Credentials
     /// are not sent to them.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     pub allowed_origins: Vec<String>,
 }
 

@@ -401,3 +401,41 @@ async fn automatic_headers_cannot_be_overridden() {
         assert_eq!(run(value!({}), inputs).await.unwrap_err().code(), "http.header", "{name}");
     }
 }
+
+#[tokio::test]
+async fn secret_url_is_read_only_from_the_config_and_never_shown() {
+    let server = server(Mock::given(any()).respond_with(ResponseTemplate::new(500))).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, format!("{}/hooks/0123456789abcdef?code=fedcba9876543210\n", server.uri()))
+        .unwrap();
+    let reference = format!("file:{}", file.path().display());
+
+    let outputs = run(value!({"url": (reference.clone())}), value!({})).await.unwrap();
+    let shown = outputs.get("response").and_then(|response| response.get("url")).unwrap();
+    assert_eq!(*shown, Value::from(format!("{}/***", server.uri())));
+
+    let error =
+        run(value!({"url": (reference.clone()), "raise_for_status": true}), value!({})).await.unwrap_err();
+    assert!(!format!("{error:?}").contains("0123456789"), "{error:?}");
+
+    assert!(run(value!({}), value!({"url": reference})).await.is_err());
+    assert_eq!(server.received_requests().await.unwrap().len(), 2);
+}
+
+#[test]
+fn auth_is_bound_to_a_computed_url_only_if_its_origin_is_constant() {
+    let mut registry = Registry::new();
+    register(&mut registry).unwrap();
+    let is_bound = |url: &str| {
+        let node = value!({"type": "HTTPRequest", "config": {"url": url, "auth": {"bearer": "env:TOKEN"}}});
+        let document =
+            kailash_core::format::document_of(&value!({"format": "2.0", "nodes": {"get": node}})).unwrap();
+        let workflow = kailash_core::WorkflowBuilder::from(document).build(&registry).unwrap();
+        workflow.warnings().iter().all(|warning| warning.code != "http.auth.unbound")
+    };
+
+    assert!(is_bound("https://erp.example/orders/{{ id }}"));
+    assert!(is_bound("https://erp.example?id={{ id }}"));
+    assert!(!is_bound("https://erp.example{{ id }}/orders"));
+    assert!(!is_bound("https://{{ host }}/orders"));
+}

@@ -23,10 +23,7 @@ use tokio_tungstenite::{
     },
 };
 
-use super::{
-    frame,
-    node::{HEADERS, MESSAGE, MESSAGES, URL},
-};
+use super::{frame, node::In};
 use crate::http::{
     credentials::SentSecrets,
     error::{self, redacted_url},
@@ -57,23 +54,24 @@ impl WebSocketInputs {
     /// # Errors
     /// Kind `Invalid`: codes `http.url`, `http.header`, `websocket.message`.
     pub(super) fn parse(mut inputs: Inputs) -> Result<Self> {
-        let url = parse_ws_url(&inputs.text(URL)?)?;
+        let url = parse_ws_url(&inputs.text(In::URL)?)?;
         let empty = Map::new();
-        let headers = header_map(inputs.get(HEADERS).and_then(Value::as_map).unwrap_or(&empty))?;
+        let headers = header_map(inputs.get(In::HEADERS).and_then(Value::as_map).unwrap_or(&empty))?;
         if let Some(name) = headers.keys().find(|name| name.as_str().starts_with("sec-websocket-")) {
             let message = format!("header `{name}` is set automatically and cannot be overridden");
             return Err(Error::invalid("http.header", message));
         }
         let is_set = |value: &Value| !value.is_null();
-        let messages = match (inputs.take(MESSAGE).filter(is_set), inputs.get(MESSAGES).is_some_and(is_set)) {
-            (Some(_), true) => {
-                let message = "`message` and `messages` are mutually exclusive";
-                return Err(Error::invalid("websocket.message", message));
-            }
-            (Some(message), false) => vec![message],
-            (None, true) => inputs.list(MESSAGES)?,
-            (None, false) => Vec::new(),
-        };
+        let messages =
+            match (inputs.take(In::MESSAGE).filter(is_set), inputs.get(In::MESSAGES).is_some_and(is_set)) {
+                (Some(_), true) => {
+                    let message = "`message` and `messages` are mutually exclusive";
+                    return Err(Error::invalid("websocket.message", message));
+                }
+                (Some(message), false) => vec![message],
+                (None, true) => inputs.list(In::MESSAGES)?,
+                (None, false) => Vec::new(),
+            };
         let messages = messages.into_iter().map(frame::encode).collect::<Result<_>>()?;
         Ok(Self { url, headers, messages })
     }

@@ -6,7 +6,8 @@ use kailash_core::{
     Error, Kind, Result, Value,
     exec::RetryPolicy,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Setup, Source, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Role, Setup, Source, Spec},
+    ports,
     validate::Issue,
 };
 use schemars::JsonSchema;
@@ -22,11 +23,6 @@ use crate::http::{
     AuthConfig,
     config::{SendOptions, bind_auth, check_auth, check_seconds, duration},
 };
-
-pub(super) const URL: usize = 0;
-pub(super) const HEADERS: usize = 1;
-pub(super) const MESSAGE: usize = 2;
-pub(super) const MESSAGES: usize = 3;
 
 /// Exchanges messages with a WebSocket server, either once or as a stream of received messages.
 ///
@@ -48,15 +44,19 @@ pub struct WebSocket {
     bound_url: Option<reqwest::Url>,
     /// A PEM file with the certificate of the server or of its CA. No other server is then trusted.
     #[serde(default)]
+    #[schemars(transform = Role::TlsFile)]
     ca_file: Option<std::path::PathBuf>,
     /// A PEM file with the client certificate and its chain, for a server that requires one.
     #[serde(default)]
+    #[schemars(transform = Role::TlsFile)]
     cert_file: Option<std::path::PathBuf>,
     /// A PEM file with the private key of the client certificate. Defaults to `cert_file`.
     #[serde(default)]
+    #[schemars(transform = Role::TlsFile)]
     key_file: Option<std::path::PathBuf>,
     /// The subprotocols to offer, in order of preference.
     #[serde(default)]
+    #[schemars(transform = Role::Data)]
     subprotocols: Vec<String>,
     /// The format in which a received message is decoded.
     #[serde(default)]
@@ -111,43 +111,37 @@ fn buffer_messages() -> usize {
     1024
 }
 
+ports! {
+    pub(super) inputs In {
+        URL as Url: required(Kind::Text, "The In::URL, ws or wss."),
+        HEADERS as Data: optional(Kind::Map, "Headers of the handshake by name. Use `auth` for secrets."),
+        MESSAGE as Data: optional(
+            Kind::Any,
+            "The message to send after connecting: text, bytes, or another value that is sent as JSON.",
+        ),
+        MESSAGES as Data: optional(
+            Kind::List,
+            "Several messages to send after connecting; an alternative to `message`.",
+        ),
+    }
+    pub(super) outputs Out {
+        MESSAGES: new(
+            Kind::List,
+            "The received messages: text and bytes, or parsed values with the format `json`.",
+        ).streaming(),
+        COUNT: new(Kind::Int, "The number of messages in `messages`."),
+        CLOSE_CODE: new(Kind::Any, "The close code that the server sent or confirmed; null if it sent none."),
+        LOST: new(Kind::Int, "The number of messages that a stream dropped because its buffer was full."),
+        RECONNECTS: new(Kind::Int, "The number of times that a stream reconnected."),
+    }
+}
+
 impl NodeType for WebSocket {
     fn spec() -> Spec {
         Spec::new("WebSocket", "http", "Exchanges messages with a WebSocket server, once or as a stream.")
-            .inputs([
-                Input::required("url", Kind::Text, "The URL, ws or wss."),
-                Input::optional(
-                    "headers",
-                    Kind::Map,
-                    "Headers of the handshake by name. Use `auth` for secrets.",
-                ),
-                Input::optional(
-                    "message",
-                    Kind::Any,
-                    "The message to send after connecting: text, bytes, or another value that is sent as JSON.",
-                ),
-                Input::optional(
-                    "messages",
-                    Kind::List,
-                    "Several messages to send after connecting; an alternative to `message`.",
-                ),
-            ])
-            .outputs([
-                Output::new(
-                    "messages",
-                    Kind::List,
-                    "The received messages: text and bytes, or parsed values with the format `json`.",
-                )
-                .streaming(),
-                Output::new("count", Kind::Int, "The number of messages in `messages`."),
-                Output::new(
-                    "close_code",
-                    Kind::Any,
-                    "The close code that the server sent or confirmed; null if it sent none.",
-                ),
-                Output::new("lost", Kind::Int, "The number of messages that a stream dropped because its buffer was full."),
-                Output::new("reconnects", Kind::Int, "The number of times that a stream reconnected."),
-            ])
+            .ports(In)
+            .checks_access()
+            .ports(Out)
             .effect(Effect::Effectful)
             .with_peer()
     }
@@ -193,7 +187,7 @@ impl NodeType for WebSocket {
                 }
             }
             setup.effect = Effect::Idempotent;
-            setup.ports.inputs = setup.ports.inputs.iter().take(MESSAGE).cloned().collect();
+            setup.ports.inputs = setup.ports.inputs.iter().take(In::MESSAGE).cloned().collect();
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use kailash_core::{
 };
 use tokio::time::{Instant, timeout_at};
 
+use super::node::Out;
 use super::{
     connect::WebSocketInputs,
     frame,
@@ -80,8 +81,14 @@ async fn exchange(
         }
     };
     let count = received.len();
-    let outputs = [Value::list(received), count.into(), close_code.into(), 0.into(), 0.into()];
-    Ok(outputs.into_iter().map(Some).collect())
+    let outputs = [
+        (Out::MESSAGES, Value::list(received)),
+        (Out::COUNT, count.into()),
+        (Out::CLOSE_CODE, close_code.into()),
+        (Out::LOST, 0.into()),
+        (Out::RECONNECTS, 0.into()),
+    ];
+    Ok(Outputs::of(outputs))
 }
 
 fn too_large(max_bytes: usize) -> Error {

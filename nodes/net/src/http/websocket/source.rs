@@ -24,6 +24,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::node::Out;
 use super::{
     connect::WebSocketInputs,
     frame,
@@ -257,7 +258,7 @@ impl WebSocketSource {
         let batch = self.buffer.drain(..count).map(|message| (message.value, message.size));
         let (batch, sizes): (Vec<Value>, Vec<usize>) = batch.unzip();
         self.buffered_bytes -= sizes.into_iter().sum::<usize>();
-        let mut emitting = pin!(out.emit(0, Item::all(batch)));
+        let mut emitting = pin!(out.emit(Out::MESSAGES, Item::all(batch)));
         loop {
             let is_reading = self.is_reading();
             let event = match &mut self.session {
@@ -310,11 +311,11 @@ impl Source for WebSocketSource {
     }
 
     async fn finish(&mut self, _: &Context) -> Result<Outputs> {
-        let mut outputs = Outputs::none(5);
-        outputs.set(1, self.emitted);
-        outputs.set(2, self.close_code);
-        outputs.set(3, self.lost);
-        outputs.set(4, self.reconnects);
+        let mut outputs = Outputs::none(Out::LEN);
+        outputs.set(Out::COUNT, self.emitted);
+        outputs.set(Out::CLOSE_CODE, self.close_code);
+        outputs.set(Out::LOST, self.lost);
+        outputs.set(Out::RECONNECTS, self.reconnects);
         Ok(outputs)
     }
 

@@ -1,12 +1,15 @@
-//! Syntax validation of glob patterns for file names.
+//! The one check of glob patterns: their syntax, and the work of matching them.
 
-use kailash_core::{Error, Result, Value, node::Setup, validate::Issue};
+use kailash_core::{Error, ErrorKind, Result, Retry, Value, node::Setup, validate::Issue};
+
+/// The matcher tries every combination of the alternatives in a pattern, for each name.
+const MAX_COMBINATIONS: u64 = 1000;
 
 /// Returns the pattern in `value`, which must be text without unclosed groups.
 ///
 /// # Errors
-/// Kind `Invalid`, code `directory.pattern`.
-pub(crate) fn validate_pattern(value: &Value) -> Result<&str> {
+/// Kind `Invalid`, code `directory.pattern`; and as [`check_combinations`].
+pub fn validate_pattern(value: &Value) -> Result<&str> {
     let invalid = |message: String| Error::invalid("directory.pattern", message);
     let Value::Str(text) = value else {
         return Err(
@@ -14,14 +17,53 @@ pub(crate) fn validate_pattern(value: &Value) -> Result<&str> {
         );
     };
     match find_unclosed(text.as_bytes()) {
-        None => Ok(text),
+        None => check_combinations(text).map(|()| text.as_str()),
         Some((symbol, close)) => Err(invalid(format!("`{text}` has an unterminated `{symbol}`"))
             .with_hint(format!("add `{close}`, or write `\\{symbol}` to match the character literally"))),
     }
 }
 
+/// Refuses a pattern that would take too long to match.
+///
+/// # Errors
+/// Kind `Limit`, code `pattern.size`.
+pub fn check_combinations(pattern: &str) -> Result<()> {
+    if combinations(pattern.as_bytes()) <= MAX_COMBINATIONS {
+        return Ok(());
+    }
+    let message = format!("the groups of the pattern have more than {MAX_COMBINATIONS} combinations");
+    Err(Error::new(ErrorKind::Limit, "pattern.size", message)
+        .with_retry(Retry::Never)
+        .with_fixed_limit("use `*`, `?` or a class such as `[0-9]` in place of a group"))
+}
+
+/// Returns the number of patterns without groups that `pattern` stands for.
+fn combinations(pattern: &[u8]) -> u64 {
+    // For each open group: the combinations before it, and the sum over its finished alternatives.
+    let mut groups: Vec<(u64, u64)> = Vec::new();
+    let mut count = 1_u64;
+    let mut most = 1;
+    let mut offset = 0;
+    while let Some(symbol) = pattern.get(offset) {
+        offset += 1;
+        match (symbol, groups.last_mut()) {
+            (b'\\', _) => offset += 1,
+            (b'[', _) => offset = class_end(pattern, offset).unwrap_or(pattern.len()),
+            (b'{', _) => groups.push((std::mem::replace(&mut count, 1), 0)),
+            (b',', Some((_, sum))) => *sum = sum.saturating_add(std::mem::replace(&mut count, 1)),
+            (b'}', Some((before, sum))) => {
+                count = before.saturating_mul(sum.saturating_add(count));
+                groups.pop();
+            }
+            _ => {}
+        }
+        most = most.max(count);
+    }
+    most
+}
+
 /// Reports invalid patterns in the config. `inputs` names the inputs that hold a pattern or a list of patterns.
-pub(super) fn check_configured(setup: &mut Setup<'_>, inputs: &[&str]) {
+pub fn check_configured(setup: &mut Setup<'_>, inputs: &[&str]) {
     for name in inputs {
         let errors: Vec<(String, Error)> = match setup.config.get(name) {
             Some(Value::List(list)) => {
@@ -79,6 +121,17 @@ fn class_end(pattern: &[u8], mut offset: usize) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn groups_multiply_and_alternatives_add_up() {
+        assert_eq!(combinations(b"*.csv"), 1);
+        assert_eq!(combinations(b"{a,b}/{c,d,e}"), 6);
+        assert_eq!(combinations(b"{a,{b,c}{d,e}}"), 5);
+        assert_eq!(combinations(br"\{a,b\}[{,}]"), 1);
+
+        let error = validate_pattern(&"{a,a}".repeat(100).into()).unwrap_err();
+        assert_eq!(error.code(), "pattern.size");
+    }
 
     #[test]
     fn unclosed_groups_are_detected() {

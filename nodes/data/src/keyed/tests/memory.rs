@@ -1,0 +1,81 @@
+//! The state of every keyed type counts in the budget of its flow.
+
+use kailash_core::{Value, value};
+
+use crate::keyed::testing::{DrivenStage, NOW};
+
+const BUDGET_BYTES: u64 = 200_000;
+
+/// Returns each keyed type, with settings under which an item of the key `k` and the value `v` leaves a state.
+fn types() -> [(&'static str, Value); 10] {
+    [
+        ("Alarm", value!({"when": "v > 80", "for": 45})),
+        ("Changes", value!({"value": "v"})),
+        ("Detect", value!({"value": "v"})),
+        ("Forecast", value!({"value": "v", "horizon": "1h", "step": "10m"})),
+        ("Fuse", value!({"streams": ["a", "b"], "within": 60})),
+        ("Rules", value!({"table": [{"rule": "hot", "field": "v", "limit": 80}]})),
+        ("State", value!({"update": "v"})),
+        ("Throttle", value!({"every": 60})),
+        ("Window", value!({"size": 10})),
+        ("Window", value!({"length": "1m", "every": "10s"})),
+    ]
+}
+
+async fn start(type_name: &str, config: Value) -> DrivenStage {
+    let mut fields = config.into_map().unwrap();
+    fields.insert("key", "k");
+    DrivenStage::start(type_name, &fields.into()).await
+}
+
+fn items(keys: std::ops::Range<u32>) -> Vec<Value> {
+    keys.map(|key| value!({"k": key, "v": 90})).collect()
+}
+
+#[tokio::test]
+async fn keys_beyond_the_budget_fail_and_the_node_keeps_working() {
+    for (type_name, config) in types() {
+        let mut stage = start(type_name, config).await;
+        let budget = stage.restart_with_memory(BUDGET_BYTES).await;
+
+        stage.process(0, &items(0..2000)).await;
+        let reserved = budget.reserved();
+        assert!(reserved > BUDGET_BYTES / 2, "{type_name} counts only {reserved} bytes");
+        assert!(reserved < BUDGET_BYTES * 2, "{type_name} holds {reserved} bytes");
+
+        let errors = stage.finish().await.errors;
+        assert!(!errors.is_empty(), "{type_name} took all keys");
+        assert!(errors.iter().all(|code| code == "flow.memory"), "{type_name}: {errors:?}");
+        assert_eq!(budget.reserved(), 0, "{type_name}");
+    }
+}
+
+#[tokio::test]
+async fn stored_state_opens_beyond_the_budget_and_its_windows_stay_right() {
+    let mut stage = start("Window", value!({"length": "1m", "time": "t"})).await;
+    let at = |key: u32, second: i64| value!({"k": key, "t": (NOW - 600 + second)});
+    let first: Vec<Value> = (0..100).map(|key| at(key, 1)).collect();
+    stage.process(0, &first).await;
+
+    stage.checkpoint();
+    stage.restart_with_memory(1000).await;
+    stage.process(0, &[at(7, 2), at(100, 2)]).await;
+
+    let recording = stage.finish().await;
+    assert_eq!(recording.errors, ["flow.memory"]);
+    assert_eq!(recording.items.len(), 100);
+    assert_eq!(recording.items[7].1.get("count"), Some(&value!(2)));
+}
+
+#[tokio::test]
+async fn closed_windows_return_their_memory() {
+    let metrics = value!({"all": {"op": "list"}});
+    let mut stage = start("Window", value!({"length": "1m", "time": "t", "metrics": metrics})).await;
+    stage.restart_with_memory(BUDGET_BYTES).await;
+
+    for minute in 0..20 {
+        let item = value!({"k": 1, "t": (NOW - 3600 + 60 * minute), "text": ("a".repeat(1000))});
+        stage.process(0, &vec![item; 100]).await;
+    }
+    assert_eq!(stage.finish().await.errors, [""; 0]);
+}
