@@ -1,6 +1,7 @@
 //! Sets up logging to stderr, and span export for hosts and workers.
 
 mod fields;
+mod json_lines;
 mod uplink;
 
 use kailash_core::{Error, Result};
@@ -14,7 +15,7 @@ use tracing_subscriber::{
     util::SubscriberInitExt,
 };
 
-use self::{fields::TerminalFields, uplink::UplinkLayer};
+use self::{fields::LogFields, json_lines::MaskedJsonLines, uplink::UplinkLayer};
 use crate::terminal::{
     term::{TermPainter, err},
     warning::warn,
@@ -49,7 +50,7 @@ pub(crate) fn init(verbose: u8) {
     };
     let logs =
         tracing_subscriber::fmt().with_env_filter(EnvFilter::builder().parse_lossy(without_noise(&filter)));
-    let logs = logs.fmt_fields(TerminalFields).with_span_events(FmtSpan::CLOSE);
+    let logs = logs.fmt_fields(LogFields { is_brief: true }).with_span_events(FmtSpan::CLOSE);
     logs.with_writer(err).with_ansi(TermPainter::stderr().is_enabled()).init();
 }
 
@@ -132,10 +133,15 @@ impl TelemetryGuard {
         let lines = tracing_subscriber::fmt::layer().with_writer(err).with_span_events(FmtSpan::CLOSE);
         let lines: Box<dyn Layer<Registry> + Send + Sync> = match section.log_format {
             LogFormat::Text => {
+                let lines = lines.fmt_fields(LogFields { is_brief: false });
                 lines.with_ansi(TermPainter::stderr().is_enabled()).with_filter(filter).boxed()
             }
             LogFormat::Json => {
-                let lines = lines.json().flatten_event(true).with_span_list(false);
+                let lines = lines
+                    .with_writer(|| MaskedJsonLines(err()))
+                    .json()
+                    .flatten_event(true)
+                    .with_span_list(false);
                 lines.fmt_fields(JsonFields::new()).with_filter(filter).boxed()
             }
         };

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use kailash_core::{Map, Value, locks::MutexExt, value};
+use kailash_core::{Map, Value, locks::MutexExt, secrets::mask_known, value};
 use kailash_host_devices::device::Device;
 use tracing::{Event, Level, Metadata, Subscriber, field::Field};
 use tracing_subscriber::{Layer, field::Visit, layer::Context};
@@ -75,7 +75,7 @@ struct LineFields(Map);
 
 impl Visit for LineFields {
     fn record_str(&mut self, field: &Field, text: &str) {
-        self.0.insert(field.name(), text.chars().take(MAX_FIELD_CHARS).collect::<String>());
+        self.0.insert(field.name(), mask_known(text).chars().take(MAX_FIELD_CHARS).collect::<String>());
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
