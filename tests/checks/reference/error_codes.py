@@ -37,14 +37,15 @@ NOT_CODES = {
         kailash.toml models.sqlite tokenizer.json sensors.csv source.yaml today.jsonl workflow.test.yaml workflow.yaml cpu.cfs_* memory.current memory.max memory.stat
         compose.*yaml host.toml kubernetes.yaml own.der own.key requirements.txt upgrades.json""",
     "settings": """*.tls.* audit.max_bytes columns.clear columns.f* columns.limit columns.rule columns.when
-        devices.ke*_days devices.max_* host.data host.drain_s host.folder http.*_timeout_s
+        devices.ke*_days devices.max_* flows.max_memory_bytes host.data host.drain_s host.folder http.*_timeout_s
         http.listen http.max_body_bytes http.max_connections http.max_requests http.max_streams_per_client http.rate_per_s
         journal.cluster_bytes journal.keep_runs nodes.machine_writes nodes.python runs.max_* runs.slow_start_s runs.timeout_s
         devices.database distributed.redis edge.cloud_url workflows.folder cluster.founders cluster.join cluster.stop_wait_s
         host.linger_s identity.capa* identity.gpu_type identity.id identity.labels identity.region identity.tls identity.zones""",
     "renamed settings": """flows.node_command flows.part http.allowed_hosts http.names journal.place journal.storage
         monitor.deep monitor.detailed monitor.every_s monitor.interval_s""",
-    "paths in documents": """signature.secret auth.api_key.* auth.basic.* auth.bearer auth.digest.* auth.oauth2.* config.item config.output
+    "paths in documents": """file.file_path messages.topic
+        signature.secret auth.api_key.* auth.basic.* auth.bearer auth.digest.* auth.oauth2.* config.item config.output
         config.steps config.workflow config.workflow_file item.topic meta.next nodes.*.config.* pagination.allowed_origins
         grants.* tcp.idle_timeout_s tcp.listen settings.url response.status_code services.url spec.environment targets.*
         command.[01] table.config.*""",
