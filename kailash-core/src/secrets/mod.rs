@@ -5,6 +5,7 @@
 //! References (`env:NAME`, `file:PATH`) and template placeholders are not secrets.
 
 mod bodies;
+mod commands;
 mod data;
 mod known;
 mod names;
@@ -13,12 +14,15 @@ use std::{borrow::Cow, ops::Range};
 
 use serde_json::Value as Json;
 
-use self::bodies::field_secret_ranges;
 #[doc(hidden)]
 pub use self::bodies::{is_request_part, secret_fields};
 pub(crate) use self::data::Visibility;
 #[doc(hidden)]
 pub use self::known::spellings;
+use self::{
+    bodies::field_secret_ranges,
+    commands::{COMMAND, find_in_argument, mask_arguments},
+};
 pub use self::{
     data::mask_data,
     known::{register, register_address},
@@ -32,9 +36,6 @@ pub const MASK: &str = "***";
 /// The length from which a secret is searched by its value. A shorter one, such as `true`, occurs in data by chance.
 #[doc(hidden)]
 pub const MIN_SECRET_BYTES: usize = 6;
-
-/// The key of a list that holds a program and its arguments.
-const COMMAND: &str = "command";
 
 /// Suffixes of the names of maps whose values name ports, types, fields or stages.
 const NAME_MAP_SUFFIXES: [&str; 6] = ["mapping", "inputs", "outputs", "types", "rename", "routes"];
@@ -126,19 +127,6 @@ fn is_secret_parameter(name: &str) -> bool {
     // The signature of an address grants access like a password, as for Teams, Azure and S3.
     let is_signature = name.eq_ignore_ascii_case("sig") || ends_with(name, "signature");
     is_signature || is_secret_name(name.trim_end_matches("%5D").trim_end_matches("%5d"))
-}
-
-/// Returns the ranges of the secrets in a `word` of a command: in `--password=x`, or the word after `--password`.
-fn argument_secret_ranges(previous: Option<&str>, word: &str) -> Vec<Range<usize>> {
-    let is_option = |word: &str| word.starts_with('-') && !word.contains([' ', '=']);
-    let follows_option = previous.is_some_and(|previous| is_option(previous) && is_secret_name(previous));
-    let mut ranges = match follows_option && !word.starts_with('-') {
-        true => std::iter::once(0..word.len()).collect(),
-        false => assignment_ranges(word, is_secret_name),
-    };
-    // A shell reads `$TOKEN` from the environment.
-    ranges.retain(|range| is_literal(&word[range.clone()]) && !word[range.clone()].starts_with('$'));
-    ranges
 }
 
 fn mask_ranges(text: &str, secrets: &[Range<usize>]) -> String {
@@ -283,15 +271,6 @@ fn mask_under(parent: &str, key: &str, json: &mut Json) {
     }
 }
 
-fn mask_arguments(words: &mut [Json]) {
-    let mut previous: Option<String> = None;
-    for word in words {
-        let Json::String(word) = word else { continue };
-        let masked = mask_ranges(word, &argument_secret_ranges(previous.as_deref(), word));
-        previous = Some(std::mem::replace(word, masked));
-    }
-}
-
 /// A secret that is written literally in a document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -342,14 +321,6 @@ pub(crate) fn find_under(parent: &str, key: &str, value: &Value) -> Vec<LiteralS
     }
 }
 
-/// Returns the secret in the word at `index` of a command, if it has one.
-fn find_in_argument(words: &[Value], index: usize) -> Option<Vec<LiteralSecret>> {
-    let word = words[index].as_str()?;
-    let previous = words[..index].last().and_then(Value::as_str);
-    let range = argument_secret_ranges(previous, word).pop()?;
-    Some(vec![LiteralSecret::of(&word[range])])
-}
-
 /// Returns the secret if `value`, which is declared to be one, is written literally.
 pub(crate) fn literal_in(value: &Value) -> Option<LiteralSecret> {
     value.as_str().filter(|text| is_literal(text)).map(LiteralSecret::of)
@@ -374,20 +345,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-
-    #[test]
-    fn password_in_a_command_is_found_and_masked() {
-        let command = ["mysql", "--password=one", "--token", "two", "--user", "ada", "TOKEN=$TOKEN"];
-        let mut json = serde_json::json!({ "command": command });
-
-        let found = find("config", Value::from(json.clone()).as_map().unwrap());
-        let paths: Vec<&str> = found.iter().map(|secret| secret.path.as_str()).collect();
-        assert_eq!(paths, ["command[1]", "command[3]"]);
-
-        mask_json(&mut json);
-        let masked = ["mysql", "--password=***", "--token", "***", "--user", "ada", "TOKEN=$TOKEN"];
-        assert_eq!(json["command"], serde_json::json!(masked));
-    }
 
     #[test]
     fn signature_of_an_address_is_a_secret() {
