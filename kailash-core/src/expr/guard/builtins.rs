@@ -65,6 +65,7 @@ pub(super) fn install(environment: &mut Environment<'_>) {
             "regex_replace": patterns::replace, "regex_split": patterns::split,
             "base64_encode" | "b64encode": bytes::base64_encode, "base64_decode" | "b64decode": bytes::base64_decode,
             "from_base64": bytes::from_base64, "from_hex": bytes::from_hex, "hex": bytes::hex, "bin": numbers::bin,
+            "sha256": bytes::sha256,
         }
         CallCost::Text(3) => {
             "lower": filters::lower, "upper": filters::upper, "title": filters::title,

@@ -5,6 +5,7 @@ use base64::{
     engine::general_purpose::{STANDARD, STANDARD_NO_PAD},
 };
 use minijinja::{Error, Value, value::ValueKind};
+use sha2::{Digest, Sha256};
 
 use super::{Arguments, bad_value, bind, formats, numbers};
 use crate::expr::operators::invalid_operation;
@@ -45,6 +46,11 @@ pub(in crate::expr) fn from_hex(text: &str) -> Result<Value, Error> {
     let bytes =
         hex::decode(digits).map_err(|error| bad_value(&text.into(), &format!("is not hex: {error}")))?;
     Ok(Value::from_bytes(bytes))
+}
+
+/// Returns hex digits, as `sha256sum` and the filter of Home Assistant do.
+pub(in crate::expr) fn sha256(value: &Value) -> Result<String, Error> {
+    Ok(hex::encode(Sha256::digest(of(value)?)))
 }
 
 fn check_encoding(name: Option<&str>) -> Result<(), Error> {
