@@ -2,16 +2,20 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use bytes::Bytes;
 use kailash_core::{
-    Error, Path, Result, Text,
+    Error, Path, Result, Text, Value,
     exec::Timestamp,
     log::{Folder, LogSettings, ReadOnlyFolder, SegmentLog},
     node::Item,
+    secrets::MASK,
 };
 use kailash_runtime::recording::{BatchIndex, Header, RecordedItem, StreamKind, decode_part};
 use serde::Serialize;
@@ -83,6 +87,8 @@ pub struct Recording {
     pub(super) summary: RecordingSummary,
     /// The index after the last record of the last whole batch.
     end: u64,
+    /// Whether a cursor has read an item with a masked secret.
+    pub(super) has_masks: AtomicBool,
 }
 
 impl Recording {
@@ -103,7 +109,7 @@ impl Recording {
             summary.add(&header, &batch);
             end = next;
         }
-        Ok(Self { log, header, summary, end })
+        Ok(Self { log, header, summary, end, has_masks: AtomicBool::new(false) })
     }
 
     pub(super) fn is_cut(&self) -> bool {
@@ -127,6 +133,15 @@ fn read(log: &SegmentLog, index: u64) -> Result<Bytes> {
         Error::invalid("recording.invalid", "the folder holds no recording of a flow")
             .with_hint("pass a folder that `kailash flow record` has written")
     })
+}
+
+fn has_mask(value: &Value) -> bool {
+    match value {
+        Value::Str(text) => text.contains(MASK),
+        Value::List(items) => items.iter().any(has_mask),
+        Value::Map(map) => map.values().any(has_mask),
+        _ => false,
+    }
 }
 
 /// The time of an origin in microseconds, and its id.
@@ -194,6 +209,11 @@ impl Cursor {
         for (record, part) in (self.next_record + 1..).zip(&batch.parts) {
             for (stream, path) in self.streams.iter().filter(|(stream, _)| *stream == part.stream) {
                 for RecordedItem { at, mut item, .. } in decode_part(&read(log, record)?)? {
+                    let mut values = item.meta.iter().flat_map(|meta| meta.values()).chain([&item.value]);
+                    if values.any(has_mask) {
+                        self.recording.has_masks.store(true, Relaxed);
+                    }
+
                     // A link drops the items that lack its part.
                     let Ok(value) = path.resolve(&item.value) else { continue };
                     item.value = value;

@@ -24,6 +24,8 @@ const WORK_MICROS: i64 = 1_000_000;
 
 pub(super) const GAP_DOUBT: &str = "the recording has gaps, in which nothing can be compared";
 
+const MASK_DOUBT: &str = "the recording has masked secrets; `flow record --unmasked` keeps them";
+
 /// What the comparisons of a replay share.
 pub(super) struct ComparisonRules {
     pub(super) recording: Arc<Recording>,
@@ -171,6 +173,9 @@ impl Tally {
                 "`{}` has too many differences at one time",
                 self.report.link
             ));
+        }
+        if recording.has_masks.load(Relaxed) {
+            return Certainty::Unverified(MASK_DOUBT.to_owned());
         }
         let other = self.upstream.iter().find_map(|node| node.other.get());
         other.map_or(Certainty::Certain, |doubt| Certainty::Unverified(doubt.clone()))

@@ -163,6 +163,25 @@ fn recording_is_private_and_mistakes_are_refused() {
 }
 
 #[test]
+fn recording_masks_secrets_and_a_replay_says_that_they_may_matter() {
+    let folder = Folder::with("flow.yaml", ROOMS.replace("item.celsius * 2", "item.password|length"));
+    folder.write("rooms.jsonl", "{\"celsius\": 30, \"password\": \"of-the-room\"}\n");
+    let has_secret = |recording: &str| {
+        let mut files = fs::read_dir(folder.path(recording)).unwrap().map(|file| file.unwrap().path());
+        files.any(|file| String::from_utf8_lossy(&fs::read(file).unwrap()).contains("of-the-room"))
+    };
+
+    run(&folder, 0, "flow record --flow flow.yaml --to rec");
+    assert!(!has_secret("rec"));
+    let doubts = replay(&folder, 3, "flow.yaml")["doubts"].to_string();
+    assert!(doubts.contains("--unmasked"), "{doubts}");
+
+    run(&folder, 0, "flow record --flow flow.yaml --to whole --unmasked");
+    assert!(has_secret("whole"));
+    run(&folder, 0, "flow replay whole --flow flow.yaml");
+}
+
+#[test]
 fn chosen_links_replay_the_nodes_after_them() {
     let folder = recorded(ROOMS);
     fs::remove_dir_all(folder.path("rec")).unwrap();

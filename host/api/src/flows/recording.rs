@@ -29,8 +29,8 @@ const MEDIA_TYPE: &str = "application/octet-stream";
 
 const DESCRIPTION: &str = "\
 For `kailash flow record`. The body holds the records of the format `recording`, each after its length as 32 bits in \
-big-endian order. Items are whole and unmasked, so a key that hides outputs is refused. Items that the client does not \
-read in time are skipped and counted. The stream ends when the flow ends, stops or is changed.";
+big-endian order. Items are not cut, and their secrets are masked unless `unmasked` is set. A key that hides outputs \
+is refused. Items that the client does not read in time are skipped and counted. The stream ends when the flow ends, stops or is changed.";
 
 pub(super) fn routes() -> Vec<Route> {
     vec![Route::get("/flows/{name}/recording", record).access(Manage, ByWorkflow).describe(|api| {
@@ -50,6 +50,9 @@ struct RecordingQuery {
     /// The starts of the links to record, as `NODE` or `NODE.OUTPUT`, separated by commas. Without any, all links.
     #[serde(default)]
     from: String,
+    /// Whether items keep their secrets, for a replay that depends on them.
+    #[serde(default)]
+    unmasked: bool,
 }
 
 async fn record(
@@ -58,7 +61,7 @@ async fn record(
     PathParams(name): PathParams<String>,
     params: Result<Query<RecordingQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let RecordingQuery { from } = parse_query(params)?;
+    let RecordingQuery { from, unmasked } = parse_query(params)?;
     check_may_tap(&app.0.host, &caller, &name)?;
 
     let outputs: Vec<String> = from.split_terminator(',').map(str::to_owned).collect();
@@ -72,7 +75,7 @@ async fn record(
         }
     };
     let permit = StreamPermit::acquire(&app, &caller)?;
-    let recorder = Recorder::start(control, &outputs, false)?;
+    let recorder = Recorder::start(control, &outputs, false)?.masking(!unmasked);
     let first = stream::iter([Ok(vec![recorder.header()?])]);
     let batches = stream::unfold(recorder, async |mut recorder| {
         Some((recorder.next_batch().await.transpose()?, recorder))

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use kailash_core::{Error, Result, Size, Text, exec::Timestamp, node::Item};
+use kailash_core::{Error, Result, Size, Text, Value, exec::Timestamp, node::Item, secrets::mask_data};
 use tokio::time::{Instant, sleep};
 
 use super::format::{
@@ -46,6 +46,7 @@ pub struct Recorder {
     has_ended: Vec<bool>,
     until: Timestamp,
     is_finished: bool,
+    is_masked: bool,
 }
 
 impl Recorder {
@@ -83,7 +84,22 @@ impl Recorder {
             streams,
         };
         let has_ended = vec![false; control.counters.len()];
-        Ok(Self { control, header, members, taps, has_ended, until: started, is_finished: false })
+        Ok(Self {
+            control,
+            header,
+            members,
+            taps,
+            has_ended,
+            until: started,
+            is_finished: false,
+            is_masked: false,
+        })
+    }
+
+    /// Chooses whether the secrets in items and in their metadata are masked, as a tap masks them.
+    #[must_use]
+    pub fn masking(self, is_masked: bool) -> Self {
+        Self { is_masked, ..self }
     }
 
     /// Returns the first record.
@@ -103,7 +119,7 @@ impl Recorder {
             return Ok(None);
         }
         let deadline = Instant::now() + BATCH_INTERVAL;
-        let mut batch = BatchEncoder::default();
+        let mut batch = BatchEncoder { is_masked: self.is_masked, ..BatchEncoder::default() };
         let mut budgets = [MAX_BATCH_BYTES; 2];
         loop {
             let now = self.control.scope.clock.now();
@@ -234,7 +250,7 @@ impl StreamTap {
         let mut drained = DrainedItems::default();
         while let Some(mut tapped) = self.tap.try_next() {
             if self.kind == StreamKind::Taken {
-                tapped.value = kailash_core::Value::Null;
+                tapped.value = Value::Null;
                 tapped.meta = None;
             }
             let bytes = Size::of(&tapped.value, MAX_ITEM_BYTES).bytes;
@@ -267,11 +283,19 @@ struct BatchEncoder {
     full: Vec<(PartEntry, Bytes)>,
     skipped: u64,
     ended: Vec<Text>,
+    is_masked: bool,
 }
 
 impl BatchEncoder {
     fn add(&mut self, stream: usize, tapped: &TappedItem) -> Result<()> {
-        let item = Item { value: tapped.value.clone(), origin: tapped.origin, meta: tapped.meta.clone() };
+        let mut item = Item { value: tapped.value.clone(), origin: tapped.origin, meta: tapped.meta.clone() };
+        if self.is_masked {
+            item.value = mask_data(&item.value);
+            if let Some(meta) = item.meta.take() {
+                item.meta = mask_data(&Value::Map(meta)).into_map().ok().map(Arc::new);
+            }
+        }
+
         let part = self.open.entry(stream).or_default();
         let mut added = part.add(tapped.at, &item);
         if matches!(added, Ok(false)) {

@@ -34,10 +34,17 @@ impl RecordFeed {
         client: &HostClient,
         flow: &str,
         outputs: &[String],
+        is_unmasked: bool,
     ) -> Result<Self, Refusal> {
         let path = format!("flows/{}/recording", encode_segment(flow));
         let request = client.request(Method::GET, &path, "application/octet-stream")?;
-        let response = client.execute(request.query(&[("from", outputs.join(","))])).await?;
+        let mut request = request.query(&[("from", outputs.join(","))]);
+        // A host of an earlier release refuses a parameter that it does not know.
+        if is_unmasked {
+            request = request.query(&[("unmasked", "true")]);
+        }
+
+        let response = client.execute(request).await?;
         Ok(Self::Host(Box::new(response), BytesMut::new()))
     }
 

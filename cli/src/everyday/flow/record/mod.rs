@@ -54,7 +54,7 @@ Examples:
 
 The recording ends at the first bound, at Ctrl-C, or when the flow ends, stops or is changed. It keeps all that it
 has by then. It never slows the flow: items that come too fast, or that exceed 14 MiB, leave a gap.
-Items are not masked, so only the owner can read the folder.";
+Secrets in items are masked as in a tap, and only the owner can read the folder.";
 
 /// Record the items of a flow's links with their times, to replay them later
 #[derive(Debug, clap::Args)]
@@ -78,6 +78,9 @@ pub(super) struct Args {
     /// Largest size of the recording, in megabytes
     #[arg(long, value_name = "MEGABYTES", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
     max_mb: u32,
+    /// Keep the secrets in items, for a flow whose results depend on them
+    #[arg(long)]
+    unmasked: bool,
     #[command(flatten)]
     params: ParamArgs,
     #[command(flatten)]
@@ -103,8 +106,13 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         (None, name) => {
             let client = args.host.client()?;
             let recorded = block_on(async {
-                let feed =
-                    RecordFeed::of_host(&client, name.as_deref().unwrap_or_default(), &args.from).await?;
+                let feed = RecordFeed::of_host(
+                    &client,
+                    name.as_deref().unwrap_or_default(),
+                    &args.from,
+                    args.unmasked,
+                )
+                .await?;
                 Ok::<_, Refusal>(writer.write_all(feed, &is_interrupted).await)
             });
             (recorded??, None)
@@ -133,11 +141,13 @@ fn record_document(
     let (flow, finished) = {
         let started = Arc::clone(&recorder);
         let outputs = args.from.clone();
+        let is_masked = !args.unmasked;
         let is_from_start = !has_ledgers(&state_dir);
         let runtime = FlowRuntime::new(services(NodePolicy::default()).map_err(Refusal::from)?)
             .in_folder(state_dir)
             .before_start(move |control| {
-                *started.locked() = Some(Recorder::start(control.clone(), &outputs, is_from_start)?);
+                let recorder = Recorder::start(control.clone(), &outputs, is_from_start)?;
+                *started.locked() = Some(recorder.masking(is_masked));
                 Ok(())
             });
         executor
