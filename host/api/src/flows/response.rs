@@ -277,6 +277,9 @@ pub struct FlowNodeResponse {
     ended: bool,
     /// The last error of the node.
     pub error: Option<String>,
+    /// The code of that error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    error_code: Option<String>,
     /// When that error occurred.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error_at: Option<Timestamp>,
@@ -325,6 +328,7 @@ impl FlowNodeResponse {
     fn of(stats: &NodeStats, health: Option<&NodeHealth>) -> Self {
         let NodeStats { node, taken, given, failed, missed, waiting, age, error, ended } = stats.clone();
         let [age_p50_ms, age_p99_ms] = age.map(|age| age.as_secs_f64() * 1e3);
+        let error_code = error.as_ref().map(|error| error.code().to_owned());
         let error = error.as_ref().map(ToString::to_string);
         let stall = health.and_then(|health| health.stall.as_ref()).filter(|stall| stall.is_lasting);
         Self {
@@ -338,6 +342,7 @@ impl FlowNodeResponse {
             age_p99_ms,
             ended,
             error,
+            error_code,
             error_at: health.and_then(|health| health.error_at),
             connection: health.and_then(|health| health.connection.as_ref()).map(ConnectionResponse::from),
             waits_for: stall.map(|stall| stall.waits_for.clone()),
@@ -352,8 +357,13 @@ impl From<FlowNodeResponse> for NodeStats {
     fn from(node: FlowNodeResponse) -> Self {
         let from_millis = |ms: f64| Duration::try_from_secs_f64(ms / 1e3).unwrap_or_default();
         let age = [from_millis(node.age_p50_ms), from_millis(node.age_p99_ms)];
-        let FlowNodeResponse { node, taken, given, missed, failed, waiting, ended, error, .. } = node;
-        let error = error.map(|message| Error::node("flow.node", message));
+        let FlowNodeResponse {
+            node, taken, given, missed, failed, waiting, ended, error, error_code, ..
+        } = node;
+
+        // An earlier release sends no code.
+        let code = error_code.unwrap_or_else(|| "flow.node".to_owned());
+        let error = error.map(|message| Error::new(kailash_core::ErrorKind::Node, code, message));
         Self { node, taken, given, failed, missed, waiting, age, error, ended }
     }
 }
