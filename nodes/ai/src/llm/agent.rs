@@ -25,11 +25,11 @@ model_node_config! {
 
 ports! {
     inputs In {
-        PROVIDER as Data: optional(
+        PROVIDER as Selector: optional(
             Kind::Text,
             "ollama, openai or llamacpp. The default is that of the host, or ollama.",
         ),
-        MODEL as Data: optional(
+        MODEL as Selector: optional(
             Kind::Text,
             "The name of the model, or a GGUF file. The default is that of the host, or llama2 for Ollama.",
         ),
