@@ -178,10 +178,13 @@ impl ModuleLoader {
     pub(super) async fn warm_up(self: &Arc<Self>, cx: &Context) -> Result<()> {
         let this = Arc::clone(self);
         let (spec, slot) = cx.blocking(move || this.resolve()).await?;
-        if slot.get().is_none() {
-            self.compile(spec, slot, cx).await?;
-        }
-        self.load(cx).await.map(drop)
+        let function = match slot.get() {
+            Some(compiled) => compiled,
+            None => self.compile(spec, slot, cx).await,
+        }?;
+
+        *self.latest.locked() = Some(function);
+        Ok(())
     }
 
     async fn compile(
