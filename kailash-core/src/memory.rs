@@ -15,6 +15,10 @@ use crate::{Error, ErrorKind, Result, Retry, Size};
 /// A reservation takes bytes from its budget in steps of at most this size, so that most items touch no shared counter.
 const MAX_STEP_BYTES: u64 = 64 << 10;
 
+/// A reply up to this size is never refused. A flow whose state fills its budget must keep getting the items that close
+/// its windows, and must learn that a request has arrived.
+const SMALL_REPLY_BYTES: u64 = 4 << 20;
+
 /// The memory that the nodes of one run or flow may hold together. Clones share it.
 #[derive(Clone, Debug)]
 pub struct MemoryBudget(Arc<SharedBudget>);
@@ -120,6 +124,20 @@ impl Reservation {
         Ok(())
     }
 
+    /// Like [`Reservation::grow`], for the reply of a server. Its first 4 MiB always fit.
+    ///
+    /// # Errors
+    /// As [`Reservation::check`].
+    pub fn grow_reply(&mut self, bytes: u64) -> Result<()> {
+        let total = self.used.saturating_add(bytes);
+        if total > SMALL_REPLY_BYTES {
+            return self.grow(bytes);
+        }
+
+        self.set(total);
+        Ok(())
+    }
+
     /// Sets the bytes in use, even beyond the limit: what exists already, such as stored state, is never refused.
     #[inline]
     pub fn set(&mut self, bytes: u64) {
@@ -188,5 +206,12 @@ mod tests {
         let mut picture = MemoryBudget::for_run(MIB).reservation("the picture");
         picture.grow(1).unwrap();
         assert!(picture.grow(u64::MAX).is_err());
+    }
+
+    #[test]
+    fn small_reply_fits_a_full_budget() {
+        let mut reply = MemoryBudget::for_flow(0).reservation("the reply");
+        reply.grow_reply(4 * MIB).unwrap();
+        assert!(reply.grow_reply(1).is_err());
     }
 }

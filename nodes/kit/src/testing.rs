@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    RunId, Step, UnitId,
+    MemoryBudget, RunId, Step, UnitId,
     event::EventKind,
     exec::{Clock, SystemClock},
     node::{Context, RunScope, UnitKey},
@@ -13,12 +13,17 @@ use kailash_core::{
 
 /// Returns a context for a single node of run `run`.
 pub fn context(run: u128) -> Context {
-    context_in(StandaloneRunScope { run, is_flow: false, clock: SystemClock::default() })
+    context_in(StandaloneRunScope::new(run, false, MemoryBudget::for_run(u64::MAX)))
 }
 
 /// Returns a context for a node of a flow.
 pub fn flow_context() -> Context {
-    context_in(StandaloneRunScope { run: 1, is_flow: true, clock: SystemClock::default() })
+    flow_context_with_memory(u64::MAX)
+}
+
+/// Returns a context for a node of a flow whose nodes may hold `bytes`.
+pub fn flow_context_with_memory(bytes: u64) -> Context {
+    context_in(StandaloneRunScope::new(1, true, MemoryBudget::for_flow(bytes)))
 }
 
 fn context_in(scope: StandaloneRunScope) -> Context {
@@ -70,6 +75,13 @@ struct StandaloneRunScope {
     run: u128,
     is_flow: bool,
     clock: SystemClock,
+    memory: MemoryBudget,
+}
+
+impl StandaloneRunScope {
+    fn new(run: u128, is_flow: bool, memory: MemoryBudget) -> Self {
+        Self { run, is_flow, clock: SystemClock::default(), memory }
+    }
 }
 
 impl RunScope for StandaloneRunScope {
@@ -84,6 +96,10 @@ impl RunScope for StandaloneRunScope {
 
     fn clock(&self) -> &dyn Clock {
         &self.clock
+    }
+
+    fn memory_budget(&self) -> MemoryBudget {
+        self.memory.clone()
     }
 
     fn flow_start(&self) -> Option<RunId> {

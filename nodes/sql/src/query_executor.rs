@@ -114,7 +114,7 @@ impl QueryExecutor {
         cx: &Context,
     ) -> Result<(Vec<Value>, StatementSummary, Duration)> {
         let pooled = pool.acquire(self.timeout).await?;
-        let mut sink = RowCollector::new(self.max_rows, self.max_bytes);
+        let mut sink = RowCollector::new(self.max_rows, self.max_bytes).within(cx.reservation("the rows"));
         let started = cx.clock().monotonic();
         let run = self.run(pooled, statement, &mut sink, cx);
         let outcome = timeout(self.timeout, run).await.unwrap_or_else(|_| Err(error::timeout(self.timeout)));

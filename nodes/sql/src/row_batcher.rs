@@ -1,7 +1,7 @@
 //! Formats result rows, enforces size limits, and passes the rows to a sink in batches.
 
 use async_trait::async_trait;
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value};
+use kailash_core::{Error, ErrorKind, Map, Reservation, Result, Retry, Text, Value};
 use kailash_nodes_kit::column_names::number_repeats;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -105,12 +105,18 @@ pub(crate) struct RowCollector {
     bytes: usize,
     max_rows: usize,
     max_bytes: usize,
+    memory: Option<Reservation>,
 }
 
 impl RowCollector {
     /// Creates a collector for at most `max_rows` rows and `max_bytes` bytes.
     pub(crate) fn new(max_rows: usize, max_bytes: usize) -> Self {
-        Self { rows: Vec::new(), bytes: 0, max_rows, max_bytes }
+        Self { rows: Vec::new(), bytes: 0, max_rows, max_bytes, memory: None }
+    }
+
+    /// Reserves each batch in `memory` before it keeps it.
+    pub(crate) fn within(self, memory: Reservation) -> Self {
+        Self { memory: Some(memory), ..self }
     }
 }
 
@@ -127,6 +133,10 @@ impl RowSink for RowCollector {
         if self.bytes > self.max_bytes {
             return Err(too_large(self.max_bytes));
         }
+        if let Some(memory) = &mut self.memory {
+            memory.grow_reply(bytes as u64)?;
+        }
+
         self.rows.extend(rows);
         Ok(())
     }
@@ -148,4 +158,21 @@ fn estimated_size(value: &Value) -> usize {
         _ => 0,
     };
     content_bytes + size_of::<Value>()
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::MemoryBudget;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn collected_rows_count_in_the_budget() {
+        let memory = MemoryBudget::for_run(8 << 20).reservation("the rows");
+        let mut collector = RowCollector::new(usize::MAX, usize::MAX).within(memory);
+        collector.accept(vec![Value::Null], 6 << 20).await.unwrap();
+
+        let error = collector.accept(vec![Value::Null], 6 << 20).await.unwrap_err();
+        assert_eq!(error.code(), "value.memory");
+    }
 }

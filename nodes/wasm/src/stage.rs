@@ -120,8 +120,13 @@ impl KeyedStage {
         if bytes > self.bytes && bytes > u64::from(max_mb) << 20 {
             return Err(state_limit(format!("the state of all keys exceeds {max_mb} MiB"), "max_mb"));
         }
+
+        self.states.join_budget(cx);
         match after {
-            Some(state) => self.states.set(key, state),
+            Some(state) => {
+                self.states.check_room(&key, &state)?;
+                self.states.set(key, state);
+            }
             None => drop(self.states.remove(&key)),
         }
         self.bytes = bytes;

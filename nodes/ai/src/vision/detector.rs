@@ -80,6 +80,8 @@ impl NodeType for FaceDetector {
         let frames = codec::frames_of(cx.services);
         let body = Body::compute(move |mut inputs: Inputs, cx: &Context| {
             let (mut picture, _memory) = picture::of_frame(&frames, &inputs.value(In::IMAGE)?, cx)?;
+            let _input = cx.reserve("the input of the model", model.input_bytes(&picture))?;
+
             let faces = model.detect(&picture).map_err(model_error)?;
             let mut outputs = Outputs::none(Out::LEN);
             outputs.set(Out::FACES, faces.iter().map(|face| Value::from(face.to_map())).collect::<Value>());

@@ -187,7 +187,7 @@ fn scales_width_first(picture: &RgbImage, width: u32, height: u32) -> bool {
 }
 
 /// Returns the memory of [`smooth_resize`]. Between its two steps, the library holds four floats for each pixel.
-fn resize_bytes(picture: &RgbImage, width: u32, height: u32) -> u64 {
+pub(super) fn resize_bytes(picture: &RgbImage, width: u32, height: u32) -> u64 {
     let pixels = |width: u32, height: u32| u64::from(width) * u64::from(height);
     let between = match scales_width_first(picture, width, height) {
         true => pixels(picture.width(), picture.height()).max(pixels(width, height)),

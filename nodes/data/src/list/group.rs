@@ -6,7 +6,7 @@ mod durable;
 use std::collections::HashMap;
 
 use kailash_core::{
-    Error, ErrorKind, Map, Result, Retry, Text, Value,
+    Error, ErrorKind, Map, Reservation, Result, Retry, Text, Value,
     columns::Cell,
     comparison::{Comparison, SortKey, canonical_time, key_number, matching_form},
     data_warnings::{DataWarnings, SEPARATORS},
@@ -19,6 +19,7 @@ use super::{
     metric::{Accumulator, Metrics, NOT_A_NUMBER, record_passed_over},
     total_rows::TotalFinder,
 };
+use crate::keyed::value_bytes;
 
 /// The grouping fields and metrics of a node. Shared between runs.
 #[derive(Debug)]
@@ -26,6 +27,8 @@ pub(super) struct AggregatePlan {
     group_by: Vec<Field>,
     metrics: Vec<(Text, Option<Field>, Accumulator)>,
     max_groups: usize,
+    /// Whether a metric keeps values of items. Only then can a group grow.
+    keeps_values: bool,
 }
 
 impl AggregatePlan {
@@ -34,9 +37,11 @@ impl AggregatePlan {
         let metric = |(name, metric): &(Text, super::metric::MetricConfig)| {
             (name.clone(), metric.field.as_deref().map(Field::new), Accumulator::new(metric.op))
         };
+        let metrics: Vec<_> = metrics.0.iter().map(metric).collect();
         Self {
             group_by: group_by.iter().map(|name| Field::new(name)).collect(),
-            metrics: metrics.0.iter().map(metric).collect(),
+            keeps_values: metrics.iter().any(|(.., accumulator)| accumulator.keeps_values()),
+            metrics,
             max_groups,
         }
     }
@@ -44,6 +49,23 @@ impl AggregatePlan {
     /// Returns the fields that items must have.
     pub(super) fn fields(&self) -> impl Iterator<Item = &Field> {
         self.group_by.iter().chain(self.metrics.iter().filter_map(|(_, field, _)| field.as_ref()))
+    }
+
+    /// Returns by how many bytes the `accumulators` of a group grow with `item`.
+    fn growth<'a>(&self, accumulators: impl Iterator<Item = &'a Accumulator>, item: &Value) -> i64 {
+        if !self.keeps_values {
+            return 0;
+        }
+
+        let mut growth = 0;
+        for (accumulator, (_, field, _)) in accumulators.zip(&self.metrics) {
+            growth += match field {
+                _ if !accumulator.keeps_values() => 0,
+                Some(field) => accumulator.growth_with(&field.get(item).unwrap_or_default()),
+                None => accumulator.growth_with(item),
+            };
+        }
+        growth
     }
 
     /// Returns a finder of the total rows to leave out.
@@ -65,6 +87,8 @@ pub(super) struct GroupTable {
     groups: Vec<GroupState>,
     items: usize,
     warnings: DataWarnings,
+    /// The part of the budget that the groups take, from the first work on.
+    memory: Option<Reservation>,
 }
 
 impl GroupTable {
@@ -75,6 +99,8 @@ impl GroupTable {
         cx: &Context,
         work: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
+        self.join_budget(cx);
+
         let mut warnings = std::mem::take(&mut self.warnings);
         let result = warnings.collect(|| work(self))?;
         if let Some(error) = warnings.find(NOT_A_NUMBER).or_else(|| warnings.find(SEPARATORS))
@@ -85,6 +111,26 @@ impl GroupTable {
         warnings.report(cx, |example| example);
         self.warnings = warnings;
         Ok(result)
+    }
+
+    /// Counts the groups in the budget of `cx`, unless they count already. Restored ones are kept, however large.
+    fn join_budget(&mut self, cx: &Context) {
+        if self.memory.is_none() {
+            let mut memory = cx.reservation("the groups");
+            memory.set(self.by_key.iter().map(|(key, position)| self.groups[*position].bytes(key)).sum());
+            self.memory = Some(memory);
+        }
+    }
+
+    /// Reserves `bytes` more for the groups, or returns some.
+    fn grow(&mut self, bytes: i64) -> Result<()> {
+        let Some(memory) = &mut self.memory else { return Ok(()) };
+        if bytes > 0 {
+            return memory.grow(bytes.cast_unsigned());
+        }
+
+        memory.set(memory.bytes().saturating_add_signed(bytes));
+        Ok(())
     }
 
     /// Counts an item that is left out, so that errors name the positions of later ones.
@@ -103,19 +149,24 @@ impl GroupTable {
         Ok(position)
     }
 
-    /// Returns the index of the group of `item`, creating the group if needed.
+    /// Returns the index of the group of `item`, creating the group if needed, and reserves the memory for its values.
     fn position(&mut self, plan: &AggregatePlan, item: &Value) -> Result<usize> {
         let keys: Vec<Value> =
             plan.group_by.iter().map(|field| field.get(item).unwrap_or_default()).collect();
         let key = encode_keys(&keys)?;
-        match self.by_key.get(&key) {
-            Some(position) => Ok(*position),
-            None => self.insert(plan, key, keys),
+        let Some(&position) = self.by_key.get(&key) else {
+            let growth = plan.growth(plan.metrics.iter().map(|(.., empty)| empty), item);
+            return self.insert(plan, key, keys, growth);
+        };
+
+        if plan.keeps_values {
+            self.grow(plan.growth(self.groups[position].accumulators.iter(), item))?;
         }
+        Ok(position)
     }
 
-    /// Creates the group with the encoded key `key` and returns its index.
-    fn insert(&mut self, plan: &AggregatePlan, key: Text, keys: Vec<Value>) -> Result<usize> {
+    /// Creates the group with the encoded key `key`, whose first values take `growth` bytes. Returns its index.
+    fn insert(&mut self, plan: &AggregatePlan, key: Text, keys: Vec<Value>, growth: i64) -> Result<usize> {
         if self.groups.len() >= plan.max_groups {
             let message = format!("there are more than {} groups", plan.max_groups);
             let error = Error::new(ErrorKind::Limit, "aggregate.groups", message);
@@ -123,7 +174,11 @@ impl GroupTable {
                 .with_retry(Retry::Never)
                 .with_hint("group by fewer fields, or raise `max_groups`"));
         }
-        self.groups.push(GroupState { keys, accumulators: new_accumulators(plan) });
+
+        let group = GroupState { keys, accumulators: new_accumulators(plan) };
+        self.grow(group.bytes(&key).cast_signed() + growth)?;
+
+        self.groups.push(group);
         self.by_key.insert(key, self.groups.len() - 1);
         Ok(self.groups.len() - 1)
     }
@@ -156,6 +211,13 @@ impl GroupTable {
 }
 
 impl GroupState {
+    /// Estimates its memory, with that of its encoded `key` in the index.
+    fn bytes(&self, key: &str) -> u64 {
+        let fixed = size_of::<(Self, Text, usize)>() + size_of_val(self.accumulators.as_slice()) + key.len();
+        let values = self.keys.iter().chain(self.accumulators.iter().flat_map(Accumulator::kept_values));
+        fixed as u64 + values.map(value_bytes).sum::<u64>()
+    }
+
     /// Adds all that `later` holds, a group of the same key that has begun after this one.
     fn merge(&mut self, plan: &AggregatePlan, later: Self) {
         let pairs = self.accumulators.iter_mut().zip(later.accumulators);

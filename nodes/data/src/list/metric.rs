@@ -9,7 +9,7 @@ mod stored;
 use std::fmt;
 
 use kailash_core::{
-    Error, Result, Text, Value,
+    Error, Result, Size, Text, Value,
     columns::Cell,
     comparison::{
         Comparison, SortKey, as_number, display_value, is_missing_marker, parse_number, plain_number,
@@ -242,6 +242,32 @@ impl Accumulator {
             Self::Unknown => {}
         }
         Ok(())
+    }
+
+    /// Returns whether it keeps values of items, so that its size depends on them.
+    pub(super) fn keeps_values(&self) -> bool {
+        matches!(self, Self::First(_) | Self::Last(_) | Self::ByTime { .. } | Self::List(_))
+    }
+
+    /// Returns the values that it keeps.
+    pub(super) fn kept_values(&self) -> &[Value] {
+        match self {
+            Self::First(value) | Self::Last(value) => value.as_slice(),
+            Self::ByTime { value, .. } => std::slice::from_ref(value),
+            Self::List(values) => values,
+            _ => &[],
+        }
+    }
+
+    /// Returns by how many bytes its [kept values](Self::kept_values) grow or shrink with `value`.
+    pub(super) fn growth_with(&self, value: &Value) -> i64 {
+        let bytes = |value| Size::of(value, u64::MAX).bytes.cast_signed();
+        match self {
+            _ if is_empty(value) => 0,
+            Self::First(None) | Self::Last(None) | Self::List(_) => bytes(value),
+            Self::Last(Some(last)) => bytes(value) - bytes(last),
+            _ => 0,
+        }
     }
 
     /// Returns the value of the metric.

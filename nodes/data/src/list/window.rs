@@ -9,19 +9,19 @@ mod by_count;
 mod by_time;
 mod durable;
 mod metrics;
+mod plain;
 mod spans;
 #[cfg(test)]
 mod time_tests;
 
 use std::{collections::VecDeque, sync::Arc};
 
-use async_trait::async_trait;
 use jiff::SignedDuration;
 use kailash_core::{
     Error, Kind, Result, Value,
     node::{
-        Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Outcome, Output, Outputs, Role, Setup,
-        Spec, Stage, StateSetting, StateSpec,
+        Body, BuildContext, Context, Inputs, NodeType, Outcome, Output, Outputs, Role, Setup, Spec, Stage,
+        StateSetting, StateSpec,
     },
     ports, value,
 };
@@ -32,6 +32,7 @@ use self::{
     by_time::{TimeWindows, WindowShape},
     durable::DurableWindow,
     metrics::WindowMetrics,
+    plain::PlainWindows,
     spans::{CalendarUnit, Spans},
 };
 use super::metric::{MetricConfig, MetricOp, Metrics};
@@ -283,12 +284,11 @@ impl WindowCount {
             Ok(Outcome::Done(Outputs::one(windows)))
         };
         let stage = move |_: Inputs, cx: &Context| -> Result<Box<dyn Stage>> {
-            let buffer = WindowBuffer::new(self);
-            Ok(if cx.is_behind_durable_link() {
-                Box::new(DurableWindow::new(buffer))
-            } else {
-                Box::new(buffer)
-            })
+            let windows = PlainWindows::new(self, cx);
+            if cx.is_behind_durable_link() {
+                return Ok(Box::new(DurableWindow::new(windows)));
+            }
+            Ok(Box::new(windows))
         };
         Body::compute(split_list).with_stage(stage)
     }
@@ -346,25 +346,6 @@ impl WindowBuffer {
         let items: Value = self.buffered.iter().cloned().collect();
         self.index += 1;
         value!({"index": (self.index - 1), "items": items})
-    }
-}
-
-#[async_trait]
-impl Stage for WindowBuffer {
-    async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
-        let mut windows = Vec::new();
-        for item in items {
-            windows.extend(self.push(item.value).map(Item::from));
-            self.check_size(windows.len(), cx)?;
-        }
-        if windows.is_empty() { Ok(()) } else { out.emit(Out::WINDOWS, windows).await }
-    }
-
-    async fn finish(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Outputs> {
-        if let Some(window) = self.partial_window() {
-            out.emit(Out::WINDOWS, vec![window.into()]).await?;
-        }
-        Ok(Outputs::default())
     }
 }
 

@@ -90,6 +90,7 @@ impl NodeType for Counter {
         let for_streams = self.clone();
         let count_list = move |mut inputs: Inputs, cx: &Context| {
             let mut counter = CounterStage::new(&for_lists);
+            counter.counts.join_budget(cx);
             let values = inputs.list(In::DATA)?;
             if let Some(key) = &counter.key {
                 key.check_present(&values, cx)?;
@@ -142,6 +143,10 @@ impl CounterStage {
             let error = Error::new(ErrorKind::Limit, "counter.keys", message).with_retry(Retry::Never);
             return Err(error.with_hint("count by a field with fewer values, or raise `max_keys`"));
         }
+        if previous.is_none() {
+            self.counts.check_room(&key, &Value::Int(1))?;
+        }
+
         let count = previous.unwrap_or(0).saturating_add(1);
         self.counts.set(key, count);
         Ok(count)
@@ -183,6 +188,8 @@ impl Stage for CounterStage {
 
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         self.unseen.observe(&items, cx);
+        self.counts.join_budget(cx);
+
         let mut counted = Vec::with_capacity(items.len());
         for item in items {
             match self.increment(&item.value) {

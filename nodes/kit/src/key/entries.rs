@@ -3,10 +3,13 @@
 use std::collections::HashMap;
 
 use kailash_core::{
-    Error, Result, Text, Value,
+    Error, Reservation, Result, Size, Text, Value,
     comparison::matching_form,
     node::{Context, StageState},
 };
+
+/// What an entry takes beside its name and its value: its places in the table of entries and in that of changes.
+const ENTRY_OVERHEAD_BYTES: u64 = 80;
 
 /// The entries of a stage by key. An entry keeps the spelling of the first item, and every spelling finds it.
 #[derive(Default)]
@@ -15,9 +18,39 @@ pub struct KeyEntries {
     pub state: StageState,
     /// The names that are not in matching form, by the JSON of that form.
     respelled: HashMap<String, Text>,
+    /// The part of the budget that the entries take, once they have joined one.
+    memory: Option<Reservation>,
 }
 
 impl KeyEntries {
+    /// Counts the entries in the budget of `cx`, unless they count already. Those that exist are kept, however large.
+    pub fn join_budget(&mut self, cx: &Context) {
+        if self.memory.is_none() {
+            self.memory = Some(cx.reservation("the state of the keys"));
+            self.recount();
+        }
+    }
+
+    fn recount(&mut self) {
+        if let Some(memory) = &mut self.memory {
+            memory.set(self.state.iter().map(|(name, value)| entry_bytes(name, Some(value))).sum());
+        }
+    }
+
+    /// Checks that the budget has room for `value` as the entry `name`.
+    pub fn check_room(&self, name: &str, value: &Value) -> Result<()> {
+        let Some(memory) = &self.memory else { return Ok(()) };
+        memory.check(entry_bytes(name, Some(value)).saturating_sub(entry_bytes(name, self.state.get(name))))
+    }
+
+    /// Counts `value` in place of the present entry `name`.
+    fn count_change(&mut self, name: &str, value: Option<&Value>) {
+        if let Some(memory) = &mut self.memory {
+            let others = memory.bytes().saturating_sub(entry_bytes(name, self.state.get(name)));
+            memory.set(others + entry_bytes(name, value));
+        }
+    }
+
     /// Reads the names in a restored state. Where a key has several entries, it keeps one, and returns each other value
     /// with the name of that one.
     pub fn take_over(&mut self) -> Vec<(Text, Value)> {
@@ -35,6 +68,8 @@ impl KeyEntries {
                 None => drop(self.respelled.insert(matched, name)),
             }
         }
+
+        self.recount();
         surplus
     }
 
@@ -46,6 +81,7 @@ impl KeyEntries {
             while self.state.get(&name).is_some() {
                 name.push(' ');
             }
+            self.count_change(&name, Some(&value));
             self.state.set(name, value);
 
             cx.warn("state.spellings", 1, || {
@@ -79,11 +115,15 @@ impl KeyEntries {
         {
             self.respelled.insert(matched, name.clone());
         }
+
+        let value = value.into();
+        self.count_change(&name, Some(&value));
         self.state.set(name, value);
     }
 
     /// Removes the entry `name`, and returns its value.
     pub fn remove(&mut self, name: &str) -> Option<Value> {
+        self.count_change(name, None);
         let value = self.state.remove(name)?;
         if let Some(matched) = other_form_of(name) {
             self.respelled.remove(&matched);
@@ -98,6 +138,11 @@ impl KeyEntries {
             None => self.respelled.get(matched).cloned(),
         }
     }
+}
+
+fn entry_bytes(name: &str, value: Option<&Value>) -> u64 {
+    let Some(value) = value else { return 0 };
+    ENTRY_OVERHEAD_BYTES + name.len() as u64 + Size::of(value, u64::MAX).bytes
 }
 
 /// Returns the JSON of the matching form of the key in `name`, if that is not the name itself.
@@ -158,5 +203,19 @@ mod tests {
         let mut entries = restored(&[("1", 10), (r#""1""#, 20), ("1 ", 30), (r#""01""#, 40)]);
         assert_eq!(entries.take_over(), [(Text::from("1"), value!(20)), (Text::from("1"), value!(30))]);
         assert_eq!(entries.state.len(), 2);
+    }
+
+    #[test]
+    fn restored_entries_count_and_only_growth_is_refused() {
+        let mut entries = restored(&[("1", 10), ("2", 20)]);
+        entries.join_budget(&crate::testing::flow_context_with_memory(150));
+
+        assert!(entries.check_room("1", &value!(11)).is_ok());
+        assert_eq!(entries.check_room("3", &value!(1)).unwrap_err().code(), "flow.memory");
+
+        entries.remove("1");
+        entries.remove("2");
+        assert!(entries.check_room("3", &value!(1)).is_ok());
+        assert!(entries.check_room("3", &value!(("a".repeat(100)))).is_err());
     }
 }

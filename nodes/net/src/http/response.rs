@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use encoding_rs::Encoding;
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, Value, node::Context, secrets::mask_text};
+use kailash_core::{
+    Error, ErrorKind, Map, Reservation, Result, Retry, Value, node::Context, secrets::mask_text,
+};
 use reqwest::{
     Response, StatusCode, Url,
     header::{CONTENT_TYPE, HeaderMap, SET_COOKIE},
@@ -61,7 +63,17 @@ pub(super) struct BufferedResponse {
 ///
 /// # Errors
 /// Kind `Limit`, code `http.too_large`; connection errors.
-pub async fn read_body(mut response: Response, max_bytes: usize, idempotent: bool) -> Result<Bytes> {
+pub async fn read_body(response: Response, max_bytes: usize, idempotent: bool) -> Result<Bytes> {
+    read_body_within(response, max_bytes, idempotent, None).await
+}
+
+/// Like [`read_body`]. It reserves each part in `memory` before it keeps it.
+pub(super) async fn read_body_within(
+    mut response: Response,
+    max_bytes: usize,
+    idempotent: bool,
+    mut memory: Option<&mut Reservation>,
+) -> Result<Bytes> {
     let url = response.url().clone();
     if response.content_length().is_some_and(|length| length > max_bytes as u64) {
         return Err(too_large(&url, max_bytes));
@@ -70,6 +82,9 @@ pub async fn read_body(mut response: Response, max_bytes: usize, idempotent: boo
     while let Some(chunk) = response.chunk().await.map_err(|error| from_reqwest(error, &url, idempotent))? {
         if body.len() + chunk.len() > max_bytes {
             return Err(too_large(&url, max_bytes));
+        }
+        if let Some(memory) = &mut memory {
+            memory.grow_reply(chunk.len() as u64)?;
         }
         body.extend_from_slice(&chunk);
     }

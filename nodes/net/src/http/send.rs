@@ -23,7 +23,7 @@ use super::{
     prepared_request::PreparedRequest,
     rate::{RATE_LIMITED, RateLimitGate},
     redirect::{apply_redirect, next_url},
-    response::{BufferedResponse, read_body, too_large},
+    response::{BufferedResponse, read_body_within, too_large},
     throttling,
 };
 
@@ -143,7 +143,7 @@ impl RequestSender {
             let started = cx.clock().monotonic();
             let hop = tokio::time::timeout(
                 self.timeout.saturating_sub(elapsed),
-                self.hop(client, &request, &secret),
+                self.hop(client, &request, &secret, cx),
             );
             let hop = hop
                 .await
@@ -178,6 +178,7 @@ impl RequestSender {
         client: &PolicyClient,
         request: &PreparedRequest,
         secret: &Option<AuthHeader>,
+        cx: &Context,
     ) -> Result<HopOutcome> {
         let mut response = send_once(client, request, secret.as_ref()).await?;
         let status = response.status();
@@ -186,10 +187,14 @@ impl RequestSender {
         }
         let mut headers = std::mem::take(response.headers_mut());
         let url = response.url().clone();
-        let body = read_body(response, self.max_response_bytes, request.idempotent).await?;
-        let body = decompress(body, &mut headers, self.max_response_bytes)
+
+        let mut memory = cx.reservation("the response");
+        let body = read_body_within(response, self.max_response_bytes, request.idempotent, Some(&mut memory))
+            .await?;
+        let body = decompress(body, &mut headers, self.max_response_bytes, Some(&mut memory))
             .map_err(|error| error.at(redacted_url(&url)))?
             .ok_or_else(|| too_large(&url, self.max_response_bytes))?;
+
         let elapsed = Duration::ZERO;
         let waited = Duration::ZERO;
         let encoding = self.encoding;

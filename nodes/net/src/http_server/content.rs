@@ -28,7 +28,7 @@ pub(super) async fn parse_request(mut request: Request, max_bytes: usize) -> Res
     fields.insert("path", request.uri().path());
     fields.insert("query", form::parse_urlencoded(request.uri().query().unwrap_or_default().as_bytes(), ""));
     let body = read_body(request, max_bytes).await?;
-    let body = decompress(body, &mut headers, max_bytes)?.ok_or_else(|| too_large(max_bytes))?;
+    let body = decompress(body, &mut headers, max_bytes, None)?.ok_or_else(|| too_large(max_bytes))?;
     let media_type = headers.get(CONTENT_TYPE).and_then(|media_type| media_type.to_str().ok());
     fields.insert("body", decode_body(body, media_type.unwrap_or_default()).await?);
     Ok(fields)

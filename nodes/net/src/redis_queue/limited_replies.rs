@@ -13,9 +13,6 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// A reply is in memory twice: as it was received, and as it was parsed.
 const COPIES_OF_A_REPLY: u64 = 2;
 
-/// Such a reply is never refused. A flow whose state fills its budget must keep getting the items that close its windows.
-const SMALL_REPLY_BYTES: u64 = 4 << 20;
-
 /// A connection whose reads fail once the bytes since the last request exceed the budget.
 pub(super) struct LimitedReplies<S> {
     stream: S,
@@ -40,10 +37,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for LimitedReplies<S> {
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
 
         let received = (buffer.filled().len() - before) as u64;
-        let bytes = self.memory.bytes() + received * COPIES_OF_A_REPLY;
-        if bytes <= SMALL_REPLY_BYTES {
-            self.memory.set(bytes);
-        } else if let Err(error) = self.memory.grow(received * COPIES_OF_A_REPLY) {
+        if let Err(error) = self.memory.grow_reply(received * COPIES_OF_A_REPLY) {
             buffer.set_filled(before);
             return Poll::Ready(Err(io::Error::other(self.refusal.get_or_init(|| error).clone())));
         }

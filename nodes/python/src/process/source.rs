@@ -92,6 +92,7 @@ impl Source for ProcessSource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
         if !self.has_started {
             self.states.check_format()?;
+            self.states.0.join_budget(cx);
             self.keeper.process(cx).await?;
             self.has_started = true;
             self.due = Instant::now();

@@ -100,6 +100,8 @@ impl Stage for ProcessStage {
         if !self.has_started {
             self.wake(cx, out).await?;
         }
+
+        self.states.0.join_budget(cx);
         let (items, keys) = self.with_keys(items, out).await?;
         let mut next = 0;
         // The items before this index were part of a failed request.

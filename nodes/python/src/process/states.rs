@@ -27,7 +27,7 @@ impl KeyStates {
         self.get(FORMAT_ENTRY).map_or(Ok(()), |stored| FORMAT.check(from_value(stored)?))
     }
 
-    /// Returns the key of `item`, unless it would exceed `max_keys`. `in_batch` collects the keys of a batch, so that the
+    /// Returns the key of `item`, unless it would exceed `max_keys` or the budget. `in_batch` collects the keys of a batch, so that the
     /// spellings of a key that has no state yet get one name too.
     pub(super) fn key_of(
         &self,
@@ -45,9 +45,18 @@ impl KeyStates {
         }
 
         let name = self.0.name_of(&key.to_value())?;
-        if self.0.state.len() <= max_keys || self.get(&name).is_some() {
-            in_batch.insert(key, name.clone());
-            return Ok(name);
+        if self.get(&name).is_none() {
+            self.check_new_key(&name, max_keys)?;
+        }
+
+        in_batch.insert(key, name.clone());
+        Ok(name)
+    }
+
+    /// Only the key can be refused. The size of its state is known once the code has run, with its side effects.
+    fn check_new_key(&self, name: &str, max_keys: usize) -> Result<()> {
+        if self.0.state.len() <= max_keys {
+            return self.0.check_room(name, &Value::Null);
         }
         Err(Error::new(ErrorKind::Limit, "state.keys", format!("the node has {max_keys} keys already"))
             .with_retry(Retry::Never)
@@ -90,5 +99,17 @@ mod tests {
 
         states.update(vec![("1".into(), value!(5)), ("\"2\"".into(), value!(5))]);
         assert_eq!(names(&states, &value!(["1", 2])), ["1", "\"2\""]);
+    }
+
+    #[test]
+    fn states_beyond_the_budget_refuse_only_new_keys() {
+        let reader = KeyReader::new(Some(&KeyConfig::One("item".to_owned()))).unwrap();
+        let mut states = KeyStates::default();
+        states.0.join_budget(&kailash_nodes_kit::testing::flow_context_with_memory(1000));
+        states.update(vec![("1".into(), value!(("a".repeat(1000))))]);
+
+        let key_of = |item| states.key_of(&item, &reader, 10, &mut HashMap::new());
+        assert!(key_of(value!(1)).is_ok());
+        assert_eq!(key_of(value!(2)).unwrap_err().code(), "flow.memory");
     }
 }

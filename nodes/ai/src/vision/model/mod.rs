@@ -152,6 +152,8 @@ impl NodeType for OnnxModel {
         let body = Body::compute(move |mut inputs: Inputs, cx: &Context| {
             let frame = inputs.value(In::INPUT)?;
             let (picture, _memory) = picture::of_frame(&frames, &frame, cx)?;
+            let _input = cx.reserve("the input of the model", model.input_bytes(&picture))?;
+
             if task == Task::Classify {
                 let describe = |(class, score)| {
                     labels.add_to(Map::from_iter([("score".into(), Value::from(score))]), class)

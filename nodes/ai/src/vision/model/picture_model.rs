@@ -14,7 +14,10 @@ use super::{
     prepare::{PictureArea, prepare},
     task::{Task, TaskSettings},
 };
-use crate::vision::detection::{Detection, suppress_overlaps};
+use crate::vision::{
+    detection::{Detection, suppress_overlaps},
+    transform::resize_bytes,
+};
 
 /// The second input of some exports of DETR: ones where the picture is not padded, which is everywhere.
 const MASK_INPUT: &str = "pixel_mask";
@@ -84,11 +87,25 @@ impl PictureModel {
         Ok(suppress_overlaps(candidates, overlap, top))
     }
 
+    /// Returns the memory for turning `picture` into the input. What the network needs within is not known before it runs.
+    pub(in crate::vision) fn input_bytes(&self, picture: &RgbImage) -> u64 {
+        /// Three planes and a mask of four bytes each, and the scaled picture with its letterbox.
+        const BYTES_PER_PIXEL: u64 = 4 * 4 + 2 * 3;
+
+        let [width, height] = self.input_size(picture);
+        let scaler = match self.settings.task {
+            Task::Classify | Task::Detr => resize_bytes(picture, width, height),
+            Task::UltraFace | Task::YoloV5 | Task::YoloV8 => 0,
+        };
+        scaler + BYTES_PER_PIXEL * u64::from(width) * u64::from(height)
+    }
+
+    fn input_size(&self, picture: &RgbImage) -> [u32; 2] {
+        self.settings.size.unwrap_or_else(|| self.settings.task.input_size(picture.width(), picture.height()))
+    }
+
     fn run(&self, picture: &RgbImage) -> Result<(Vec<Array>, PictureArea)> {
-        let size = self
-            .settings
-            .size
-            .unwrap_or_else(|| self.settings.task.input_size(picture.width(), picture.height()));
+        let size = self.input_size(picture);
         let (mut planes, area) = prepare(picture, size, &self.settings)?;
         let [width, height] = size.map(|side| side as usize);
         let mut tensors = Vec::new();

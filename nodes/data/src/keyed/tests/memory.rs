@@ -7,10 +7,11 @@ use crate::keyed::testing::{DrivenStage, NOW};
 const BUDGET_BYTES: u64 = 200_000;
 
 /// Returns each keyed type, with settings under which an item of the key `k` and the value `v` leaves a state.
-fn types() -> [(&'static str, Value); 10] {
+fn types() -> [(&'static str, Value); 12] {
     [
         ("Alarm", value!({"when": "v > 80", "for": 45})),
         ("Changes", value!({"value": "v"})),
+        ("Counter", value!({})),
         ("Detect", value!({"value": "v"})),
         ("Forecast", value!({"value": "v", "horizon": "1h", "step": "10m"})),
         ("Fuse", value!({"streams": ["a", "b"], "within": 60})),
@@ -19,6 +20,7 @@ fn types() -> [(&'static str, Value); 10] {
         ("Throttle", value!({"every": 60})),
         ("Window", value!({"size": 10})),
         ("Window", value!({"length": "1m", "every": "10s"})),
+        ("Window", value!({"length": "1m", "metrics": {"newest": {"op": "last", "field": "v"}}})),
     ]
 }
 
@@ -78,4 +80,49 @@ async fn closed_windows_return_their_memory() {
         stage.process(0, &vec![item; 100]).await;
     }
     assert_eq!(stage.finish().await.errors, [""; 0]);
+}
+
+/// Returns configs whose state grows with the size of `text`, although there are few keys.
+fn keepers_of_values() -> [(&'static str, Value); 6] {
+    let metric = |op: &str| value!({"kept": {"op": op, "field": "text"}});
+    [
+        ("Aggregate", value!({"group_by": ["k"], "metrics": (metric("first"))})),
+        ("Aggregate", value!({"group_by": ["k"], "metrics": (metric("last"))})),
+        ("Aggregate", value!({"metrics": (metric("list"))})),
+        ("Aggregate", value!({"group_by": ["k", "text"], "metrics": {"n": {"op": "count"}}})),
+        ("Window", value!({"size": 1000})),
+        ("Window", value!({"length": "1m", "key": "k", "metrics": (metric("first"))})),
+    ]
+}
+
+#[tokio::test]
+async fn large_values_count_in_the_budget_also_after_a_restart() {
+    let large = |key: u32| value!({"k": key, "text": ("a".repeat(10_000))});
+    for (type_name, config) in keepers_of_values() {
+        let mut stage = DrivenStage::start(type_name, &config).await;
+        stage.restart_with_memory(BUDGET_BYTES).await;
+
+        stage.process(0, &(0..40).map(large).collect::<Vec<_>>()).await;
+        let refused = stage.recording.errors.len();
+        assert!((20..=31).contains(&refused), "{config:?} refused {refused} items");
+
+        stage.checkpoint();
+        stage.restart_with_memory(BUDGET_BYTES / 2).await;
+        stage.process(0, &[large(40)]).await;
+
+        let errors = stage.finish().await.errors;
+        assert_eq!(errors, vec!["flow.memory"; refused + 1], "{config:?}");
+    }
+}
+
+#[tokio::test]
+async fn replaced_values_and_emitted_windows_return_their_memory() {
+    let last = value!({"metrics": {"kept": {"op": "last", "field": "text"}}});
+    for (type_name, config) in [("Aggregate", last), ("Window", value!({"size": 5, "step": 2}))] {
+        let mut stage = DrivenStage::start(type_name, &config).await;
+        stage.restart_with_memory(BUDGET_BYTES).await;
+
+        stage.process(0, &vec![value!({"text": ("a".repeat(10_000))}); 100]).await;
+        assert_eq!(stage.finish().await.errors, [""; 0], "{type_name}");
+    }
 }

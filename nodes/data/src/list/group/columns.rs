@@ -20,6 +20,21 @@ pub(in crate::list) struct PlanColumns<'a> {
     metrics: Vec<Option<(&'a Field, &'a Column)>>,
 }
 
+impl PlanColumns<'_> {
+    /// Returns by how many bytes the `accumulators` of a group grow with `row`.
+    fn growth(&self, accumulators: &[Accumulator], row: u32) -> i64 {
+        let mut growth = 0;
+        for (accumulator, metric) in accumulators.iter().zip(&self.metrics) {
+            if let Some((_, column)) = metric
+                && accumulator.keeps_values()
+            {
+                growth += accumulator.growth_with(&column.value(row));
+            }
+        }
+        growth
+    }
+}
+
 impl AggregatePlan {
     /// Returns the columns of the plan's fields, or `None` if a field is not a column.
     pub(in crate::list) fn columns<'a>(&'a self, columns: &'a Columns) -> Option<PlanColumns<'a>> {
@@ -52,6 +67,10 @@ impl GroupTable {
             self.prefetch(&positions);
         }
         for (index, (position, row)) in (first..).zip(positions.iter().zip(rows)) {
+            if plan.keeps_values {
+                let growth = columns.growth(&self.groups[*position].accumulators, *row);
+                self.grow(growth).map_err(|error| at_item(error, index))?;
+            }
             for (accumulator, metric) in self.groups[*position].accumulators.iter_mut().zip(&columns.metrics)
             {
                 match metric {
@@ -94,6 +113,7 @@ impl GroupTable {
                         plan,
                         Text::from(&key),
                         keys.iter().map(|column| column.value(*row)).collect(),
+                        0,
                     )?,
                 });
             }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use kailash_core::{Error, ErrorKind, Result, Retry, Value, node::Context};
+use kailash_core::{Error, ErrorKind, Reservation, Result, Retry, Value, node::Context};
 
 use super::{
     super::field::{CANCEL_CHECK_ITEMS, Field},
@@ -14,6 +14,9 @@ use super::{
 /// Row positions by key.
 type KeyIndex = HashMap<Box<[KeyPart]>, Vec<u32>>;
 
+/// What a row takes in an index beside the parts of its key: its entry, and its list of positions.
+const INDEXED_ROW_BYTES: usize = 64;
+
 /// The rows of the right side.
 pub(super) struct LookupTable {
     pub(super) rows: Vec<Value>,
@@ -23,6 +26,8 @@ pub(super) struct LookupTable {
     keyed: Vec<(TextMask, Vec<u32>)>,
     /// One index for each pair of right and left text masks, built on demand.
     indexes: HashMap<(TextMask, TextMask), KeyIndex>,
+    /// The part of the budget that the indexes take. The rows count as values.
+    _memory: Reservation,
 }
 
 impl LookupTable {
@@ -36,6 +41,10 @@ impl LookupTable {
                 .with_retry(Retry::Never)
                 .with_hint("connect the larger side to `left`, or raise `max_right_rows`"));
         }
+
+        let row_bytes = INDEXED_ROW_BYTES + fields.len() * size_of::<KeyPart>();
+        let memory = cx.reserve("the index of `right`", rows.len() as u64 * row_bytes as u64)?;
+
         let mut check = KeyCheck::new(&fields);
         let mut columns = ColumnSet::default();
         let mut keyed: Vec<(TextMask, Vec<u32>)> = Vec::new();
@@ -55,7 +64,7 @@ impl LookupTable {
             }
         }
         check.finish(&fields, "right", columns.names())?;
-        Ok(Self { rows, columns, fields, keyed, indexes: HashMap::new() })
+        Ok(Self { rows, columns, fields, keyed, indexes: HashMap::new(), _memory: memory })
     }
 
     /// Returns the positions of the rows that match `key`, in row order. Each text mask contributes at most `limit`

@@ -47,6 +47,15 @@ pub(super) struct OpenWindows {
     queue: VecDeque<OpenWindow>,
     /// The memory of the values that their `list` metrics hold.
     listed_bytes: u64,
+    /// The most that the `first` and `last` metrics of one of them may hold. An upper bound spares a count for each window.
+    edge_bytes: u64,
+}
+
+/// The memory that the values of an item take in each of its windows.
+#[derive(Clone, Copy)]
+struct KeptBytes {
+    listed: u64,
+    edges: u64,
 }
 
 impl TimeWindows {
@@ -75,10 +84,16 @@ impl TimeWindows {
         &self,
         windows: Option<&OpenWindows>,
         event: Event<'_>,
-        listed: u64,
+        kept: KeptBytes,
         out: &Emitted,
     ) -> Result<()> {
-        if out.check_room(self.overlap() * (self.window_bytes() + listed)).is_ok() {
+        let mut in_open_windows = self.overlap() * kept.listed;
+        let mut in_new_window = self.window_bytes() + kept.edges;
+        if let Some(windows) = windows {
+            in_open_windows += windows.queue.len() as u64 * kept.edges.saturating_sub(windows.edge_bytes);
+            in_new_window += windows.edge_bytes.saturating_sub(kept.edges);
+        }
+        if out.check_room(self.overlap() * in_new_window + in_open_windows).is_ok() {
             return Ok(());
         }
 
@@ -99,7 +114,7 @@ impl TimeWindows {
                 usize::from(next.is_none_or(|window| event.time < window.start - gap))
             }
         };
-        out.check_room(opened as u64 * self.window_bytes() + self.overlap() * listed)
+        out.check_room(opened as u64 * in_new_window + in_open_windows)
     }
 
     fn shape_name(&self) -> &'static str {
@@ -146,7 +161,7 @@ impl TimeWindows {
     fn add_to_session(
         &self,
         gap: Micros,
-        OpenWindows { queue: windows, listed_bytes }: &mut OpenWindows,
+        OpenWindows { queue: windows, listed_bytes, .. }: &mut OpenWindows,
         event: Event<'_>,
         (values, listed): (&[Value], u64),
     ) -> Result<bool> {
@@ -192,6 +207,12 @@ impl OpenWindow {
             Accumulator::List(values) => values.as_slice(),
             _ => &[],
         })
+    }
+
+    /// Returns the memory of the values that its `first` and `last` metrics hold.
+    fn edge_bytes(&self) -> u64 {
+        let edges = self.accumulators.iter().filter(|metric| matches!(metric, Accumulator::ByTime { .. }));
+        edges.flat_map(Accumulator::kept_values).map(keyed::value_bytes).sum()
     }
 }
 
@@ -250,7 +271,7 @@ impl KeyedLogic for TimeWindows {
     }
 
     fn state_bytes(&self, windows: &OpenWindows) -> u64 {
-        windows.queue.len() as u64 * self.window_bytes() + windows.listed_bytes
+        windows.queue.len() as u64 * (self.window_bytes() + windows.edge_bytes) + windows.listed_bytes
     }
 
     fn on_item(&self, slot: &mut Option<OpenWindows>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
@@ -259,9 +280,11 @@ impl KeyedLogic for TimeWindows {
         }
         let values = self.metrics.read(&event.item.value)?;
         let listed = self.listed_bytes(self.metrics.listed(&values));
-        self.check_room(slot.as_ref(), event, listed, out)?;
+        let edges = self.metrics.edge_bytes(&values);
+        self.check_room(slot.as_ref(), event, KeptBytes { listed, edges }, out)?;
 
         let windows = slot.get_or_insert_default();
+        windows.edge_bytes = windows.edge_bytes.max(edges);
         let is_late = match &self.shape {
             WindowShape::Spans(spans) => self.add_to_spans(spans, windows, event, (&values, listed)),
             WindowShape::Session(gap) => self.add_to_session(*gap, windows, event, (&values, listed)),
@@ -294,6 +317,7 @@ impl KeyedLogic for TimeWindows {
 
     fn merge(&self, windows: &mut OpenWindows, older: OpenWindows) -> bool {
         windows.listed_bytes += older.listed_bytes;
+        windows.edge_bytes = windows.edge_bytes.max(older.edge_bytes);
         let windows = &mut windows.queue;
         let mut all: Vec<OpenWindow> = older.queue.into_iter().chain(windows.drain(..)).collect();
         all.sort_by_key(|window| (window.start, window.end));
@@ -339,6 +363,7 @@ impl KeyedLogic for TimeWindows {
 
         let queue: VecDeque<OpenWindow> = stored.as_list()?.iter().map(decode).collect::<Option<_>>()?;
         let listed_bytes = self.listed_bytes(queue.iter().flat_map(OpenWindow::listed));
-        Some(OpenWindows { queue, listed_bytes })
+        let edge_bytes = queue.iter().map(OpenWindow::edge_bytes).max().unwrap_or(0);
+        Some(OpenWindows { queue, listed_bytes, edge_bytes })
     }
 }

@@ -10,7 +10,7 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::WindowBuffer;
+use super::{WindowBuffer, plain::PlainWindows};
 
 /// The state key of the [`WindowCursor`].
 const CURSOR_KEY: &str = "window";
@@ -32,22 +32,22 @@ struct WindowCursor {
 
 /// A [`WindowBuffer`] whose items survive a restart.
 pub(super) struct DurableWindow {
-    buffer: WindowBuffer,
+    windows: PlainWindows,
     state: StageState,
     /// The positions of the items in the state.
     stored: Range<u64>,
     /// Restored items. They are windowed again with the next batch, because `size` may be smaller now.
-    restored: Vec<Item>,
+    restored: Vec<Value>,
 }
 
 impl DurableWindow {
-    pub(super) fn new(buffer: WindowBuffer) -> Self {
-        Self { buffer, state: StageState::default(), stored: 0..0, restored: Vec::new() }
+    pub(super) fn new(windows: PlainWindows) -> Self {
+        Self { windows, state: StageState::default(), stored: 0..0, restored: Vec::new() }
     }
 
     /// Updates the state after `count` more items.
     fn store(&mut self, count: usize) -> Result<()> {
-        let WindowBuffer { buffered, skip, seen, index, .. } = &self.buffer;
+        let WindowBuffer { buffered, skip, seen, index, .. } = &self.windows.buffer;
         let end = self.stored.end + count as u64;
         let items = end - buffered.len() as u64..end;
         for position in self.stored.start..items.start.min(self.stored.end) {
@@ -70,32 +70,23 @@ impl Stage for DurableWindow {
         let WindowCursor { items, skip, seen, index } = from_value(cursor)?;
         let values: Option<Vec<Value>> =
             items.clone().map(|position| self.state.get(&item_key(position)).cloned()).collect();
-        self.restored =
-            Item::all(values.ok_or_else(|| Error::internal("an item of the stored window is missing"))?);
+        self.restored = values.ok_or_else(|| Error::internal("an item of the stored window is missing"))?;
         self.stored = items;
-        self.buffer.skip = skip;
-        self.buffer.seen = seen;
-        self.buffer.index = index;
+        self.windows.buffer.skip = skip;
+        self.windows.buffer.seen = seen;
+        self.windows.buffer.index = index;
         Ok(())
     }
 
-    async fn process(
-        &mut self,
-        port: usize,
-        items: Vec<Item>,
-        cx: &Context,
-        out: &mut dyn Emit,
-    ) -> Result<()> {
-        let count = items.len();
-        let mut all = std::mem::take(&mut self.restored);
-        all.extend(items);
-        self.buffer.process(port, all, cx, out).await?;
+    async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        let restored = std::mem::take(&mut self.restored);
+        let count = self.windows.add(restored, items, cx, out).await?;
         self.store(count)
     }
 
     async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {
         self.process(0, Vec::new(), cx, out).await?;
-        self.buffer.finish(cx, out).await
+        self.windows.finish(cx, out).await
     }
 
     fn state(&mut self) -> Option<&mut StageState> {
@@ -111,7 +102,8 @@ mod tests {
     use crate::list::restarts::with_restarts;
 
     fn open(size: usize, step: usize) -> Box<dyn Stage> {
-        Box::new(DurableWindow::new(WindowBuffer::new(WindowCount { size, step, partial: true })))
+        let cx = kailash_nodes_kit::testing::flow_context();
+        Box::new(DurableWindow::new(PlainWindows::new(WindowCount { size, step, partial: true }, &cx)))
     }
 
     fn numbers(count: i64) -> Vec<Value> {

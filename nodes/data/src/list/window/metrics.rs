@@ -5,7 +5,7 @@ use kailash_nodes_kit::field::Field;
 use smallvec::SmallVec;
 
 use crate::{
-    keyed::{is_bad_reading, is_spoiled},
+    keyed::{is_bad_reading, is_spoiled, value_bytes},
     list::metric::{Accumulator, Metrics},
 };
 
@@ -30,6 +30,17 @@ impl WindowMetrics {
         pairs
             .filter(|((.., empty), value)| matches!(empty, Accumulator::List(_)) && !value.is_null())
             .map(|(_, value)| value)
+    }
+
+    /// Returns the memory of those of an item's `values` that a `first` or `last` metric keeps.
+    pub(super) fn edge_bytes(&self, values: &[Value]) -> u64 {
+        let mut bytes = 0;
+        for ((.., empty), value) in self.0.iter().zip(values) {
+            if matches!(empty, Accumulator::ByTime { .. }) {
+                bytes += value_bytes(value);
+            }
+        }
+        bytes
     }
 
     pub(super) fn fields(&self) -> Vec<Field> {
