@@ -15,9 +15,9 @@ use crate::{Error, ErrorKind, Result, Retry, Size};
 /// A reservation takes bytes from its budget in steps of at most this size, so that most items touch no shared counter.
 const MAX_STEP_BYTES: u64 = 64 << 10;
 
-/// A reply up to this size is never refused. A flow whose state fills its budget must keep getting the items that close
-/// its windows, and must learn that a request has arrived.
-const SMALL_REPLY_BYTES: u64 = 4 << 20;
+/// The work on an item always gets this much. A flow whose state fills its budget must keep getting the items that close
+/// its windows, and must keep delivering their results.
+const WORK_BYTES: u64 = 4 << 20;
 
 /// The memory that the nodes of one run or flow may hold together. Clones share it.
 #[derive(Clone, Debug)]
@@ -124,13 +124,13 @@ impl Reservation {
         Ok(())
     }
 
-    /// Like [`Reservation::grow`], for the reply of a server. Its first 4 MiB always fit.
+    /// Like [`Reservation::grow`], for what the work on an item needs, such as the reply of a server. Its first 4 MiB always fit.
     ///
     /// # Errors
     /// As [`Reservation::check`].
-    pub fn grow_reply(&mut self, bytes: u64) -> Result<()> {
+    pub fn grow_for_work(&mut self, bytes: u64) -> Result<()> {
         let total = self.used.saturating_add(bytes);
-        if total > SMALL_REPLY_BYTES {
+        if total > WORK_BYTES {
             return self.grow(bytes);
         }
 
@@ -209,9 +209,9 @@ mod tests {
     }
 
     #[test]
-    fn small_reply_fits_a_full_budget() {
+    fn small_work_fits_a_full_budget() {
         let mut reply = MemoryBudget::for_flow(0).reservation("the reply");
-        reply.grow_reply(4 * MIB).unwrap();
-        assert!(reply.grow_reply(1).is_err());
+        reply.grow_for_work(4 * MIB).unwrap();
+        assert!(reply.grow_for_work(1).is_err());
     }
 }

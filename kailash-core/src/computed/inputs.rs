@@ -1,13 +1,14 @@
 //! The inputs that a node computes before each call, and the item that it keeps beside its answer.
 
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
 };
 
 use super::{ExpandedConfig, ITEM, value::ComputedValue};
 use crate::{
-    Error, Kind, Map, NodeConfig, Result, Text, Value,
+    Error, Kind, Map, NodeConfig, Result, Size, Text, Value,
     data_warnings::reporting,
     expr::{EvaluationTime, Expr, MemoryCeiling, Variable},
     node::{Context, Effect, Input, Inputs, Output, Outputs},
@@ -152,10 +153,18 @@ impl ComputedInputs {
     pub(super) fn apply(&self, inputs: &mut Inputs, cx: &Context) -> Result<Value> {
         let item = self.item.and_then(|index| inputs.get(index)).cloned().unwrap_or_default();
         let variables = (!self.named.is_empty()).then(|| Arc::new(self.variables_of(&item, inputs)));
-        let evaluate = |expression: &Expr| match &variables {
-            Some(variables) => expression.eval(Arc::clone(variables)),
-            None => expression.eval_item(ITEM, &item),
+
+        // Each evaluation has a limit, and this is the limit of their sum.
+        let memory = RefCell::new(cx.reservation("the computed inputs"));
+        let evaluate = |expression: &Expr| {
+            let value = match &variables {
+                Some(variables) => expression.eval(Arc::clone(variables)),
+                None => expression.eval_item(ITEM, &item),
+            }?;
+            memory.borrow_mut().grow_for_work(Size::of(&value, cx.max_value_bytes()).bytes)?;
+            Ok(value)
         };
+
         let _ceiling = MemoryCeiling::set(cx.max_value_bytes());
         let _now = EvaluationTime::set(cx.logical_time());
         for target in &self.targets {

@@ -51,8 +51,9 @@ use minijinja::{
     machinery::{ast, parse_expr},
 };
 
+pub(crate) use self::budget::steps_so_far;
 #[doc(hidden)]
-pub use self::pace::on_long_evaluation;
+pub use self::pace::{EvaluationDeadline, on_long_evaluation};
 pub use self::{
     absent::{AbsentName, Names, absent_name},
     budget::MemoryCeiling,
@@ -66,7 +67,6 @@ pub use self::{
     template::Template,
     variables::Variable,
 };
-pub(crate) use self::{budget::steps_so_far, pace::EvaluationDeadline};
 use self::{
     convert::Bindings,
     direct::DirectExpr,

@@ -27,14 +27,16 @@ pub fn on_long_evaluation(hand_over_tasks: fn()) {
 }
 
 /// A guard that ends the evaluations of this thread at the timeout of a call, until it is dropped.
-pub(crate) struct EvaluationDeadline {
+#[doc(hidden)]
+pub struct EvaluationDeadline {
     previous: Option<Context>,
 }
 
 impl EvaluationDeadline {
     /// Returns `None` without a timeout, and in a flow, where an evaluation that is ended would fail its item for good.
     #[inline]
-    pub(crate) fn of(cx: &Context) -> Option<Self> {
+    #[must_use]
+    pub fn of(cx: &Context) -> Option<Self> {
         if !cx.is_in_timed_run() {
             return None;
         }

@@ -44,6 +44,8 @@ pub enum Role {
         #[serde(skip)]
         parameters: &'static str,
     },
+    /// A statement in another language, such as GraphQL, in which `{{` starts no tag.
+    Statement,
     /// A choice of the data or the service that the node reaches, such as a collection or a model.
     Selector,
 
@@ -121,7 +123,7 @@ impl Role {
         Some(match self {
             Self::Data | Self::Expression | Self::Template | Self::Verbatim => return None,
             Self::Code => "code",
-            Self::Sql { .. } => "statement",
+            Self::Sql { .. } | Self::Statement => "statement",
             Self::Selector => "selector",
             Self::ReadFile
             | Self::WriteFile
@@ -166,7 +168,7 @@ impl Role {
         match self {
             Self::Expression => TextSyntax::Expression,
             Self::Template => TextSyntax::Template,
-            Self::Verbatim | Self::Code => TextSyntax::Verbatim,
+            Self::Verbatim | Self::Code | Self::Statement => TextSyntax::Verbatim,
             Self::Sql { parameters } => TextSyntax::Sql { parameters },
             Self::Pattern => TextSyntax::Pattern,
             Self::Topic => TextSyntax::Topic,

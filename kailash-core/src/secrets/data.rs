@@ -35,6 +35,25 @@ pub fn mask_data(value: &Value) -> Value {
     mask_as(value, Visibility::Shown)
 }
 
+/// Returns whether [`mask_data`] would change `value`.
+#[must_use]
+pub fn has_secrets(value: &Value) -> bool {
+    has_secrets_as(value, Visibility::Shown)
+}
+
+fn has_secrets_as(value: &Value, visibility: Visibility) -> bool {
+    match value {
+        _ if visibility == Visibility::Hidden => value.as_str() != Some(MASK),
+        Value::Str(text) => mask_text(text) != text.as_str(),
+        Value::List(items) => items.iter().any(has_secrets),
+        Value::Map(map) => map.iter().any(|(key, entry)| {
+            mask_text(key) != key.as_str()
+                || has_secrets_as(entry, Visibility::of_entry(key, entry, visibility))
+        }),
+        _ => false,
+    }
+}
+
 fn mask_as(value: &Value, visibility: Visibility) -> Value {
     match value {
         _ if visibility == Visibility::Hidden => MASK.into(),
@@ -68,5 +87,12 @@ mod tests {
         let masked = mask_data(&item);
         assert_eq!(masked, item.preview());
         assert!(!masked.to_json().unwrap().contains("s-"));
+    }
+
+    #[test]
+    fn only_what_masking_changes_has_secrets() {
+        assert!(has_secrets(&value!({"rows": [{"api_key": "s"}]})));
+        assert!(has_secrets(&value!("password=s")));
+        assert!(!has_secrets(&value!({"text": "*** ALARM ***", "password": "***", "celsius": (f64::NAN)})));
     }
 }

@@ -24,7 +24,7 @@ use self::{
     commands::{COMMAND, find_in_argument, mask_arguments},
 };
 pub use self::{
-    data::mask_data,
+    data::{has_secrets, mask_data},
     known::{register, register_address},
     names::{Secrecy, is_secret_name, is_sensitive_name},
 };
@@ -321,9 +321,9 @@ pub(crate) fn find_under(parent: &str, key: &str, value: &Value) -> Vec<LiteralS
     }
 }
 
-/// Returns the secret if `value`, which is declared to be one, is written literally.
-pub(crate) fn literal_in(value: &Value) -> Option<LiteralSecret> {
-    value.as_str().filter(|text| is_literal(text)).map(LiteralSecret::of)
+/// Returns whether `value` is a text that is neither a reference nor a placeholder.
+pub(crate) fn is_literal_text(value: &Value) -> bool {
+    value.as_str().is_some_and(is_literal)
 }
 
 impl LiteralSecret {

@@ -20,11 +20,15 @@ impl Validator<'_> {
         let document = self.document;
         for (index, (draft, node)) in document.nodes.iter().zip(nodes).enumerate() {
             let Some(node) = node else { continue };
-            let mut found = secrets::find("config", &draft.config);
+            let found = secrets::find("config", &draft.config);
             for (name, value) in &draft.config {
-                let is_new = || found.iter().all(|secret| secret.path != name.as_str());
-                if node.registered.role(name) == Some(Role::Secret) && is_new() {
-                    found.extend(secrets::literal_in(value).map(|secret| secret.with_prefix(name)));
+                let is_masked = found.iter().any(|secret| secret.path == name.as_str());
+                if node.registered.role(name) == Some(Role::Secret)
+                    && !is_masked
+                    && secrets::is_literal_text(value)
+                {
+                    self.issues
+                        .push(unmasked_secret_error(name).in_node(&draft.id, &document.node_place(index)));
                 }
             }
 
@@ -81,6 +85,13 @@ impl Validator<'_> {
             }
         }
     }
+}
+
+/// A returned document is masked by the names of its fields, so it would show this secret to every reader.
+fn unmasked_secret_error(name: &str) -> Issue {
+    Issue::error("config.secret", format!("`{name}` is a secret, and its value is written in the document"))
+        .hint("refer to it with `env:NAME` or `file:PATH`, or pass it with the run")
+        .at(format!("config.{name}"))
 }
 
 fn secret_warning(secret: &LiteralSecret) -> Issue {

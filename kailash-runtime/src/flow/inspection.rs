@@ -17,6 +17,7 @@ use kailash_core::{
     Error, ErrorKind, Result, Text, Value,
     locks::MutexExt,
     node::{Item, KeyState, Stage, StateSpec},
+    secrets::has_secrets,
 };
 use tokio::{
     sync::{Notify, oneshot},
@@ -68,6 +69,8 @@ pub struct KeyPage {
     pub total: u64,
     /// The value of [`KeyQuery::after`] for the next page, if there is one.
     pub next: Option<String>,
+    /// Whether a tap would mask the keys, for the name of their field or for their values.
+    pub has_secret_keys: bool,
 }
 
 /// The first keys that match a query.
@@ -176,6 +179,9 @@ impl FlowControl {
             page.next = first.keys().nth(query.limit.saturating_sub(1)).cloned();
         }
         page.keys = first.into_values().take(query.limit).collect();
+
+        page.has_secret_keys = self.stateful_node(node)?.plan().has_secret_key()
+            || page.keys.iter().any(|found| has_secrets(&found.key));
         Ok(page)
     }
 

@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use kailash_core::{
     Error, Result, Text, Value,
     folders::sync_parent,
-    node::{Context, Emit, Item, Outputs, Stage, StageState},
+    node::{Context, Emit, Item, MAIN_PORT, Outputs, Stage, StageState},
 };
 
 use super::blocking_rows::{BlockingHandle, writer_outputs};
@@ -217,7 +217,7 @@ impl<E: RowEncoder> Stage for GrowingFileStage<E> {
 
     async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {
         // A file without rows gets its header.
-        self.process(0, Vec::new(), cx, out).await?;
+        self.process(MAIN_PORT, Vec::new(), cx, out).await?;
         Ok(writer_outputs(&self.file_path, self.stored(ROWS_KEY).unwrap_or(0)))
     }
 }

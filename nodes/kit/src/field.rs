@@ -6,7 +6,7 @@ use kailash_core::{
     Error, Map, Path, Result, Text, Value,
     columns::{Column, Columns},
     data_warnings::DataWarnings,
-    expr::Expr,
+    expr::{EvaluationDeadline, Expr},
     nearest,
     node::{Context, Inputs, Item, StreamProgress},
 };
@@ -167,8 +167,9 @@ pub fn record_columns(columns: &Columns, cx: &Context) {
     }
 }
 
-/// Runs `work`, and reports the warnings of its comparisons as those of `field`.
+/// Runs `work`, and reports the warnings of its comparisons as those of `field`. Its expressions end at the timeout of the run.
 pub fn comparing<T>(field: Option<&Field>, cx: &Context, work: impl FnOnce() -> T) -> T {
+    let _deadline = EvaluationDeadline::of(cx);
     let mut warnings = DataWarnings::default();
     let result = warnings.collect(work);
     warnings.report(cx, |example| match field {

@@ -134,7 +134,7 @@ impl RowSink for RowCollector {
             return Err(too_large(self.max_bytes));
         }
         if let Some(memory) = &mut self.memory {
-            memory.grow_reply(bytes as u64)?;
+            memory.grow_for_work(bytes as u64)?;
         }
 
         self.rows.extend(rows);

@@ -101,9 +101,12 @@ impl NodeType for BatchProcessor {
                 Strategy::ByKey => this.by_key(items, cx)?,
                 Strategy::ByBytes => this.by_bytes(items, cx)?,
             };
-            let outputs = [batches.len().into(), count.into()];
-            let batches: Value = batches.into_iter().map(Value::list).collect();
-            Ok([batches].into_iter().chain(outputs).map(Some).collect::<Outputs>().into())
+            let outputs = Outputs::of([
+                (Out::BATCH_COUNT, batches.len().into()),
+                (Out::ITEM_COUNT, count.into()),
+                (Out::BATCHES, batches.into_iter().map(Value::list).collect()),
+            ]);
+            Ok(outputs.into())
         }))
     }
 }

@@ -185,8 +185,11 @@ fn run(cache: &Cache, mut inputs: Inputs, cx: &Context) -> Result<Outputs> {
 fn execute(state: &mut NodeCache, inputs: &mut Inputs, now: Timestamp) -> Result<Value> {
     let operation = inputs.text(In::OPERATION)?;
     operation::validate("cache.operation", &operation, OPERATIONS)?;
-    let scope: Vec<Text> =
-        [8, 7].into_iter().filter_map(|index| text(inputs, index)).filter(|part| !part.is_empty()).collect();
+    let scope: Vec<Text> = [In::TENANT_ID, In::NAMESPACE]
+        .into_iter()
+        .filter_map(|index| text(inputs, index))
+        .filter(|part| !part.is_empty())
+        .collect();
     let full_key = |key: &str| {
         let parts = scope.iter().map(Text::as_str).chain([key]);
         Text::from(parts.collect::<Vec<_>>().join(":"))

@@ -1,11 +1,11 @@
 //! `SignalWait`: suspends a branch of a run until a signal arrives.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Retry, Text, Value,
     import::SdkNode,
-    node::{Body, BuildContext, NodeType, Outcome, Output, Outputs, Role, Setup, Spec, Wake, Woken},
+    node::{Body, BuildContext, NodeType, Outcome, Outputs, Role, Setup, Spec, Wake, Woken},
     ports,
 };
 use schemars::JsonSchema;
@@ -56,6 +56,13 @@ ports! {
         RECEIVED: new(Kind::Bool, "True if the signal arrived."),
         TIMED_OUT: new(Kind::Any, "A branch taken on timeout, with `data` or null."),
     }
+    /// The outputs with `on_timeout: outputs`.
+    outputs TimeoutOut {
+        SIGNAL_DATA: new(Kind::Any, "The value of the signal, or null if none arrived."),
+        SIGNAL_NAME: new(Kind::Text, "The signal's name."),
+        INPUT_DATA: new(Kind::Any, "The input `data`."),
+        TIMED_OUT: new(Kind::Bool, "Whether the wait timed out before the signal arrived."),
+    }
 }
 
 impl NodeType for SignalWait {
@@ -71,12 +78,7 @@ impl NodeType for SignalWait {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         if self.on_timeout == OnTimeout::Outputs {
-            setup.ports.outputs = Arc::new([
-                Output::new("signal_data", Kind::Any, "The value of the signal, or null if none arrived."),
-                Output::new("signal_name", Kind::Text, "The signal's name."),
-                Output::new("input_data", Kind::Any, "The input `data`."),
-                Output::new("timed_out", Kind::Bool, "Whether the wait timed out before the signal arrived."),
-            ]);
+            setup.ports.outputs = Self::spec().ports(TimeoutOut).ports.outputs;
         }
         if self.signal_name.is_empty() || self.signal_name.len() > 255 {
             return Err(
@@ -104,8 +106,13 @@ impl NodeType for SignalWait {
                     Woken::Time => (Value::Null, true),
                 };
                 let data = inputs.take(In::DATA).unwrap_or_default();
-                let outputs = [value, name.clone().into(), data, timed_out.into()];
-                Ok(outputs.into_iter().map(Some).collect::<Outputs>().into())
+                let outputs = Outputs::of([
+                    (TimeoutOut::SIGNAL_DATA, value),
+                    (TimeoutOut::SIGNAL_NAME, name.clone().into()),
+                    (TimeoutOut::INPUT_DATA, data),
+                    (TimeoutOut::TIMED_OUT, timed_out.into()),
+                ]);
+                Ok(outputs.into())
             }
             Some(Woken::Signal(value)) => {
                 let mut outputs = Outputs::none(Out::LEN);

@@ -2,20 +2,16 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
 use kailash_core::{
-    Error, Path, Result, Text, Value,
+    Error, Path, Result, Text,
     exec::Timestamp,
     log::{Folder, LogSettings, ReadOnlyFolder, SegmentLog},
     node::Item,
-    secrets::MASK,
 };
 use kailash_runtime::recording::{BatchIndex, Header, RecordedItem, StreamKind, decode_part};
 use serde::Serialize;
@@ -39,6 +35,9 @@ pub struct RecordingSummary {
     /// For each node that has ended, the last time at which it was known to run.
     #[serde(skip)]
     pub(super) ended: HashMap<Text, Timestamp>,
+    /// Whether secrets were masked in it.
+    #[serde(skip)]
+    pub(super) has_masks: bool,
 }
 
 impl RecordingSummary {
@@ -49,6 +48,7 @@ impl RecordingSummary {
             items: 0,
             gaps: Vec::new(),
             ended: HashMap::new(),
+            has_masks: false,
         }
     }
 
@@ -59,6 +59,7 @@ impl RecordingSummary {
         let emitted = batch.parts.iter().filter(|part| is_emitted(part.stream));
         self.items += emitted.map(|part| u64::from(part.items)).sum::<u64>();
         self.ended.extend(batch.ended.iter().map(|node| (node.clone(), self.until)));
+        self.has_masks |= batch.has_masks;
         if batch.skipped > 0 {
             let mut gap = Gap { from: self.until, until: batch.skipped_until, skipped: batch.skipped };
             if let Some(previous) = self.gaps.pop_if(|previous| previous.until >= gap.from) {
@@ -87,8 +88,6 @@ pub struct Recording {
     pub(super) summary: RecordingSummary,
     /// The index after the last record of the last whole batch.
     end: u64,
-    /// Whether a cursor has read an item with a masked secret.
-    pub(super) has_masks: AtomicBool,
 }
 
 impl Recording {
@@ -109,7 +108,7 @@ impl Recording {
             summary.add(&header, &batch);
             end = next;
         }
-        Ok(Self { log, header, summary, end, has_masks: AtomicBool::new(false) })
+        Ok(Self { log, header, summary, end })
     }
 
     pub(super) fn is_cut(&self) -> bool {
@@ -133,15 +132,6 @@ fn read(log: &SegmentLog, index: u64) -> Result<Bytes> {
         Error::invalid("recording.invalid", "the folder holds no recording of a flow")
             .with_hint("pass a folder that `kailash flow record` has written")
     })
-}
-
-fn has_mask(value: &Value) -> bool {
-    match value {
-        Value::Str(text) => text.contains(MASK),
-        Value::List(items) => items.iter().any(has_mask),
-        Value::Map(map) => map.values().any(has_mask),
-        _ => false,
-    }
 }
 
 /// The time of an origin in microseconds, and its id.
@@ -209,11 +199,6 @@ impl Cursor {
         for (record, part) in (self.next_record + 1..).zip(&batch.parts) {
             for (stream, path) in self.streams.iter().filter(|(stream, _)| *stream == part.stream) {
                 for RecordedItem { at, mut item, .. } in decode_part(&read(log, record)?)? {
-                    let mut values = item.meta.iter().flat_map(|meta| meta.values()).chain([&item.value]);
-                    if values.any(has_mask) {
-                        self.recording.has_masks.store(true, Relaxed);
-                    }
-
                     // A link drops the items that lack its part.
                     let Ok(value) = path.resolve(&item.value) else { continue };
                     item.value = value;

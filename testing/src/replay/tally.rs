@@ -174,7 +174,7 @@ impl Tally {
                 self.report.link
             ));
         }
-        if recording.has_masks.load(Relaxed) {
+        if recording.summary.has_masks {
             return Certainty::Unverified(MASK_DOUBT.to_owned());
         }
         let other = self.upstream.iter().find_map(|node| node.other.get());

@@ -51,6 +51,20 @@ fn keys_of_all_replicas_are_paged_and_filtered() {
 }
 
 #[test]
+fn keys_that_are_secrets_are_listed_only_for_the_scope_manage() {
+    let (folder, host) = host_with_three_keys();
+    folder.write("secret.yaml", TOTALS.replace("name: totals", "name: secret").replace("press", "api_key"));
+    host.ok("flow deploy secret.yaml");
+    host.wait_for("flow keys secret total --json", "total");
+
+    folder.write("key", host.ok("keys add reader --scopes read --data kailash-data"));
+    kailash_test_support::wait::Wait::new("the key is known")
+        .blocking(|| (host.kailash("flow list").code == 2).then_some(()));
+    host.ok("flow keys totals total --key file:key");
+    assert!(host.expect(2, "flow keys secret total --key file:key").err.contains("key.scope"));
+}
+
+#[test]
 fn items_for_another_replica_do_not_count_as_waiting() {
     let (folder, host) = host_with_three_keys();
     let mut file = std::fs::File::options().append(true).open(folder.path("in.jsonl")).unwrap();

@@ -50,6 +50,17 @@ async fn text_is_kept_while_it_means_the_newest_version_and_has_no_secret() {
 }
 
 #[tokio::test]
+async fn document_with_a_literal_header_opens_with_its_mask() {
+    let call = "  call: { type: HTTPRequest, config: { url: 'http://127.0.0.1:9', headers: { Authorization: hush } } }\n";
+    let site = site::with_workflow(&format!("{BOOKING}{call}"), &[]);
+
+    let source = request(&site, Method::GET, "/workflows/booking/source", None).await;
+    let text = source["text"].as_str().unwrap();
+    assert!(text.contains("***"), "{text}");
+    assert!(!text.contains("hush"), "{text}");
+}
+
+#[tokio::test]
 async fn trial_fakes_every_side_effect_that_is_not_asked_for() {
     let site = site::start(&Folder::new(), &[]);
     let trial = async |body: Json| request(&site, Method::POST, "/trial", Some(body)).await;

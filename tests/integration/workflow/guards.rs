@@ -90,6 +90,15 @@ fn own_type_gets_the_guards_from_its_roles() {
 }
 
 #[test]
+fn declared_secret_under_an_unusual_name_cannot_be_written_in_a_document() {
+    let nodes = value!({"load": {"type": "Load", "config": {"file": "a.txt", "pin": "4711"}}});
+    let issues = build(&catalog_with_own_type(), nodes).unwrap_err();
+
+    assert_eq!(issues.0[0].code, "config.secret");
+    assert!(!issues.to_string().contains("4711"));
+}
+
+#[test]
 fn item_stays_in_its_folder_also_through_a_nested_workflow() {
     let inner = value!({"nodes": {"load": {"type": "Load"}}});
     let config =
@@ -100,6 +109,27 @@ fn item_stays_in_its_folder_also_through_a_nested_workflow() {
     let params = Params::new().at("nested.name", "../b.txt");
     let error = error_of(run_in(Path::new("."), Settings::default(), &workflow, params));
     assert_eq!(error.code(), "input.computed");
+}
+
+#[test]
+fn sum_of_computed_values_counts_in_the_limit_of_a_run() {
+    let tags = Value::list(vec!["{{ 'a' * n }}".into(); 20]);
+    let split = value!({"list": "['a' * n]", "data": (Value::list(vec![value!({"n": 1_000_000}); 20]))});
+    for (node, params, subject) in [
+        (
+            value!({"type": "Sort", "config": {"data": tags}}),
+            Params::new().at("node.n", 1_000_000),
+            "the computed inputs",
+        ),
+        (value!({"type": "Split", "config": split}), Params::new(), "the elements"),
+    ] {
+        let workflow = build(&catalog(), value!({"node": node})).unwrap();
+        let mut settings = Settings::default();
+        settings.max_value_bytes = 8 << 20;
+
+        let error = error_of(run_in(Path::new("."), settings, &workflow, params));
+        assert!(error.message().contains(subject), "{error}");
+    }
 }
 
 #[test]

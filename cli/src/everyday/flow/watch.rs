@@ -246,7 +246,7 @@ pub(super) fn write_error(out: &mut impl Write, error: &Error) -> io::Result<()>
     let text = error.to_string();
     writeln!(out, "{}: {}", paint.red(format!("error[{}]", error.code())), sanitize(&text))?;
     for cause in std::iter::successors(std::error::Error::source(error), |&cause| cause.source()) {
-        let cause = kailash_core::secrets::mask_urls(cause.to_string());
+        let cause = kailash_core::secrets::mask_message(cause.to_string());
         // Many messages quote their cause.
         if !text.contains(&cause) {
             writeln!(out, "   {} cause: {}", paint.cyan("="), sanitize(&cause))?;

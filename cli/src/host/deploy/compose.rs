@@ -295,3 +295,17 @@ fn device_entry(path: &str) -> serde_json::Value {
         json!(path)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn device_path_with_a_colon_gets_the_long_form() {
+        assert_eq!(device_entry("/dev/ttyUSB0"), "/dev/ttyUSB0");
+
+        let by_path = "/dev/serial/by-path/pci-0000:00:14.0-port0";
+        assert_eq!(device_entry(by_path)["source"], by_path);
+        assert_eq!(device_entry(by_path)["target"], by_path);
+    }
+}

@@ -152,6 +152,11 @@ async fn list(
     let host = &app.0.host;
     check_may_tap(host, &caller, &name)?;
     let page = control_of(host, &name, &node)?.keys(&node, &query).await?;
+    // Keys cannot be masked, because they are searched, and name the next page.
+    if page.has_secret_keys {
+        caller.require(Manage)?;
+    }
+
     let keys = page.keys.into_iter().map(FlowKey::from).collect();
     json_response(StatusCode::OK, &FlowKeyList { keys, total: page.total, next: page.next })
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{Error, Result, RunId, RunStatus, Workflow, WorkflowBuilder};
-use kailash_runtime::{JournaledRun, Runtime};
+use kailash_runtime::{JournaledRun, Runtime, task};
 
 use super::{RunOutcome, RunStore, RunSummary, resume::flatten_error, unknown};
 use crate::workflows::Workflows;
@@ -87,8 +87,9 @@ impl RunReplayer {
         {
             return Ok(registered.workflow);
         }
-        let built = WorkflowBuilder::from(journaled.document().clone()).build(self.workflows.registry());
-        built.map_err(Error::from)
+
+        let builder = WorkflowBuilder::from(journaled.document().clone());
+        task::compute_in_place(|| builder.build(self.workflows.registry())).map_err(Error::from)
     }
 
     /// Returns the workflow of a run that has not ended. Without a journal, only registered workflows are available.

@@ -120,7 +120,8 @@ fn merge(
 /// Refuses a secret in place of its reference, before the hub stores it. The other issues are those of a device.
 fn check_secrets(content: &SetContent) -> Result<(), Issues> {
     for (name, member) in &content.documents {
-        let built = WorkflowBuilder::from(document_of(&content.with_vars(member)?)?).build(&Registry::new());
+        let builder = WorkflowBuilder::from(document_of(&content.with_vars(member)?)?);
+        let built = task::compute_in_place(|| builder.build(&Registry::new()));
         if let Some(issue) =
             built.err().into_iter().flat_map(|issues| issues.0).find(|issue| issue.code == "var.secret")
         {

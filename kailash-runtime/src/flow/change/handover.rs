@@ -9,7 +9,7 @@ use std::{
 };
 
 use kailash_core::{
-    Text,
+    MemoryBudget, Text,
     locks::MutexExt,
     node::{Source, Stage, StageState},
 };
@@ -32,6 +32,8 @@ pub(in crate::flow) struct Handover {
     cut_off: Mutex<Vec<Text>>,
     /// By the successor's id of the node, and the replica.
     parked: Mutex<HashMap<(Text, usize), ParkedNode>>,
+    /// All versions have one budget, because the nodes that continue keep their reservations.
+    pub(in crate::flow) memory: MemoryBudget,
 }
 
 /// A replica that has stopped for a change.
@@ -52,13 +54,14 @@ pub(in crate::flow) enum ParkedBody {
 }
 
 impl Handover {
-    pub(in crate::flow) fn new(layout: Arc<FlowLayout>) -> Self {
+    pub(in crate::flow) fn new(layout: Arc<FlowLayout>, memory: MemoryBudget) -> Self {
         Self {
             layout: Mutex::new(layout),
             wanted: Mutex::default(),
             kept_open: Mutex::default(),
             cut_off: Mutex::default(),
             parked: Mutex::default(),
+            memory,
         }
     }
 

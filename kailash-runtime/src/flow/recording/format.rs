@@ -9,7 +9,7 @@ use crate::flow::{
     remote::{ItemEncoder, decode_items},
 };
 
-pub(super) const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+pub(super) const FORMAT: FormatVersion = FormatVersion::new(1, 1);
 
 /// The first record: the flow, and what is recorded of it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -91,6 +91,9 @@ pub struct BatchIndex {
     pub skipped_until: Timestamp,
     /// The nodes that have emitted their last item, and that no earlier batch names.
     pub ended: Vec<Text>,
+    /// Whether a secret was masked in one of its items. The format 1.0 lacks it.
+    #[serde(default)]
+    pub has_masks: bool,
 }
 
 /// What a part holds.

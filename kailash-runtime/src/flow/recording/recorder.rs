@@ -7,7 +7,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use kailash_core::{Error, Result, Size, Text, Value, exec::Timestamp, node::Item, secrets::mask_data};
+use kailash_core::{
+    Error, Result, Size, Text, Value,
+    exec::Timestamp,
+    node::Item,
+    secrets::{has_secrets, mask_data},
+};
 use tokio::time::{Instant, sleep};
 
 use super::format::{
@@ -284,15 +289,16 @@ struct BatchEncoder {
     skipped: u64,
     ended: Vec<Text>,
     is_masked: bool,
+    has_masks: bool,
 }
 
 impl BatchEncoder {
     fn add(&mut self, stream: usize, tapped: &TappedItem) -> Result<()> {
         let mut item = Item { value: tapped.value.clone(), origin: tapped.origin, meta: tapped.meta.clone() };
         if self.is_masked {
-            item.value = mask_data(&item.value);
+            item.value = self.masked(item.value);
             if let Some(meta) = item.meta.take() {
-                item.meta = mask_data(&Value::Map(meta)).into_map().ok().map(Arc::new);
+                item.meta = self.masked(Value::Map(meta)).into_map().ok().map(Arc::new);
             }
         }
 
@@ -307,12 +313,28 @@ impl BatchEncoder {
         Ok(())
     }
 
+    fn masked(&mut self, value: Value) -> Value {
+        if !has_secrets(&value) {
+            return value;
+        }
+
+        self.has_masks = true;
+        mask_data(&value)
+    }
+
     fn finish(mut self, until: Timestamp, now: Timestamp) -> Result<Vec<Bytes>> {
         for (stream, part) in self.open {
             self.full.push(part.finish(stream)?);
         }
         let (parts, mut records): (Vec<_>, Vec<_>) = self.full.into_iter().unzip();
-        let index = BatchIndex { until, parts, skipped: self.skipped, skipped_until: now, ended: self.ended };
+        let index = BatchIndex {
+            until,
+            parts,
+            skipped: self.skipped,
+            skipped_until: now,
+            ended: self.ended,
+            has_masks: self.has_masks,
+        };
         records.insert(0, encode_record(&index)?);
         Ok(records)
     }

@@ -56,17 +56,22 @@ impl FlowRuntime {
     ) -> Result<Flow, Issues> {
         let clock = Arc::clone(&self.clock);
         let layout = Arc::new(layout);
+        let memory = match &self.predecessor {
+            Some(predecessor) => predecessor.memory.clone(),
+            None => MemoryBudget::for_flow(MemoryLimits::of(&self.services).flow_bytes),
+        };
+
         // A drain stands between two versions, so it leaves its nodes to the same successor as the flow before it.
         let handover = match (&self.predecessor, &self.drain) {
             (Some(predecessor), Some(_)) => Arc::clone(predecessor),
-            _ => Arc::new(Handover::new(Arc::clone(&layout))),
+            _ => Arc::new(Handover::new(Arc::clone(&layout), memory.clone())),
         };
         let phase = if self.drain.is_some() { FlowPhase::Stopping } else { FlowPhase::Running };
         let ageless_until = if self.predecessor.is_some() { clock.now().unix_micros() } else { i64::MIN };
         let counters = plan.members.iter().map(|member| Arc::new(NodeCounters::new(&clock, member.has_peer)));
         let scope = Arc::new(FlowScope {
             id: RunId::generate(),
-            memory: MemoryBudget::for_flow(MemoryLimits::of(&self.services).flow_bytes),
+            memory,
             durable_id,
             is_movable,
             hold: self.folder.as_deref().map(ItemHold::in_folder),

@@ -85,6 +85,16 @@ impl FlowMember {
         config_digest(&self.type_name, &self.configs[1], self.into.as_ref())
     }
 
+    /// Returns whether the key of its state is read from a field that is named like a secret.
+    pub(crate) fn has_secret_key(&self) -> bool {
+        let setting = self.state.as_ref().and_then(|state| state.key);
+        let Some(key) = setting.and_then(|setting| self.configs[1].get(setting)) else { return false };
+
+        let expressions = key.as_list().unwrap_or(std::slice::from_ref(key)).iter().filter_map(Value::as_str);
+        let mut names = expressions.flat_map(|text| text.split(|c: char| !c.is_alphanumeric() && c != '_'));
+        names.any(kailash_core::secrets::is_sensitive_name)
+    }
+
     /// Returns whether `other` has the same type, config, options and inputs.
     pub(crate) fn same_behavior(&self, other: &Self) -> bool {
         (&self.type_name, &self.configs, &self.into) == (&other.type_name, &other.configs, &other.into)

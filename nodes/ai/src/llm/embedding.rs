@@ -187,7 +187,7 @@ impl EmbeddingRunner {
             let second = second?;
             let similarity = self.metric.compare(&first, &second)?;
             return Ok(outputs(
-                [None, None, Some(similarity.into())],
+                (Out::SIMILARITY, similarity.into()),
                 first.len(),
                 &EmbeddingResult::default(),
             ));
@@ -212,14 +212,14 @@ impl EmbeddingRunner {
             vectors.push(self.finish(vector)?);
         }
         let list = |vector: &Vec<f64>| vector.iter().copied().map(Value::from).collect::<Value>();
-        let results = match operation {
-            EmbeddingOperation::Text => [vectors.first().map(list), None, None],
-            EmbeddingOperation::Batch => [None, Some(vectors.iter().map(list).collect()), None],
+        let main = match operation {
+            EmbeddingOperation::Text => (Out::EMBEDDING, list(&vectors[0])),
+            EmbeddingOperation::Batch => (Out::EMBEDDINGS, vectors.iter().map(list).collect()),
             EmbeddingOperation::Similarity => {
-                [None, None, Some(self.metric.compare(&vectors[0], &vectors[1])?.into())]
+                (Out::SIMILARITY, self.metric.compare(&vectors[0], &vectors[1])?.into())
             }
         };
-        Ok(outputs(results, vectors.first().map_or(0, Vec::len), &result))
+        Ok(outputs(main, vectors.first().map_or(0, Vec::len), &result))
     }
 
     /// Embeds `texts` in batches. The result has exactly one vector for each.
@@ -272,11 +272,17 @@ fn cut_text(index: usize) -> Error {
     Error::invalid("llm.input_cut", message).with_hint("put a `TextSplitter` before the node")
 }
 
-/// Returns all outputs, given those that depend on the operation.
-fn outputs(results: [Option<Value>; 3], dimensions: usize, result: &EmbeddingResult) -> Outputs {
-    let model = (!result.model.is_empty()).then(|| result.model.as_str().into());
-    let usage = value!({"total_tokens": (result.tokens)});
-    results.into_iter().chain([Some(dimensions.into()), model, Some(usage), Some(true.into())]).collect()
+/// Returns all outputs, given the port and the value of the one that depends on the operation.
+fn outputs((port, value): (usize, Value), dimensions: usize, result: &EmbeddingResult) -> Outputs {
+    let mut outputs = Outputs::none(Out::LEN);
+    outputs.set(port, value);
+    outputs.set(Out::DIMENSIONS, dimensions);
+    if !result.model.is_empty() {
+        outputs.set(Out::MODEL, result.model.as_str());
+    }
+    outputs.set(Out::USAGE, value!({"total_tokens": (result.tokens)}));
+    outputs.set(Out::SUCCESS, true);
+    outputs
 }
 
 fn strings(items: &[Value]) -> Result<Vec<String>> {

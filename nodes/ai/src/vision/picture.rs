@@ -48,7 +48,7 @@ pub(super) fn of_frame(frames: &Frames, frame: &Value, cx: &Context) -> Result<(
 
 /// Returns the memory for reading `frame`: its pixels as the file has them, in RGB, and their copy. Returns `None` if
 /// reading it will fail with a better message.
-fn working_bytes(frame: &Value) -> Option<u64> {
+pub(super) fn working_bytes(frame: &Value) -> Option<u64> {
     if let Value::Array(array) = frame {
         return Some(array.len() as u64);
     }

@@ -150,9 +150,11 @@ impl NodeType for FileDiscovery {
                         Ok((files, search.size()))
                     })
                     .await?;
-                let counts = [files.len().into(), size.into()];
-                let outputs = [files.into()].into_iter().chain(counts).map(Some);
-                Ok(Outcome::Done(outputs.collect::<Outputs>()))
+                Ok(Outcome::Done(Outputs::of([
+                    (Out::COUNT, files.len().into()),
+                    (Out::TOTAL_SIZE, size.into()),
+                    (Out::FILES, files.into()),
+                ])))
             }
         };
         let source = move |inputs: Inputs, cx: &Context| {

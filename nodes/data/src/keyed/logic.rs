@@ -111,6 +111,11 @@ pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
     /// Estimates the memory that `state` holds outside itself. This is called after each change, so it must be quick.
     fn state_bytes(&self, state: &Self::State) -> u64;
 
+    /// Returns the number of items after which other tasks get their turn, if a batch of them can take long.
+    fn items_per_turn(&self) -> usize {
+        usize::MAX
+    }
+
     /// Returns when [`KeyedLogic::on_timer`] is next due for `state`.
     fn due(&self, _state: &Self::State) -> Option<Micros> {
         None
@@ -199,6 +204,19 @@ impl Emitted {
             Some(memory) => memory.check(bytes),
             None => Ok(()),
         }
+    }
+
+    /// Checks that a state may hold `new` in place of `old`.
+    pub(crate) fn check_replacement(&self, old: Option<&Value>, new: &Value) -> Result<()> {
+        /// A usual item always fits, so that a full budget does not keep an alarm from clearing.
+        const SMALL_VALUE_BYTES: u64 = 1024;
+
+        // The old value is measured only when it matters, which is near the limit.
+        let bytes = value_bytes(new);
+        if bytes <= SMALL_VALUE_BYTES || self.check_room(bytes).is_ok() {
+            return Ok(());
+        }
+        self.check_room(bytes.saturating_sub(old.map_or(0, value_bytes)))
     }
 
     pub(crate) fn push(&mut self, port: usize, item: impl Into<Item>) {

@@ -166,10 +166,11 @@ impl<L: KeyedLogic> KeyedStage<L> {
     }
 
     /// Adds the items of `batch`, each after the timers that it makes due. Returns false if it has stopped after many
-    /// timers, whose items must leave first: the windows of all keys may close at once.
+    /// timers, whose items must leave first: the windows of all keys may close at once. It also stops after much work.
     fn add_items(&mut self, batch: &mut PendingItems, now: &Moment<'_>) -> bool {
         let fires_timers = self.timeline.has_event_time() || now.steady >= self.quiet_until;
-        while let Some(item) = batch.items.peek() {
+        for _ in 0..self.table.logic.items_per_turn() {
+            let Some(item) = batch.items.peek() else { break };
             let placed = match batch.placed.take() {
                 Some(placed) => Ok(Some(placed)),
                 None => self.place(batch.port, item, now),
@@ -187,7 +188,7 @@ impl<L: KeyedLogic> KeyedStage<L> {
                 batch.failed.push((item, error));
             }
         }
-        true
+        batch.items.peek().is_none()
     }
 
     fn add_item(&mut self, (port, item, key): (usize, &Item, &Key), placement: Placement) -> Result<()> {
@@ -274,6 +275,10 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
         }) {
             self.emit(cx, out).await?;
             tokio::task::yield_now().await;
+            // A flow finishes the batch, because the state of its first items has changed already.
+            if cx.flow_start().is_none() {
+                cx.check()?;
+            }
         }
 
         for (item, error) in batch.failed {

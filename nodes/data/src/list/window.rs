@@ -36,7 +36,7 @@ use self::{
     spans::{CalendarUnit, Spans},
 };
 use super::metric::{MetricConfig, MetricOp, Metrics};
-use crate::keyed::{KeyedSettings, Seconds, TimeBase, keyed_config};
+use crate::keyed::{KeyedSettings, Seconds, TimeBase, keyed_config, value_bytes};
 
 keyed_config! {
     /// Splits items into windows. Set one of `size`, `length`, `calendar` and `gap`.
@@ -300,6 +300,8 @@ struct WindowBuffer {
     step: usize,
     partial: bool,
     buffered: VecDeque<Value>,
+    /// The memory of the buffered items.
+    bytes: u64,
     /// The number of items to skip before the next window starts.
     skip: usize,
     /// The number of buffered items that were already part of a full window.
@@ -310,7 +312,7 @@ struct WindowBuffer {
 impl WindowBuffer {
     fn new(WindowCount { size, step, partial }: WindowCount) -> Self {
         let buffered = VecDeque::new();
-        Self { size, step, partial, buffered, skip: 0, seen: 0, index: 0 }
+        Self { size, step, partial, buffered, bytes: 0, skip: 0, seen: 0, index: 0 }
     }
 
     fn push(&mut self, item: Value) -> Option<Value> {
@@ -318,16 +320,34 @@ impl WindowBuffer {
             self.skip -= 1;
             return None;
         }
-        self.buffered.push_back(item);
+        self.keep(item);
         if self.buffered.len() < self.size {
             return None;
         }
+
         let window = self.next_window();
         let evicted = self.step.min(self.size);
-        self.buffered.drain(..evicted);
+        if evicted == self.buffered.len() {
+            self.buffered.clear();
+            self.bytes = 0;
+        } else {
+            self.bytes -= self.buffered.drain(..evicted).map(|item| value_bytes(&item)).sum::<u64>();
+        }
         self.skip = self.step - evicted;
         self.seen = self.buffered.len();
         Some(window)
+    }
+
+    /// Buffers `item` without completing a window.
+    fn keep(&mut self, item: Value) {
+        self.bytes += value_bytes(&item);
+        self.buffered.push_back(item);
+    }
+
+    /// Returns the memory that `item` would add. One that is skipped, or that completes a window, adds none.
+    fn growth_with(&self, item: &Value) -> u64 {
+        let stays = self.skip == 0 && self.buffered.len() + 1 < self.size;
+        if stays { value_bytes(item) } else { 0 }
     }
 
     /// Fails if `count` windows exceed the memory limit. With overlap, each item appears in many windows.

@@ -246,12 +246,13 @@ impl KeyedLogic for AlarmLogic {
     }
 
     fn on_item(&self, slot: &mut Option<AlarmState>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
+        let item = &event.item.value;
         let Some(when) = &self.when else {
+            out.check_replacement(slot.as_ref().map(|state| &state.item), item)?;
             self.end_silence(slot, event, out);
             return Ok(());
         };
 
-        let item = &event.item.value;
         let is_raised = slot.as_ref().is_some_and(|state| state.raised_at.is_some());
         let until = self.until.as_ref().filter(|_| is_raised);
         let Some(holds) = eval_unless_gap(until.unwrap_or(when), item)?.map(|value| value.is_truthy()) else {
@@ -259,6 +260,9 @@ impl KeyedLogic for AlarmLogic {
             return Ok(());
         };
 
+        if is_raised || holds {
+            out.check_replacement(slot.as_ref().map(|state| &state.item), item)?;
+        }
         match slot {
             Some(state) if is_raised => {
                 let is_over = if until.is_some() { holds } else { !holds };

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use kailash_core::{
     Error, Kind, Map, Result, Text, Value,
-    expr::Expr,
+    expr::{EvaluationDeadline, Expr},
+    memory_of,
     node::{Body, BuildContext, Context, Inputs, NodeType, Outputs, Role, Setup, Spec, StreamAdapter},
     ports,
 };
@@ -107,6 +108,8 @@ impl NodeType for Split {
         let split = move |mut inputs: Inputs, cx: &Context| {
             let items = inputs.value(In::DATA)?.into_list().unwrap_or_else(|single| vec![single]);
             let mut elements = Vec::with_capacity(items.len());
+            let mut memory = cx.reservation("the elements");
+            let _deadline = EvaluationDeadline::of(cx);
             for (index, item) in (cx.first_index(items.len())..).zip(items) {
                 cx.check()?;
                 let parts = match &list {
@@ -115,7 +118,10 @@ impl NodeType for Split {
                     }
                     None => item.as_list().map_or_else(|| vec![item.clone()], <[Value]>::to_vec),
                 };
-                elements.extend(parts.into_iter().map(|part| with_kept(part, &item, &keep, cx)));
+                let parts: Vec<Value> =
+                    parts.into_iter().map(|part| with_kept(part, &item, &keep, cx)).collect();
+                memory.grow_for_work(memory_of(parts.iter(), u64::MAX))?;
+                elements.extend(parts);
             }
             Ok(Outputs::one(elements).into())
         };

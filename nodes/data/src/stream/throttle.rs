@@ -112,6 +112,10 @@ impl KeyedLogic for ThrottleLogic {
     }
 
     fn on_item(&self, slot: &mut Option<Pause>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
+        if matches!(self, Self::Quiet(_) | Self::Every { keeps_last: true, .. }) {
+            out.check_replacement(slot.as_ref().and_then(|pause| pause.held.first()), &event.item.value)?;
+        }
+
         // A restart postpones timers, but not the end of a pause.
         while slot.as_ref().is_some_and(|pause| pause.until <= event.time) {
             self.on_timer(slot, event.key, event.time, out);

@@ -4,7 +4,9 @@ use std::{path::Path, sync::Arc};
 
 use kailash_core::{
     Error, Kind, Result, Text, Value,
-    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Outputs, Role, Setup, Spec},
+    node::{
+        Body, BuildContext, Context, Effect, Inputs, MAIN_PORT, NodeType, Outcome, Outputs, Role, Setup, Spec,
+    },
     ports,
 };
 use kailash_nodes_kit::{files::DEFAULT_MAX_BYTES, policy::FileAccess};
@@ -107,7 +109,7 @@ impl NodeType for TextReader {
         let skip = SkipPolicy { invalid: self.skip_invalid, incomplete: self.skip_incomplete };
         let settings = SourceSettings {
             access: dir.clone(),
-            port: if self.follow { 0 } else { Out::LINES },
+            port: if self.follow { MAIN_PORT } else { Out::LINES },
             skip,
             follow: self.follow,
             file_field: self.file_field.as_deref().map(Into::into),

@@ -6,7 +6,7 @@ use kailash_core::{
     Error, ErrorKind, Kind, Result, Text, Value,
     exec::Timestamp,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Setup, Spec},
     ports,
 };
 use kailash_edge::coordination::{
@@ -84,42 +84,41 @@ ports! {
              and `depends_on`, the ids of the events that must precede it.",
         ),
     }
+    outputs Out {
+        SUCCESS: new(Kind::Bool, "Whether a majority of the members confirmed the operation."),
+        LEADER: new(Kind::Text, "The leader of the group, or null if there is none."),
+        TERM: new(Kind::Int, "The number of leaders that the group has had; 0 before the first election."),
+        STABLE: new(Kind::Bool, "Whether the group has a leader; for get_leader."),
+        ACCEPTED: new(Kind::Bool, "Whether the proposal was accepted; for propose."),
+        LOG_INDEX: new(Kind::Int, "The index of the proposal in the cluster's log; for propose."),
+        ERROR: new(Kind::Text, "The reason for a failure."),
+        ORDERED_EVENTS: new(
+            Kind::List,
+            "The events in order: maps of id, position in the group, duplicate (whether it was ordered before) and \
+             event; for global_order.",
+        ),
+        LOGICAL_CLOCK: new(
+            Kind::Map,
+            "The hybrid logical time, ordered across the cluster: millis and logical; for global_order.",
+        ),
+        CAUSAL_DEPENDENCIES: new(Kind::Map, "The ids of each event's dependencies, by event id; for global_order."),
+        TIMESTAMP: new(Kind::Text, "The time of the operation (RFC 3339)."),
+    }
 }
 
 impl NodeType for EdgeCoordination {
     fn spec() -> Spec {
-        Spec::new("EdgeCoordination", "edge", "Elects leaders, commits proposals and orders events across the cluster.")
-            .ports(In)
-            .open_inputs()
-            .outputs([
-                Output::new("success", Kind::Bool, "Whether a majority of the members confirmed the operation."),
-                Output::new("leader", Kind::Text, "The leader of the group, or null if there is none."),
-                Output::new("term", Kind::Int, "The number of leaders that the group has had; 0 before the first election."),
-                Output::new("stable", Kind::Bool, "Whether the group has a leader; for get_leader."),
-                Output::new("accepted", Kind::Bool, "Whether the proposal was accepted; for propose."),
-                Output::new("log_index", Kind::Int, "The index of the proposal in the cluster's log; for propose."),
-                Output::new("error", Kind::Text, "The reason for a failure."),
-                Output::new(
-                    "ordered_events",
-                    Kind::List,
-                    "The events in order: maps of id, position in the group, duplicate (whether it was ordered before) and \
-                     event; for global_order.",
-                ),
-                Output::new(
-                    "logical_clock",
-                    Kind::Map,
-                    "The hybrid logical time, ordered across the cluster: millis and logical; for global_order.",
-                ),
-                Output::new(
-                    "causal_dependencies",
-                    Kind::Map,
-                    "The ids of each event's dependencies, by event id; for global_order.",
-                ),
-                Output::new("timestamp", Kind::Text, "The time of the operation (RFC 3339)."),
-            ])
-            .effect(Effect::Idempotent)
-            .requires::<Coordination>("coordination")
-            .host_local()
+        Spec::new(
+            "EdgeCoordination",
+            "edge",
+            "Elects leaders, commits proposals and orders events across the cluster.",
+        )
+        .ports(In)
+        .open_inputs()
+        .ports(Out)
+        .effect(Effect::Idempotent)
+        .requires::<Coordination>("coordination")
+        .host_local()
     }
 
     fn sdk(_: &str) -> SdkNode {
@@ -152,7 +151,7 @@ impl NodeType for EdgeCoordination {
     }
 }
 
-/// The named outputs, in the order of the spec.
+/// The outputs of one operation.
 #[derive(Default)]
 struct CoordinationOutputs {
     success: bool,
@@ -182,20 +181,20 @@ impl CoordinationOutputs {
         let at = self
             .timestamp
             .map_or(now, |at| Timestamp::from_unix_millis(i64::try_from(at.millis).unwrap_or(i64::MAX)));
-        let outputs = [
-            Some(self.success.into()),
-            self.leader,
-            self.term.map(Into::into),
-            self.stable.map(Into::into),
-            self.accepted.map(Into::into),
-            self.log_index.map(Into::into),
-            self.error.map(Into::into),
-            self.ordered_events,
-            self.logical_clock,
-            self.causal_dependencies,
-            Some(at.to_string().into()),
-        ];
-        outputs.into_iter().collect()
+
+        Outputs::of_optional([
+            (Out::SUCCESS, Some(self.success.into())),
+            (Out::LEADER, self.leader),
+            (Out::TERM, self.term.map(Into::into)),
+            (Out::STABLE, self.stable.map(Into::into)),
+            (Out::ACCEPTED, self.accepted.map(Into::into)),
+            (Out::LOG_INDEX, self.log_index.map(Into::into)),
+            (Out::ERROR, self.error.map(Into::into)),
+            (Out::ORDERED_EVENTS, self.ordered_events),
+            (Out::LOGICAL_CLOCK, self.logical_clock),
+            (Out::CAUSAL_DEPENDENCIES, self.causal_dependencies),
+            (Out::TIMESTAMP, Some(at.to_string().into())),
+        ])
     }
 }
 

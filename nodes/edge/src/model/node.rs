@@ -34,7 +34,7 @@ pub struct EdgeModelNode {
 
 ports! {
     inputs In {
-        OPERATION as Data: required(Kind::Text, "One of create, read, update, delete, query and count."),
+        OPERATION as Selector: required(Kind::Text, "One of create, read, update, delete, query and count."),
         KEY as Data: optional(
             Kind::Any,
             "The key of the record; for read, update and delete. The default is the key in `record`.",
@@ -112,15 +112,17 @@ async fn run(model: &DynamicModel, mut inputs: Inputs) -> Result<Outputs> {
     let key = key.or_else(|| record.as_ref()?.get_cloned(&model.schema().key)).ok_or_else(|| missing("key"));
     let record = record.ok_or_else(|| missing("record"));
     let filter = take(&mut inputs, In::FILTER, "filter")?.unwrap_or_default();
-    let outputs: [Option<Value>; 5] = match name.as_str() {
-        "create" => [Some(model.create(&record?).await?.into()), None, None, None, None],
+
+    let mut outputs = Outputs::none(Out::LEN);
+    match name.as_str() {
+        "create" => outputs.set(Out::RECORD, model.create(&record?).await?),
         "read" => {
             let record = model.read(&key?).await?;
-            let found = record.is_some();
-            [Some(record.into()), Some(found.into()), None, None, None]
+            outputs.set(Out::FOUND, record.is_some());
+            outputs.set(Out::RECORD, record);
         }
-        "update" => [Some(model.update(&key?, &record?).await?.into()), None, None, None, None],
-        "delete" => [None, Some(model.delete(&key?).await?.into()), None, None, None],
+        "update" => outputs.set(Out::RECORD, model.update(&key?, &record?).await?),
+        "delete" => outputs.set(Out::FOUND, model.delete(&key?).await?),
         "query" => {
             let query = ModelQuery {
                 filter,
@@ -129,17 +131,18 @@ async fn run(model: &DynamicModel, mut inputs: Inputs) -> Result<Outputs> {
                 offset: take(&mut inputs, In::OFFSET, "offset")?.unwrap_or_default(),
             };
             let outcome = model.query(&query).await?;
-            let count = outcome.found.len();
-            let records = outcome.found.into_iter().map(Value::from).collect();
-            [None, None, Some(records), Some(count.into()), Some(outcome.rejected.into())]
+            outputs.set(Out::COUNT, outcome.found.len());
+            outputs.set(Out::RECORDS, outcome.found.into_iter().map(Value::from).collect::<Value>());
+            outputs.set(Out::REJECTED, outcome.rejected);
         }
         "count" => {
             let outcome = model.count(&filter).await?;
-            [None, None, None, Some(outcome.found.into()), Some(outcome.rejected.into())]
+            outputs.set(Out::COUNT, outcome.found);
+            outputs.set(Out::REJECTED, outcome.rejected);
         }
         _ => return Err(operation::unknown_operation("model.operation", &name, OPERATIONS)),
-    };
-    Ok(outputs.into_iter().collect())
+    }
+    Ok(outputs)
 }
 
 /// Takes an optional input.

@@ -216,6 +216,6 @@ mod tests {
         entries.remove("1");
         entries.remove("2");
         assert!(entries.check_room("3", &value!(1)).is_ok());
-        assert!(entries.check_room("3", &value!(("a".repeat(100)))).is_err());
+        assert!(entries.check_room("3", &value!("a".repeat(100))).is_err());
     }
 }

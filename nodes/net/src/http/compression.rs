@@ -35,7 +35,7 @@ pub(crate) fn decompress(
     let mut plain = Vec::new();
     while plain.len() <= max_bytes {
         if let Some(memory) = &mut memory {
-            memory.grow_reply(STEP_BYTES)?;
+            memory.grow_for_work(STEP_BYTES)?;
         }
         let unpacked = decoder.by_ref().take(STEP_BYTES).read_to_end(&mut plain).map_err(|error| {
             Error::invalid("http.compression", format!("the body is not valid {coding} data: {error}"))

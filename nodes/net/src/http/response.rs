@@ -84,7 +84,7 @@ pub(super) async fn read_body_within(
             return Err(too_large(&url, max_bytes));
         }
         if let Some(memory) = &mut memory {
-            memory.grow_reply(chunk.len() as u64)?;
+            memory.grow_for_work(chunk.len() as u64)?;
         }
         body.extend_from_slice(&chunk);
     }

@@ -37,7 +37,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for LimitedReplies<S> {
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
 
         let received = (buffer.filled().len() - before) as u64;
-        if let Err(error) = self.memory.grow_reply(received * COPIES_OF_A_REPLY) {
+        if let Err(error) = self.memory.grow_for_work(received * COPIES_OF_A_REPLY) {
             buffer.set_filled(before);
             return Poll::Ready(Err(io::Error::other(self.refusal.get_or_init(|| error).clone())));
         }

@@ -106,7 +106,7 @@ mod tests {
         let reader = KeyReader::new(Some(&KeyConfig::One("item".to_owned()))).unwrap();
         let mut states = KeyStates::default();
         states.0.join_budget(&kailash_nodes_kit::testing::flow_context_with_memory(1000));
-        states.update(vec![("1".into(), value!(("a".repeat(1000))))]);
+        states.update(vec![("1".into(), value!("a".repeat(1000)))]);
 
         let key_of = |item| states.key_of(&item, &reader, 10, &mut HashMap::new());
         assert!(key_of(value!(1)).is_ok());

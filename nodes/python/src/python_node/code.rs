@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, artifact::ArtifactHash, node::Context};
+use kailash_core::{Error, ErrorKind, Reservation, Result, Retry, artifact::ArtifactHash, node::Context};
 use kailash_nodes_kit::{artifacts::NodeArtifacts, temporary::TemporaryFolder};
 
 /// The most that the files of one node may have together.
@@ -56,7 +56,7 @@ pub(super) struct NodeCode {
     /// An absolute path.
     pub(super) path: PathBuf,
     /// Holds the content of an artifact as long as the node exists.
-    _unpacked: Option<Arc<TemporaryFolder>>,
+    _unpacked: Option<(Arc<TemporaryFolder>, Reservation)>,
 }
 
 impl NodeCode {
@@ -99,11 +99,49 @@ impl NodeCode {
             total += sizes[hash].max(MIN_FILE_BYTES);
             check_unpacked_size(total)?;
         }
-        let _memory = cx.reserve("the unpacked code", total)?;
+        let mut memory = cx.reservation("the unpacked code");
+        memory.grow_for_work(total)?;
 
         for (name, hash) in files {
             write(&name, artifacts.require(hash).await?).await?;
         }
-        Ok(Self { path: root, _unpacked: Some(folder) })
+        Ok(Self { path: root, _unpacked: Some((folder, memory)) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_nodes_kit::testing::flow_context_with_memory;
+    use serde_json::json;
+
+    use super::*;
+
+    /// Unpacks a data set that lists one file of 1 MiB `count` times, in a flow that may hold `budget` bytes.
+    async fn unpack_copies(count: usize, budget: u64) -> Result<NodeCode> {
+        let content = vec![0; 1 << 20];
+        let file_hash = ArtifactHash::of(&content);
+        let mut files = Vec::new();
+        for number in 0..count {
+            files.push(json!({"path": format!("{number:05}.py"), "hash": file_hash, "len": content.len()}));
+        }
+        let manifest = format!(r#"{{"kailash_dataset":"1.0","folders":[],"files":{}}}"#, json!(files));
+        let hash = ArtifactHash::of(manifest.as_bytes());
+
+        let artifacts = NodeArtifacts::default();
+        artifacts.connect(move |wanted| {
+            std::future::ready(Ok(if wanted == hash {
+                manifest.clone().into_bytes()
+            } else {
+                content.clone()
+            }))
+        });
+        NodeCode::unpack(&artifacts, hash, Path::new("node"), &flow_context_with_memory(budget)).await
+    }
+
+    #[tokio::test]
+    async fn code_beyond_the_fixed_limit_or_the_budget_is_refused() {
+        assert!(unpack_copies(5, 6 << 20).await.is_ok());
+        assert_eq!(unpack_copies(7, 6 << 20).await.err().unwrap().code(), "flow.memory");
+        assert_eq!(unpack_copies(2049, u64::MAX).await.err().unwrap().code(), "python.size");
     }
 }

@@ -98,6 +98,16 @@ impl NodeType for AuditLog {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        // The role of the file is that for `verify`, which a run may choose unless the config rules it out.
+        let text = |name| setup.config.get(name).and_then(Value::as_str).map(str::to_owned);
+        let appends = match text("operation") {
+            Some(operation) => operation == "append",
+            None => setup.config.contains_key("action"),
+        };
+        if appends && let Some(file) = text("file_path") {
+            setup.check_access("file_path", Role::WriteFile, &file);
+        }
+
         operation::validate_configured(setup, AuditOperation::parse)
     }
 

@@ -65,6 +65,20 @@ async fn artifact_is_loaded_once_for_all_plans_and_concurrent_runs() {
     assert_eq!(fetches.load(Ordering::Relaxed), 1);
 }
 
+#[tokio::test(start_paused = true)]
+async fn run_waits_for_a_slow_module_only_as_long_as_its_timeout_allows() {
+    let services = Services::builder().with(ModuleArtifacts::default()).unwrap();
+    let services = add_services(services, Sandbox::default(), ModuleCompiler::default()).unwrap().build();
+    services.get::<ModuleArtifacts>().unwrap().connect(|_| std::future::pending());
+
+    let config = value!({"artifact": (ArtifactHash::of(b"slow").to_string()), "timeout_seconds": 1});
+    let node = NodeTest::new::<WebAssembly>(config, &services).unwrap();
+    let error = call(&node, 1.into()).await.unwrap_err();
+
+    assert_eq!(error.code(), "function.timeout");
+    assert_eq!(error.message(), "the module was not compiled within 4.0 s");
+}
+
 #[tokio::test]
 async fn state_is_separate_for_each_key_and_run_and_has_a_limit() {
     let node = node(value!({"wat": COUNT, "state": {"key": "k", "max_keys": 2}})).unwrap();

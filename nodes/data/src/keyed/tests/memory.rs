@@ -126,3 +126,44 @@ async fn replaced_values_and_emitted_windows_return_their_memory() {
         assert_eq!(stage.finish().await.errors, [""; 0], "{type_name}");
     }
 }
+
+#[tokio::test]
+async fn existing_keys_cannot_grow_beyond_the_budget() {
+    let types = [
+        ("Alarm", value!({"when": "v > 80", "for": 45})),
+        ("Changes", value!({"value": "text"})),
+        ("Fuse", value!({"streams": ["a", "b"], "within": 60, "max_waiting": 1})),
+        ("State", value!({"update": "text"})),
+        ("Throttle", value!({"quiet": 60})),
+        ("Window", value!({"length": "1m", "metrics": {"kept": {"op": "last", "field": "text"}}})),
+    ];
+    let with_text = |bytes: usize| -> Vec<Value> {
+        (0..40).map(|key| value!({"k": key, "v": 90, "text": ("a".repeat(bytes))})).collect()
+    };
+
+    for (type_name, config) in types {
+        let mut stage = start(type_name, config).await;
+        let budget = stage.restart_with_memory(BUDGET_BYTES).await;
+        stage.process(0, &with_text(1)).await;
+        stage.process(0, &with_text(20_000)).await;
+
+        assert!(budget.reserved() < BUDGET_BYTES + 1000, "{type_name} holds {}", budget.reserved());
+        assert!(stage.recording.errors.len() >= 30, "{type_name}");
+    }
+}
+
+#[tokio::test]
+async fn one_large_item_counts_only_once() {
+    let sliding =
+        value!({"length": "1m", "every": "1s", "metrics": {"kept": {"op": "last", "field": "text"}}});
+    let fuse = value!({"streams": ["a", "b"], "within": 60});
+    for (type_name, config) in [("Window", value!({"size": 1000})), ("Window", sliding), ("Fuse", fuse)] {
+        let mut stage = start(type_name, config).await;
+        stage.restart_with_memory(BUDGET_BYTES).await;
+
+        let mut items = vec![value!({"k": 1, "text": "a"}); 60];
+        items[50] = value!({"k": 1, "text": ("a".repeat(50_000))});
+        stage.process(0, &items).await;
+        assert_eq!(stage.recording.errors, [""; 0], "{type_name}");
+    }
+}

@@ -51,24 +51,21 @@ impl KeyedLogic for CountWindows {
         self.metrics.iter().flat_map(|metrics| metrics.fields()).collect()
     }
 
-    /// The newest item stands for all of them, so that the estimate is quick.
     fn state_bytes(&self, buffer: &WindowBuffer) -> u64 {
-        let Some(newest) = buffer.buffered.back() else { return 0 };
-        buffer.buffered.len() as u64 * keyed::value_bytes(newest)
+        buffer.bytes
     }
 
     fn on_item(&self, slot: &mut Option<WindowBuffer>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         self.metrics.iter().try_for_each(|metrics| metrics.read(&event.item.value).map(drop))?;
 
-        // An item that completes a window frees others.
-        let buffered = slot.as_ref().map_or(0, |buffer| buffer.buffered.len());
-        if buffered + 1 < self.count.size {
-            out.check_room(keyed::value_bytes(&event.item.value))?;
-        }
+        out.check_room(
+            slot.as_ref().unwrap_or(&WindowBuffer::new(self.count)).growth_with(&event.item.value),
+        )?;
         let buffer = slot.get_or_insert_with(|| WindowBuffer::new(self.count));
 
         // The buffer is this full only after a new version of the flow has made `size` smaller.
         let surplus = if buffer.buffered.len() >= buffer.size {
+            buffer.bytes = 0;
             std::mem::take(&mut buffer.buffered)
         } else {
             VecDeque::new()
@@ -91,7 +88,9 @@ impl KeyedLogic for CountWindows {
 
     /// The items that have been in no window yet join the next one.
     fn merge(&self, newer: &mut WindowBuffer, older: WindowBuffer) -> bool {
-        newer.buffered.extend(older.buffered.into_iter().skip(older.seen));
+        for item in older.buffered.into_iter().skip(older.seen) {
+            newer.keep(item);
+        }
         true
     }
 
@@ -100,7 +99,8 @@ impl KeyedLogic for CountWindows {
     }
 
     fn decode(&self, stored: &Value) -> Option<WindowBuffer> {
-        let (buffered, skip, seen, index) = keyed::decode(stored)?;
-        Some(WindowBuffer { buffered, skip, seen, index, ..WindowBuffer::new(self.count) })
+        let (buffered, skip, seen, index): (VecDeque<Value>, _, _, _) = keyed::decode(stored)?;
+        let bytes = buffered.iter().map(keyed::value_bytes).sum();
+        Some(WindowBuffer { buffered, bytes, skip, seen, index, ..WindowBuffer::new(self.count) })
     }
 }

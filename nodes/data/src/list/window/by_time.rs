@@ -39,6 +39,8 @@ pub(super) struct OpenWindow {
     start: Micros,
     end: Micros,
     accumulators: Box<[Accumulator]>,
+    /// The memory that is counted for the values of its `first` and `last` metrics. It only rises until the window closes.
+    edge_bytes: u64,
 }
 
 /// The open windows of one key, in the order in which they close.
@@ -47,15 +49,19 @@ pub(super) struct OpenWindows {
     queue: VecDeque<OpenWindow>,
     /// The memory of the values that their `list` metrics hold.
     listed_bytes: u64,
-    /// The most that the `first` and `last` metrics of one of them may hold. An upper bound spares a count for each window.
+    /// The sum of their `edge_bytes`.
     edge_bytes: u64,
 }
 
 /// The memory that the values of an item take in each of its windows.
 #[derive(Clone, Copy)]
 struct KeptBytes {
+    /// In the `list` metrics.
     listed: u64,
-    edges: u64,
+    /// In the `first` and `last` metrics of a window that it opens. Each window has its own first values.
+    in_new: u64,
+    /// In those of a window that is open. Windows that overlap share such a value.
+    in_open: u64,
 }
 
 impl TimeWindows {
@@ -79,6 +85,17 @@ impl TimeWindows {
         values.map(|value| SLOT_BYTES + (keyed::value_bytes(value) - SLOT_BYTES) / self.overlap()).sum()
     }
 
+    fn kept_bytes(&self, values: &[Value]) -> KeptBytes {
+        let listed = self.listed_bytes(self.metrics.listed(values));
+        match self.metrics.first_and_last_bytes(values) {
+            (0, 0) => KeptBytes { listed, in_new: 0, in_open: 0 },
+            (first, last) => {
+                let overlap = self.overlap();
+                KeptBytes { listed, in_new: first + last / overlap, in_open: (first + last) / overlap }
+            }
+        }
+    }
+
     /// Checks that the budget has room for the windows that an item opens, and for its values in them.
     fn check_room(
         &self,
@@ -87,12 +104,10 @@ impl TimeWindows {
         kept: KeptBytes,
         out: &Emitted,
     ) -> Result<()> {
-        let mut in_open_windows = self.overlap() * kept.listed;
-        let mut in_new_window = self.window_bytes() + kept.edges;
-        if let Some(windows) = windows {
-            in_open_windows += windows.queue.len() as u64 * kept.edges.saturating_sub(windows.edge_bytes);
-            in_new_window += windows.edge_bytes.saturating_sub(kept.edges);
-        }
+        let newest = windows.and_then(|windows| windows.queue.back());
+        let edge_growth = newest.map_or(0, |window| kept.in_open.saturating_sub(window.edge_bytes));
+        let in_open_windows = self.overlap() * (kept.listed + edge_growth);
+        let in_new_window = self.window_bytes() + kept.in_new;
         if out.check_room(self.overlap() * in_new_window + in_open_windows).is_ok() {
             return Ok(());
         }
@@ -125,10 +140,12 @@ impl TimeWindows {
         if let WindowShape::Session(gap) = self.shape { window.end + gap + 1 } else { window.end }
     }
 
-    fn open(&self, windows: &mut VecDeque<OpenWindow>, position: usize, start: Micros, end: Micros) {
+    fn open(&self, windows: &mut OpenWindows, position: usize, (start, end): Bounds, edge_bytes: u64) {
         // Most keys have one window, for which the usual growth would reserve four.
-        windows.reserve_exact(usize::from(windows.is_empty()));
-        windows.insert(position, OpenWindow { start, end, accumulators: self.metrics.empty() });
+        let queue = &mut windows.queue;
+        queue.reserve_exact(usize::from(queue.is_empty()));
+        queue.insert(position, OpenWindow { start, end, accumulators: self.metrics.empty(), edge_bytes });
+        windows.edge_bytes += edge_bytes;
     }
 
     /// Adds the item to each of its windows that is open. Returns whether it has come too late for all.
@@ -137,7 +154,7 @@ impl TimeWindows {
         spans: &Spans,
         windows: &mut OpenWindows,
         event: Event<'_>,
-        (values, listed): (&[Value], u64),
+        (values, kept): (&[Value], KeptBytes),
     ) -> Result<bool> {
         let mut is_late = None;
         for (start, end) in spans.containing(event.time)? {
@@ -148,11 +165,11 @@ impl TimeWindows {
             is_late = Some(false);
 
             let position = position_of(&windows.queue, (start, end)).unwrap_or_else(|position| {
-                self.open(&mut windows.queue, position, start, end);
+                self.open(windows, position, (start, end), kept.in_new);
                 position
             });
             self.metrics.add(&mut windows.queue[position].accumulators, values, event.time)?;
-            windows.listed_bytes += listed;
+            windows.count(position, kept);
         }
         Ok(is_late.unwrap_or(false))
     }
@@ -161,30 +178,31 @@ impl TimeWindows {
     fn add_to_session(
         &self,
         gap: Micros,
-        OpenWindows { queue: windows, listed_bytes, .. }: &mut OpenWindows,
+        windows: &mut OpenWindows,
         event: Event<'_>,
-        (values, listed): (&[Value], u64),
+        (values, kept): (&[Value], KeptBytes),
     ) -> Result<bool> {
         let time = event.time;
-        let position = windows.partition_point(|window| window.end + gap < time);
-        let next = windows.get(position);
+        let position = windows.queue.partition_point(|window| window.end + gap < time);
+        let next = windows.queue.get(position);
         // Before the watermark, an item might belong to a session that is closed.
         if time < event.watermark && next.is_none_or(|window| time < window.start) {
             return Ok(true);
         }
         if next.is_none_or(|window| time < window.start - gap) {
-            self.open(windows, position, time, time);
+            self.open(windows, position, (time, time), kept.in_new);
         }
-        let unites = windows.get(position + 1).is_some_and(|later| later.start - gap <= time);
-        let later = if unites { windows.remove(position + 1) } else { None };
+        let unites = windows.queue.get(position + 1).is_some_and(|later| later.start - gap <= time);
+        let later = if unites { windows.queue.remove(position + 1) } else { None };
 
-        *listed_bytes += listed;
-        let session = &mut windows[position];
+        windows.count(position, kept);
+        let session = &mut windows.queue[position];
         self.metrics.add(&mut session.accumulators, values, time)?;
         session.start = session.start.min(time);
         session.end = session.end.max(time);
         if let Some(later) = later {
             session.end = later.end;
+            session.edge_bytes += later.edge_bytes;
             self.metrics.merge(&mut session.accumulators, later.accumulators);
         }
         Ok(false)
@@ -200,6 +218,18 @@ impl TimeWindows {
     }
 }
 
+impl OpenWindows {
+    /// Counts the values of an item in the window at `position`.
+    fn count(&mut self, position: usize, kept: KeptBytes) {
+        self.listed_bytes += kept.listed;
+
+        let window = &mut self.queue[position];
+        let growth = kept.in_open.saturating_sub(window.edge_bytes);
+        window.edge_bytes += growth;
+        self.edge_bytes += growth;
+    }
+}
+
 impl OpenWindow {
     /// Returns the values that its `list` metrics hold.
     fn listed(&self) -> impl Iterator<Item = &Value> {
@@ -207,12 +237,6 @@ impl OpenWindow {
             Accumulator::List(values) => values.as_slice(),
             _ => &[],
         })
-    }
-
-    /// Returns the memory of the values that its `first` and `last` metrics hold.
-    fn edge_bytes(&self) -> u64 {
-        let edges = self.accumulators.iter().filter(|metric| matches!(metric, Accumulator::ByTime { .. }));
-        edges.flat_map(Accumulator::kept_values).map(keyed::value_bytes).sum()
     }
 }
 
@@ -271,7 +295,15 @@ impl KeyedLogic for TimeWindows {
     }
 
     fn state_bytes(&self, windows: &OpenWindows) -> u64 {
-        windows.queue.len() as u64 * (self.window_bytes() + windows.edge_bytes) + windows.listed_bytes
+        windows.queue.len() as u64 * self.window_bytes() + windows.listed_bytes + windows.edge_bytes
+    }
+
+    fn items_per_turn(&self) -> usize {
+        /// So many updates of a metric take a few milliseconds.
+        const UPDATES_PER_TURN: u64 = 1 << 17;
+
+        let updates = self.overlap() * self.metrics.len() as u64;
+        usize::try_from(UPDATES_PER_TURN.div_ceil(updates.max(1))).unwrap_or(usize::MAX)
     }
 
     fn on_item(&self, slot: &mut Option<OpenWindows>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
@@ -279,15 +311,13 @@ impl KeyedLogic for TimeWindows {
             return Ok(());
         }
         let values = self.metrics.read(&event.item.value)?;
-        let listed = self.listed_bytes(self.metrics.listed(&values));
-        let edges = self.metrics.edge_bytes(&values);
-        self.check_room(slot.as_ref(), event, KeptBytes { listed, edges }, out)?;
+        let kept = self.kept_bytes(&values);
+        self.check_room(slot.as_ref(), event, kept, out)?;
 
         let windows = slot.get_or_insert_default();
-        windows.edge_bytes = windows.edge_bytes.max(edges);
         let is_late = match &self.shape {
-            WindowShape::Spans(spans) => self.add_to_spans(spans, windows, event, (&values, listed)),
-            WindowShape::Session(gap) => self.add_to_session(*gap, windows, event, (&values, listed)),
+            WindowShape::Spans(spans) => self.add_to_spans(spans, windows, event, (&values, kept)),
+            WindowShape::Session(gap) => self.add_to_session(*gap, windows, event, (&values, kept)),
         };
         slot.take_if(|windows| windows.queue.is_empty());
         if is_late? && self.has_event_time {
@@ -306,6 +336,7 @@ impl KeyedLogic for TimeWindows {
             && let Some(window) = windows.queue.pop_front()
         {
             windows.listed_bytes = windows.listed_bytes.saturating_sub(self.listed_bytes(window.listed()));
+            windows.edge_bytes -= window.edge_bytes;
             self.emit(window, key, out);
         }
         slot.take_if(|windows| windows.queue.is_empty());
@@ -317,7 +348,7 @@ impl KeyedLogic for TimeWindows {
 
     fn merge(&self, windows: &mut OpenWindows, older: OpenWindows) -> bool {
         windows.listed_bytes += older.listed_bytes;
-        windows.edge_bytes = windows.edge_bytes.max(older.edge_bytes);
+        windows.edge_bytes += older.edge_bytes;
         let windows = &mut windows.queue;
         let mut all: Vec<OpenWindow> = older.queue.into_iter().chain(windows.drain(..)).collect();
         all.sort_by_key(|window| (window.start, window.end));
@@ -330,6 +361,7 @@ impl KeyedLogic for TimeWindows {
             match windows.back_mut().filter(belongs_to) {
                 Some(last) => {
                     last.end = last.end.max(window.end);
+                    last.edge_bytes += window.edge_bytes;
                     self.metrics.merge(&mut last.accumulators, window.accumulators);
                 }
                 None => windows.push_back(window),
@@ -351,19 +383,23 @@ impl KeyedLogic for TimeWindows {
     fn decode(&self, stored: &Value) -> Option<OpenWindows> {
         let decode = |window: &Value| {
             let [start, end, stored @ ..] = window.as_list()? else { return None };
-            let accumulators = self
+            let accumulators: Box<[Accumulator]> = self
                 .metrics
                 .empty()
                 .iter()
                 .zip(stored)
                 .map(|(empty, stored)| empty.decode(stored))
                 .collect::<Option<_>>()?;
-            Some(OpenWindow { start: start.as_i64()?, end: end.as_i64()?, accumulators })
+
+            let kept =
+                accumulators.iter().map(|metric| metric.kept_values().first().cloned().unwrap_or_default());
+            let edge_bytes = self.kept_bytes(&kept.collect::<Vec<_>>()).in_new;
+            Some(OpenWindow { start: start.as_i64()?, end: end.as_i64()?, accumulators, edge_bytes })
         };
 
         let queue: VecDeque<OpenWindow> = stored.as_list()?.iter().map(decode).collect::<Option<_>>()?;
         let listed_bytes = self.listed_bytes(queue.iter().flat_map(OpenWindow::listed));
-        let edge_bytes = queue.iter().map(OpenWindow::edge_bytes).max().unwrap_or(0);
+        let edge_bytes = queue.iter().map(|window| window.edge_bytes).sum();
         Some(OpenWindows { queue, listed_bytes, edge_bytes })
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use async_trait::async_trait;
 use kailash_core::{
     Error, Result, Value, from_value,
-    node::{Context, Emit, Item, Outputs, Stage, StageState},
+    node::{Context, Emit, Item, MAIN_PORT, Outputs, Stage, StageState},
     to_value,
 };
 use serde::{Deserialize, Serialize};
@@ -85,7 +85,7 @@ impl Stage for DurableWindow {
     }
 
     async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {
-        self.process(0, Vec::new(), cx, out).await?;
+        self.process(MAIN_PORT, Vec::new(), cx, out).await?;
         self.windows.finish(cx, out).await
     }
 

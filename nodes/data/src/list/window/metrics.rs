@@ -32,15 +32,18 @@ impl WindowMetrics {
             .map(|(_, value)| value)
     }
 
-    /// Returns the memory of those of an item's `values` that a `first` or `last` metric keeps.
-    pub(super) fn edge_bytes(&self, values: &[Value]) -> u64 {
-        let mut bytes = 0;
+    /// Returns the memory of those of an item's `values` that the `first` metrics keep, and that for the `last` metrics.
+    pub(super) fn first_and_last_bytes(&self, values: &[Value]) -> (u64, u64) {
+        let mut first = 0;
+        let mut last = 0;
         for ((.., empty), value) in self.0.iter().zip(values) {
-            if matches!(empty, Accumulator::ByTime { .. }) {
-                bytes += value_bytes(value);
+            match empty {
+                Accumulator::ByTime { is_last: false, .. } => first += value_bytes(value),
+                Accumulator::ByTime { is_last: true, .. } => last += value_bytes(value),
+                _ => {}
             }
         }
-        bytes
+        (first, last)
     }
 
     pub(super) fn fields(&self) -> Vec<Field> {

@@ -302,6 +302,7 @@ impl KeyedLogic for ChangeLogic {
             return Ok(());
         };
 
+        out.check_replacement(slot.as_ref().map(|last| &last.value), &value)?;
         let reading = Reading { item: event.item, value: &value, at: event.time };
         match (slot.as_mut(), self.meter) {
             (Some(last), Some(meter)) => self.count(meter, last, (event.key, reading), out),

@@ -14,8 +14,36 @@ pub(super) struct KeyedFuse {
     pub(super) max_waiting: usize,
 }
 
-/// The waiting items of each stream with their times, oldest first.
-type Waiting = Vec<Vec<(Micros, Value)>>;
+/// The items of one key that wait for their partners.
+pub(super) struct Waiting {
+    /// For each stream, its items with their times, oldest first.
+    queues: Vec<Vec<(Micros, Value)>>,
+    /// The memory of those items.
+    bytes: u64,
+}
+
+impl Waiting {
+    fn new(queues: Vec<Vec<(Micros, Value)>>) -> Self {
+        let bytes = queues.iter().flatten().map(|(_, item)| keyed::value_bytes(item)).sum();
+        Self { queues, bytes }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.queues.iter().all(Vec::is_empty)
+    }
+
+    fn insert(&mut self, stream: usize, time: Micros, item: Value) {
+        self.bytes += keyed::value_bytes(&item);
+        let queue = &mut self.queues[stream];
+        queue.insert(queue.partition_point(|(other, _)| *other <= time), (time, item));
+    }
+
+    fn remove(&mut self, stream: usize, position: usize) -> Value {
+        let (_, item) = self.queues[stream].remove(position);
+        self.bytes -= keyed::value_bytes(&item);
+        item
+    }
+}
 
 impl KeyedFuse {
     fn unmatched(&self, stream: usize, item: Value, out: &mut Emitted) {
@@ -24,12 +52,12 @@ impl KeyedFuse {
 
     /// Returns the position of a partner for each other stream: the oldest with which all are within the time.
     fn find_partners(&self, waiting: &Waiting, event: Event<'_>) -> Option<Vec<Option<usize>>> {
-        let times = waiting.iter().flatten().map(|(time, _)| *time);
+        let times = waiting.queues.iter().flatten().map(|(time, _)| *time);
         let mut starts: Vec<Micros> =
             times.filter(|time| (event.time - self.within..event.time).contains(time)).collect();
         starts.sort_unstable();
         starts.into_iter().chain([event.time]).find_map(|start| {
-            let positions = waiting.iter().enumerate().map(|(stream, queue)| {
+            let positions = waiting.queues.iter().enumerate().map(|(stream, queue)| {
                 if stream == event.port {
                     return Some(None);
                 }
@@ -61,11 +89,8 @@ impl KeyedLogic for KeyedFuse {
         true
     }
 
-    /// The newest item of a stream stands for all of them, so that the estimate is quick.
     fn state_bytes(&self, waiting: &Waiting) -> u64 {
-        let of_queue =
-            |queue: &Vec<(Micros, Value)>| Some(queue.len() as u64 * keyed::value_bytes(&queue.last()?.1));
-        waiting.iter().filter_map(of_queue).sum()
+        waiting.bytes
     }
 
     fn on_item(&self, slot: &mut Option<Waiting>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
@@ -74,39 +99,56 @@ impl KeyedLogic for KeyedFuse {
             self.unmatched(event.port, item, out);
             return Ok(());
         }
-        let waiting = slot.get_or_insert_with(|| vec![Vec::new(); self.streams.len()]);
-        if let Some(positions) = self.find_partners(waiting, event) {
-            let parts = waiting.iter_mut().zip(positions).map(|(queue, position)| {
-                position.map_or_else(|| item.clone(), |position| queue.remove(position).1)
-            });
-            out.push(
-                Out::GROUPS,
-                event.item.with_value(self.streams.iter().cloned().zip(parts).collect::<Map>()),
-            );
-        } else {
-            let queue = &mut waiting[event.port];
-            if queue.len() < self.max_waiting {
-                out.check_room(keyed::value_bytes(&item))?;
-            }
-            queue.insert(queue.partition_point(|(time, _)| *time <= event.time), (event.time, item));
-            if queue.len() > self.max_waiting {
-                self.unmatched(event.port, queue.remove(0).1, out);
+
+        let positions = slot.as_ref().and_then(|waiting| self.find_partners(waiting, event));
+        if positions.is_none() {
+            // In a full queue, the item takes the place of the oldest.
+            let queue = slot.as_ref().map(|waiting| &waiting.queues[event.port]);
+            let oldest =
+                queue.filter(|queue| queue.len() >= self.max_waiting).and_then(|queue| queue.first());
+            match oldest {
+                Some((_, oldest)) => out.check_replacement(Some(oldest), &item)?,
+                None => out.check_room(keyed::value_bytes(&item))?,
             }
         }
-        slot.take_if(|waiting| waiting.iter().all(Vec::is_empty));
+
+        let waiting = slot.get_or_insert_with(|| Waiting::new(vec![Vec::new(); self.streams.len()]));
+        if let Some(positions) = positions {
+            let mut group = Map::new();
+            for (stream, position) in positions.into_iter().enumerate() {
+                let part = match position {
+                    Some(position) => waiting.remove(stream, position),
+                    None => item.clone(),
+                };
+                group.insert(self.streams[stream].clone(), part);
+            }
+            out.push(Out::GROUPS, event.item.with_value(group));
+        } else {
+            waiting.insert(event.port, event.time, item);
+            if waiting.queues[event.port].len() > self.max_waiting {
+                self.unmatched(event.port, waiting.remove(event.port, 0), out);
+            }
+        }
+
+        slot.take_if(|waiting| waiting.is_empty());
         Ok(())
     }
 
     fn due(&self, waiting: &Waiting) -> Option<Micros> {
-        waiting.iter().filter_map(|queue| queue.first()).map(|(time, _)| time + self.within + 1).min()
+        waiting.queues.iter().filter_map(|queue| queue.first()).map(|(time, _)| time + self.within + 1).min()
     }
 
     fn on_timer(&self, slot: &mut Option<Waiting>, _: &Key, now: Micros, out: &mut Emitted) {
-        for (stream, queue) in slot.iter_mut().flatten().enumerate() {
+        let Some(waiting) = slot else { return };
+        for (stream, queue) in waiting.queues.iter_mut().enumerate() {
             let over = queue.partition_point(|(time, _)| time + self.within < now);
-            queue.drain(..over).for_each(|(_, item)| self.unmatched(stream, item, out));
+            for (_, item) in queue.drain(..over) {
+                waiting.bytes -= keyed::value_bytes(&item);
+                self.unmatched(stream, item, out);
+            }
         }
-        slot.take_if(|waiting| waiting.iter().all(Vec::is_empty));
+
+        slot.take_if(|waiting| waiting.is_empty());
     }
 
     fn on_end(&self, waiting: Waiting, key: &Key, out: &mut Emitted) {
@@ -114,10 +156,10 @@ impl KeyedLogic for KeyedFuse {
     }
 
     fn encode(&self, waiting: &Waiting) -> Result<Value> {
-        keyed::encode(waiting)
+        keyed::encode(&waiting.queues)
     }
 
     fn decode(&self, stored: &Value) -> Option<Waiting> {
-        keyed::decode(stored)
+        keyed::decode(stored).map(Waiting::new)
     }
 }

@@ -28,20 +28,20 @@ pub struct EdgeMigration {
 
 ports! {
     inputs In {
-        OPERATION as Data: required(
+        OPERATION as Selector: required(
             Kind::Text,
             "One of plan_migration, execute_migration, get_progress, pause_migration, resume_migration, \
              rollback_migration, get_active_migrations, get_history, get_metrics, start_migrator and stop_migrator.",
         ),
-        SOURCE_EDGE as Data: optional(
+        SOURCE_EDGE as Selector: optional(
             Kind::Text,
             "The host that has the workloads; for plan_migration. By default, the plan finds it.",
         ),
-        TARGET_EDGE as Data: optional(
+        TARGET_EDGE as Selector: optional(
             Kind::Text,
             "The host that gets the workloads; for plan_migration. By default, the placer chooses it.",
         ),
-        WORKLOADS as Data: optional(
+        WORKLOADS as Selector: optional(
             Kind::List,
             "The names of 1 to 256 workloads: FLOW, FLOW/NODE, run:ID, data:NAME or model:NAME; for plan_migration.",
         ),

@@ -39,8 +39,8 @@ impl Default for EdgeStateMachine {
 
 ports! {
     pub(super) inputs In {
-        STATE_ID as Data: required(Kind::Text, "The id of the state."),
-        OPERATION as Data: with_default(
+        STATE_ID as Selector: required(Kind::Text, "The id of the state."),
+        OPERATION as Selector: with_default(
             Kind::Text,
             "get",
             "One of get, set, update, delete, increment, append, lock, unlock and transition.",

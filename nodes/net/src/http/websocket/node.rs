@@ -113,7 +113,7 @@ fn buffer_messages() -> usize {
 
 ports! {
     pub(super) inputs In {
-        URL as Url: required(Kind::Text, "The In::URL, ws or wss."),
+        URL as Url: required(Kind::Text, "The URL, ws or wss."),
         HEADERS as Data: optional(Kind::Map, "Headers of the handshake by name. Use `auth` for secrets."),
         MESSAGE as Data: optional(
             Kind::Any,
