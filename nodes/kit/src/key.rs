@@ -6,6 +6,7 @@ mod entries;
 
 use std::{
     cmp::Ordering,
+    collections::HashMap,
     fmt::Write,
     hash::{Hash, Hasher},
     sync::Arc,
@@ -64,19 +65,23 @@ fn last_step(source: &str) -> Option<&str> {
 /// # Errors
 /// Code `config.invalid` if two have the same name even so.
 pub fn distinct_names(sources: &[String], last_step: fn(&str) -> Option<&str>) -> Result<Vec<(Text, &str)>> {
-    let is_shared = |step| sources.iter().filter(|source| last_step(source) == Some(step)).count() > 1;
+    let mut uses_of_step: HashMap<&str, usize> = HashMap::new();
+    for step in sources.iter().filter_map(|source| last_step(source)) {
+        *uses_of_step.entry(step).or_default() += 1;
+    }
 
+    let mut source_of_name = HashMap::new();
     let mut named: Vec<(Text, &str)> = Vec::new();
     for (number, source) in (1..).zip(sources) {
         let path = source.trim();
         let name: Text = match last_step(source) {
             None => format!("key{number}").into(),
-            Some(step) if is_shared(step) => {
+            Some(step) if uses_of_step[step] > 1 => {
                 path.strip_prefix("item.").unwrap_or(path).replace('.', "_").into()
             }
             Some(step) => step.into(),
         };
-        if let Some((_, other)) = named.iter().find(|(taken, _)| *taken == name) {
+        if let Some(other) = source_of_name.insert(name.clone(), source) {
             let message = format!("`{other}` and `{source}` would both have the name `{name}`");
             return Err(Error::invalid("config.invalid", message)
                 .with_hint(format!("name the parts, as in `{{first: {other}, second: {source}}}`")));

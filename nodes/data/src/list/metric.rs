@@ -6,7 +6,7 @@
 mod by_time;
 mod stored;
 
-use std::fmt;
+use std::{collections::HashSet, fmt};
 
 use kailash_core::{
     Error, Result, Size, Text, Value,
@@ -74,11 +74,13 @@ impl Metrics {
         if self.0.is_empty() {
             return invalid("no metrics are defined".to_owned());
         }
-        for (i, (name, metric)) in self.0.iter().enumerate() {
+
+        let mut names = HashSet::new();
+        for (name, metric) in &self.0 {
             if metric.field.is_none() && !matches!(metric.op, MetricOp::Count | MetricOp::List) {
                 return invalid(format!("`{name}` needs a `field`"));
             }
-            if is_taken(name) || self.0[..i].iter().any(|(other, _)| other == name) {
+            if is_taken(name) || !names.insert(name) {
                 return invalid(format!("duplicate result name `{name}`"));
             }
         }

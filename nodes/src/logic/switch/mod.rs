@@ -10,7 +10,7 @@
 mod cases;
 mod routing;
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 use cases::SwitchCases;
 use kailash_core::{
@@ -118,8 +118,10 @@ impl Switch {
         if self.pass_condition_result {
             outputs.push(result_output());
         }
-        for (index, output) in outputs.iter().enumerate() {
-            if outputs[..index].iter().any(|other| other.name == output.name) {
+
+        let mut names = HashSet::new();
+        for output in &outputs {
+            if !names.insert(&output.name) {
                 let message = format!("duplicate output name `{}`", output.name);
                 return Err(Error::invalid("switch.outputs", message)
                     .at("cases")
