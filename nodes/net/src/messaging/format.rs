@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use encoding_rs::Encoding;
+use encoding_rs::{Encoding, WINDOWS_1252};
 use kailash_core::{Error, Result, Value, json::without_closing_zeros};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -38,6 +38,34 @@ impl TryFrom<String> for PayloadEncoding {
         encoding
             .map(Self)
             .ok_or_else(|| format!("`{label}` is not a character set that extends ASCII, such as latin-1"))
+    }
+}
+
+impl PayloadEncoding {
+    /// Encodes `text`.
+    ///
+    /// # Errors
+    /// Returns the first character that the character set lacks.
+    #[doc(hidden)]
+    pub fn encode(self, text: &str) -> Result<Vec<u8>, char> {
+        let mut content = Vec::with_capacity(text.len());
+        for symbol in text.chars() {
+            // The label `latin-1` selects windows-1252, which lacks most of U+0080 to U+009F. Binary commands need them.
+            if let Ok(byte) = u8::try_from(symbol)
+                && (byte.is_ascii() || self.0 == WINDOWS_1252)
+            {
+                content.push(byte);
+                continue;
+            }
+
+            let mut utf8 = [0; 4];
+            let (bytes, _, is_missing) = self.0.encode(symbol.encode_utf8(&mut utf8));
+            if is_missing {
+                return Err(symbol);
+            }
+            content.extend_from_slice(&bytes);
+        }
+        Ok(content)
     }
 }
 
