@@ -35,5 +35,6 @@ pub fn register(registry: &mut Registry) -> Result<()> {
 /// # Errors
 /// Fails if `services` already has one of them.
 pub fn add_services(services: ServicesBuilder) -> Result<ServicesBuilder> {
+    let services = services.with(frames::FrameConnections::default())?;
     services.with(modbus::ModbusLines::default())
 }

@@ -11,7 +11,11 @@ use tokio::{
     time::sleep,
 };
 
-use super::{SocketProtocol, receiver::FrameReceiver};
+use super::{
+    SocketProtocol,
+    audience::Audience,
+    receiver::{FrameReceiver, StreamKind, StreamReceiver},
+};
 use crate::connection::tune;
 
 const MAX_CONNECTIONS: usize = 256;
@@ -25,6 +29,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub(super) struct Listener {
     pub(super) address: SocketAddr,
     pub(super) protocol: SocketProtocol,
+    pub(super) kind: StreamKind,
     pub(super) senders: Senders,
 }
 
@@ -97,9 +102,14 @@ impl Listener {
                 cx.warn("socket.connections", 1, || error.with_fixed_limit("listen on several ports"));
                 continue;
             }
-            let receiver = receiver.clone();
+
             // A sender whose connection breaks opens a new one.
-            connections.spawn(async move { receiver.receive_stream(tune(stream)?, &sender, false).await });
+            let Ok(stream) = tune(stream) else { continue };
+            let (mut audience, _) = Audience::new([StreamReceiver::new(receiver.clone(), sender, self.kind)]);
+            connections.spawn(async move {
+                let is_orderly = audience.read(stream).await.is_ok();
+                audience.finish(is_orderly).await;
+            });
         }
     }
 
@@ -115,6 +125,6 @@ impl Listener {
             }
         };
         let message = format!("cannot receive on {}: {error}", self.address);
-        drop(receiver.queue.send(Err(Error::new(ErrorKind::Unavailable, "socket.listen", message))).await);
+        receiver.end(Error::new(ErrorKind::Unavailable, "socket.listen", message)).await;
     }
 }

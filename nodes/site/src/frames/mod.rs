@@ -1,14 +1,18 @@
 //! Messages over serial lines, TCP and UDP.
 //!
 //! ```text
-//! port or socket ──a task for each──> FrameSplitter ──[ queue ]──> FrameSource ──format──> item
+//! FrameWriter ──> port or socket ──> Audience ──for each reader──> FrameSplitter ──[ queue ]──> FrameSource ──> item
 //! ```
-//! Tasks read while the flow is busy, so that they see the pauses between frames.
+//! A task reads each connection while the flow is busy, so that it sees the pauses between frames.
 
+mod audience;
+mod connections;
+mod frame_writer;
 mod framing;
 mod listener;
 mod readers;
 mod receiver;
+mod shared_connection;
 mod source;
 mod syslog;
 #[cfg(test)]
@@ -19,6 +23,7 @@ use kailash_core::{Error, Result};
 use kailash_nodes_kit::policy::MachineAddress;
 
 pub(crate) use self::{
+    connections::FrameConnections,
     readers::{SerialReader, SocketReader},
     writers::{SerialWriter, SocketWriter},
 };

@@ -1,24 +1,23 @@
 //! `SerialReader` and `SocketReader`: sources of the messages that machines send.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, time::Duration};
 
 use kailash_core::{
     Error, Kind, Result,
     node::{Body, BuildContext, Effect, NodeType, Role, Setup, Spec},
     ports,
 };
-use kailash_nodes_kit::{
-    files::MAX_RECORD_BYTES,
-    policy::{MachineAddress, NodePolicy},
-    seconds::{SECOND, Seconds},
-};
+use kailash_nodes_kit::{files::MAX_RECORD_BYTES, policy::NodePolicy, seconds::Seconds};
 use kailash_nodes_net::{messaging::PayloadEncoding, senders::Senders};
 
 use super::{
-    SocketProtocol, device_address,
+    SocketProtocol,
+    connections::FrameConnections,
+    device_address,
     framing::Framing,
     host_address,
     listener::Listener,
+    receiver::StreamKind,
     source::{FrameFormat, FrameOrigin, SourceSettings},
 };
 use crate::{connection::Peer, serial_port::SerialSettings};
@@ -34,7 +33,7 @@ macro_rules! reader_config {
         #[serde(deny_unknown_fields)]
         $visibility struct $name {
             $($fields)*
-            /// Where a message ends [default: lines; over UDP, with its datagram].
+            /// Where a message begins and ends, and its checksum [default: lines; over UDP, with its datagram].
             framing: Option<Framing>,
             /// How a message is decoded. `syslog` also sets the default `framing`.
             #[serde(default)]
@@ -72,10 +71,10 @@ fn default_framing(origin: &FrameOrigin, format: FrameFormat) -> Framing {
     match (origin, format) {
         // A datagram ends like a pause.
         (FrameOrigin::Listener(Listener { protocol: SocketProtocol::Udp, .. }), _) => {
-            Framing::Pause(Seconds(SECOND))
+            Framing::with_pause(Duration::from_secs(1))
         }
-        (_, FrameFormat::Syslog) => Framing::Syslog,
-        _ => Framing::Lines,
+        (_, FrameFormat::Syslog) => Framing::syslog(),
+        _ => Framing::lines(),
     }
 }
 
@@ -92,9 +91,9 @@ fn reader_spec(name: &'static str, summary: &'static str) -> Spec {
     Spec::new(name, "machines", summary).ports(Out).effect(Effect::Idempotent).host_local()
 }
 
-fn peer_origin(address: MachineAddress, serial: SerialSettings, policy: NodePolicy) -> Result<FrameOrigin> {
-    policy.check_machine(&address)?;
-    Ok(FrameOrigin::Peer(Peer { address, serial, policy }))
+fn peer_origin(peer: Peer, kind: StreamKind) -> Result<FrameOrigin> {
+    peer.policy.check_machine(&peer.address)?;
+    Ok(FrameOrigin::Peer(peer, kind))
 }
 
 reader_config! {
@@ -113,7 +112,8 @@ reader_config! {
 
 impl SerialReader {
     fn source(&self, policy: NodePolicy) -> Result<SourceSettings> {
-        self.settings(peer_origin(device_address(&self.device)?, self.serial, policy)?)
+        let peer = Peer { address: device_address(&self.device)?, serial: self.serial, policy };
+        self.settings(peer_origin(peer, StreamKind::Serial)?)
     }
 }
 
@@ -131,7 +131,7 @@ impl NodeType for SerialReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        Ok(self.source(NodePolicy::of(cx.services))?.into_body())
+        Ok(self.source(NodePolicy::of(cx.services))?.into_body(FrameConnections::of(cx.services)))
     }
 }
 
@@ -149,27 +149,36 @@ reader_config! {
         /// The protocol to listen with.
         #[serde(default)]
         protocol: SocketProtocol,
-        /// In place of `listen`, the `HOST:PORT` of a machine that sends once a client has connected over TCP.
+        /// In place of `listen`, the `HOST:PORT` of a machine that waits for a client over TCP. The node shares the
+        /// connection with each `SocketWriter` of that address, and gets its answers.
         #[schemars(transform = Role::Machine { default_port: None })]
         connect: Option<String>,
+        /// Whether a TCP connection may begin within a message, as behind a serial converter. A message that
+        /// is arriving at that moment is then discarded. Frames with a start mark do not need this.
+        #[serde(default)]
+        mid_stream: bool,
     }
 }
 
 impl SocketReader {
     fn source(&self, policy: NodePolicy) -> Result<SourceSettings> {
+        let kind = if self.mid_stream { StreamKind::TcpMidStream } else { StreamKind::Tcp };
+        if self.mid_stream && self.protocol == SocketProtocol::Udp {
+            return Err(Error::invalid("config.invalid", "`mid_stream` needs TCP")
+                .at("mid_stream")
+                .with_hint("over UDP, set `start` in `framing`"));
+        }
+
         self.settings(match (self.listen, &self.connect) {
             (Some(address), None) => {
                 let senders = Senders::new(&self.senders, address, "socket.senders")
                     .map_err(|error| error.at("senders"))?;
                 policy.check_listen(address)?;
-                FrameOrigin::Listener(Listener { address, protocol: self.protocol, senders })
+                FrameOrigin::Listener(Listener { address, protocol: self.protocol, kind, senders })
             }
             (None, Some(address)) if self.protocol == SocketProtocol::Tcp && self.senders.is_empty() => {
-                peer_origin(
-                    host_address(address).map_err(|error| error.at("connect"))?,
-                    SerialSettings::default(),
-                    policy,
-                )?
+                let address = host_address(address).map_err(|error| error.at("connect"))?;
+                peer_origin(Peer { address, serial: SerialSettings::default(), policy }, kind)?
             }
             _ => {
                 let message = "set either `listen`, or `connect` without `senders` and `protocol: udp`";
@@ -193,6 +202,6 @@ impl NodeType for SocketReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        Ok(self.source(NodePolicy::of(cx.services))?.into_body())
+        Ok(self.source(NodePolicy::of(cx.services))?.into_body(FrameConnections::of(cx.services)))
     }
 }

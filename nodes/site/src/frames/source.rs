@@ -1,44 +1,38 @@
 //! The source of `SerialReader` and `SocketReader`: turns the frames in its queue into items.
 
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
 use async_trait::async_trait;
-use bytes::Bytes;
+use jiff::tz::TimeZone;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Text, Value,
     exec::Timestamp,
     node::{Backpressure, Body, Context, Emit, Inputs, Item, Outcome, Outputs, Progress, Source},
     value,
 };
-use kailash_nodes_kit::{policy::MachineAddress, pull::within_pull};
+use kailash_nodes_kit::pull::within_pull;
 use kailash_nodes_net::messaging::{PayloadEncoding, PayloadFormat, text_or_bytes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::{
-    sync::mpsc::{self, Receiver},
     task::JoinSet,
     time::{Instant, timeout},
 };
 
-use super::readers::Out;
 use super::{
     SocketProtocol,
-    framing::Framing,
+    connections::{DeclaredReader, FrameConnections, Subscription},
+    framing::{Frame, Framing},
     listener::Listener,
-    receiver::{Arrival, FrameReceiver},
+    readers::Out,
+    receiver::{Arrival, FrameReceiver, Inbox, QUEUE_FRAMES, StreamKind},
+    shared_connection::CLOSED,
     syslog,
 };
-use crate::{connection::Peer, serial_port::PortUse};
-
-/// The frames that wait for the flow take at most this much memory, and are at most this many.
-const QUEUE_BYTES: usize = 64 << 20;
-const QUEUE_FRAMES: usize = 1024;
+use crate::connection::Peer;
 
 /// How the content of a frame is decoded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -56,13 +50,11 @@ pub(super) enum FrameFormat {
 }
 
 /// Where frames come from.
-#[derive(Clone)]
 pub(super) enum FrameOrigin {
-    Peer(Peer),
+    Peer(Peer, StreamKind),
     Listener(Listener),
 }
 
-#[derive(Clone)]
 pub(super) struct SourceSettings {
     pub(super) origin: FrameOrigin,
     pub(super) framing: Framing,
@@ -74,55 +66,35 @@ pub(super) struct SourceSettings {
 }
 
 impl SourceSettings {
-    pub(super) fn into_body(self) -> Body {
-        let settings = self.clone();
-        let collect = move |_: Inputs, cx: Context| settings.source().collect(cx);
-        Body::future(collect)
-            .with_source(move |_: Inputs, _: &Context| Ok(Box::new(self.source()) as Box<dyn Source>))
-    }
-
-    fn source(&self) -> FrameSource {
-        let ends_at = self.duration.map(|duration| Instant::now() + duration);
-        FrameSource { settings: self.clone(), ends_at, emitted: 0, open: None }
-    }
-
-    async fn open(&self, cx: &Context) -> Result<OpenOrigin> {
-        let (queue, arrivals) = mpsc::channel((QUEUE_BYTES / self.max_bytes).clamp(1, QUEUE_FRAMES));
-        let is_tcp = match &self.origin {
-            FrameOrigin::Listener(listener) => listener.protocol == SocketProtocol::Tcp,
-            FrameOrigin::Peer(peer) => matches!(peer.address, MachineAddress::Host(..)),
-        };
-        let dropped = Arc::default();
-        let receiver = FrameReceiver {
-            framing: self.framing.clone(),
-            max_bytes: self.max_bytes,
-            queue,
-            dropped: (!is_tcp).then(|| Arc::clone(&dropped)),
-        };
-        let mut tasks = JoinSet::new();
-        match self.origin.clone() {
-            FrameOrigin::Listener(listener) => listener.start(receiver, &mut tasks, cx.clone()).await?,
-            FrameOrigin::Peer(peer) => {
-                let stream = peer.connect(PortUse::Exclusive).await?;
-                tasks.spawn(async move {
-                    let is_serial = matches!(peer.address, MachineAddress::Device(_));
-                    let cause = match receiver
-                        .receive_stream(stream, &peer.address.to_string().into(), is_serial)
-                        .await
-                    {
-                        _ if is_serial => "the port is gone".to_owned(),
-                        Ok(()) => "the connection was closed".to_owned(),
-                        Err(error) => error.to_string(),
-                    };
-                    drop(receiver.queue.send(Err(peer.unreachable(&cause))).await);
-                });
+    pub(super) fn into_body(self, connections: FrameConnections) -> Body {
+        let inlet = match &self.origin {
+            FrameOrigin::Listener(listener) => Inlet::Listener(listener.clone()),
+            FrameOrigin::Peer(peer, kind) => {
+                let framing = self.framing.clone();
+                let reader =
+                    DeclaredReader { peer: peer.clone(), kind: *kind, framing, max_bytes: self.max_bytes };
+                let reader = Arc::new(reader);
+                connections.declare(&reader);
+                Inlet::Peer(reader, connections)
             }
-        }
-        Ok(OpenOrigin { arrivals, dropped, failure: None, _tasks: tasks })
+        };
+
+        let node = Arc::new(ReaderNode { settings: self, inlet });
+        let collecting = Arc::clone(&node);
+        Body::future(move |_: Inputs, cx: Context| FrameSource::new(&collecting, false).collect(cx))
+            .with_source(move |_: Inputs, cx: &Context| {
+                Ok(Box::new(FrameSource::new(&node, cx.flow_start().is_some())) as Box<dyn Source>)
+            })
     }
 
-    fn decode(&self, content: Bytes, now: Timestamp) -> Result<Value> {
+    /// Returns the message in `frame`, which arrived at `time`.
+    fn decode(&self, frame: Frame, time: Timestamp) -> Result<Value> {
         const CODE: &str = "frame.format";
+        let Frame { content, damage } = frame;
+        if let Some(damage) = damage {
+            return Err(damage);
+        }
+
         match self.format {
             FrameFormat::Text => PayloadFormat::Text.decode(content, self.encoding, CODE),
             FrameFormat::Json => PayloadFormat::Json.decode(content, self.encoding, CODE),
@@ -131,38 +103,123 @@ impl SourceSettings {
                 // A message with a stray byte is better than none.
                 let text = PayloadFormat::Text.decode(content.clone(), self.encoding, CODE);
                 let text = text.unwrap_or_else(|_| String::from_utf8_lossy(&content).as_ref().into());
-                Ok(syslog::parse(text.as_str().unwrap_or_default(), now))
+                let time = jiff::Timestamp::from_microsecond(time.unix_micros()).unwrap_or_default();
+                Ok(syslog::parse(
+                    text.as_str().unwrap_or_default(),
+                    &time.to_zoned_datetime(TimeZone::system()),
+                ))
             }
         }
     }
 }
 
+/// How a built node gets its queue.
+enum Inlet {
+    Peer(Arc<DeclaredReader>, FrameConnections),
+    Listener(Listener),
+}
+
+struct ReaderNode {
+    settings: SourceSettings,
+    inlet: Inlet,
+}
+
+impl ReaderNode {
+    async fn open(&self, cx: &Context) -> Result<OpenOrigin> {
+        let mut tasks = JoinSet::new();
+        let (inbox, subscription) = match &self.inlet {
+            Inlet::Peer(reader, connections) => {
+                let (inbox, subscription) = connections.subscribe(reader, cx).await?;
+                (inbox, Some(subscription))
+            }
+            Inlet::Listener(listener) => {
+                let is_tcp = listener.protocol == SocketProtocol::Tcp;
+                let (receiver, inbox) =
+                    FrameReceiver::new(self.settings.framing.clone(), self.settings.max_bytes, is_tcp);
+                listener.clone().start(receiver, &mut tasks, cx.clone()).await?;
+                (inbox, None)
+            }
+        };
+        Ok(OpenOrigin { inbox, failure: None, _subscription: subscription, _tasks: tasks })
+    }
+
+    /// Returns why the queue has closed without naming a cause.
+    fn closed_error(&self) -> Error {
+        match &self.inlet {
+            Inlet::Peer(reader, _) => reader.peer.unreachable(&CLOSED),
+            Inlet::Listener(_) => Error::internal("the task that receives frames has ended"),
+        }
+    }
+}
+
+/// Receives until it is dropped.
 struct OpenOrigin {
-    arrivals: Receiver<Result<Arrival>>,
-    dropped: Arc<AtomicU64>,
-    /// Fails the next pull. In the same one, a flow would discard the frames before it.
+    inbox: Inbox,
+    /// Why nothing more comes.
     failure: Option<Error>,
-    /// They end when this is dropped.
+    _subscription: Option<Subscription>,
     _tasks: JoinSet<()>,
 }
 
+impl OpenOrigin {
+    /// Shows the difference between a silent machine and one whose frames end in another way.
+    fn warn_of_pending_bytes(&self, cx: &Context) {
+        if let count @ 1.. = self.inbox.pending_bytes.load(Relaxed) {
+            let warning = Error::invalid(
+                "frame.incomplete",
+                format!("{count} bytes have arrived, but no frame has ended"),
+            );
+            cx.warn("frame.incomplete", 1, || warning.with_hint("check that `framing` fits the sender"));
+        }
+    }
+}
+
 struct FrameSource {
-    settings: SourceSettings,
+    node: Arc<ReaderNode>,
+    /// Whether a flow opens the source again after a failure. Otherwise a failure would discard its messages.
+    is_reopened: bool,
     ends_at: Option<Instant>,
     emitted: u64,
     open: Option<OpenOrigin>,
 }
 
 impl FrameSource {
+    fn new(node: &Arc<ReaderNode>, is_reopened: bool) -> Self {
+        let ends_at = node.settings.duration.map(|duration| Instant::now() + duration);
+        Self { node: Arc::clone(node), is_reopened, ends_at, emitted: 0, open: None }
+    }
+
     /// Returns all messages as a list, for a run.
     async fn collect(mut self, cx: Context) -> Result<Outcome> {
-        if self.ends_at.is_none() && self.settings.max_messages.is_none() {
+        if self.ends_at.is_none() && self.node.settings.max_messages.is_none() {
             return Err(Error::invalid("config.invalid", "the node never ends")
                 .with_hint("use `kailash flow run`, or set `max_messages` or `duration`"));
         }
         let mut list = MessageList { messages: Vec::new(), cx: &cx };
         while self.pull(&cx, &mut list).await? == Progress::More {}
         Ok(Outputs::one(list.messages).into())
+    }
+
+    /// Ends the source, and frees its port or connection for the nodes after it.
+    fn end(&mut self) -> Progress {
+        self.open = None;
+        Progress::End
+    }
+
+    /// Fails, or ends with the messages so far, because the peer is gone.
+    fn lose_peer(&mut self, cause: Error, cx: &Context) -> Result<Progress> {
+        if self.is_reopened || self.emitted == 0 {
+            self.open = None;
+            return Err(cause);
+        }
+
+        let message =
+            format!("the node has ended early, after {} messages: {}", self.emitted, cause.message());
+        let warning = Error::new(ErrorKind::Unavailable, "frame.ended", message).with_hint(
+            "if the machine always sends that many, set `max_messages`; a flow would connect again",
+        );
+        cx.warn("frame.ended", 1, || warning);
+        Ok(self.end())
     }
 }
 
@@ -187,52 +244,76 @@ impl Emit for MessageList<'_> {
 #[async_trait]
 impl Source for FrameSource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
+        let settings = &self.node.settings;
+        let remaining = settings.max_messages.map_or(u64::MAX, |max| max - self.emitted);
+        if remaining == 0 {
+            return Ok(self.end());
+        }
+
         let open = match &mut self.open {
             Some(open) => open,
-            unopened => unopened.insert(self.settings.open(cx).await?),
+            unopened => unopened.insert(self.node.open(cx).await?),
         };
-        open.failure.take().map_or(Ok(()), Err)?;
-        let remaining = self.settings.max_messages.map_or(u64::MAX, |max| max - self.emitted);
-        if remaining == 0 || self.ends_at.is_some_and(|end| end <= Instant::now()) {
-            return Ok(Progress::End);
+        if let Some(cause) = open.failure.take() {
+            return self.lose_peer(cause, cx);
         }
-        let limit = out.room().min(QUEUE_FRAMES).min(remaining.try_into().unwrap_or(usize::MAX));
-        let mut arrivals = Vec::new();
+
+        // What has arrived in time is still emitted after the end.
         let remaining_time =
             self.ends_at.map_or(Duration::MAX, |end| end.saturating_duration_since(Instant::now()));
-        if within_pull(out, timeout(remaining_time, open.arrivals.recv_many(&mut arrivals, limit))).await
-            == Some(Ok(0))
-        {
-            return Err(Error::internal("the task that receives frames has ended"));
+        if remaining_time.is_zero() && open.inbox.arrivals.is_empty() {
+            if self.emitted == 0 {
+                open.warn_of_pending_bytes(cx);
+            }
+            return Ok(self.end());
         }
+
+        let limit = out.room().min(QUEUE_FRAMES).min(remaining.try_into().unwrap_or(usize::MAX));
+        let mut arrivals = Vec::new();
+        let next = timeout(remaining_time, open.inbox.arrivals.recv_many(&mut arrivals, limit));
+        if within_pull(out, next).await == Some(Ok(0)) {
+            open.failure = Some(self.node.closed_error());
+        }
+
         let now = cx.clock().now();
         let mut items = Vec::with_capacity(arrivals.len());
+        let mut is_over = false;
         for arrival in arrivals {
-            let Arrival { frame, sender, at } = match arrival {
-                Ok(arrival) => arrival,
-                // Without frames it is returned at once, because a successful pull would reset the flow's backoff.
-                Err(error) if items.is_empty() => return Err(error),
-                Err(error) => {
-                    open.failure = Some(error);
-                    break;
+            match arrival {
+                Arrival::Frame { at, .. } if self.ends_at.is_some_and(|end| at > end) => is_over = true,
+                Arrival::Frame { frame, sender, at } => {
+                    let time =
+                        Timestamp::from_unix_micros(now.unix_micros() - at.elapsed().as_micros() as i64);
+                    let content = frame.content.clone();
+                    match settings.decode(frame, time) {
+                        Ok(payload) => items.push(message(payload, sender, time)),
+                        Err(error) => {
+                            out.leave_out(message(text_or_bytes(&content), sender, time), error).await?;
+                        }
+                    }
                 }
-            };
-            let time = Timestamp::from_unix_micros(now.unix_micros() - at.elapsed().as_micros() as i64);
-            let content = frame.content;
-            match frame.damage.map_or_else(|| self.settings.decode(content.clone(), time), Err) {
-                Ok(payload) => items.push(message(payload, sender, time)),
-                Err(error) => out.leave_out(message(text_or_bytes(&content), sender, time), error).await?,
+                Arrival::Warning(warning) => cx.warn(warning.code(), 1, || warning.clone()),
+                Arrival::End(cause) => open.failure = Some(cause),
             }
         }
+
+        // A failure waits for the next pull, or a flow would discard the items before it. Without items it is returned
+        // at once, because a successful pull would reset the flow's backoff.
+        if items.is_empty()
+            && let Some(cause) = open.failure.take()
+        {
+            return self.lose_peer(cause, cx);
+        }
+
         self.emitted += items.len() as u64;
         out.emit(Out::MESSAGES, items).await?;
-        if let count @ 1.. = open.dropped.swap(0, Relaxed) {
+        if let count @ 1.. = open.inbox.dropped.swap(0, Relaxed) {
             let message = format!("{count} messages were dropped, because the flow was too slow");
             let error = Error::new(ErrorKind::Limit, "frame.dropped", message).with_retry(Retry::Never);
             out.leave_out(Item::default(), error.with_hint("raise the `capacity` of the node's link"))
                 .await?;
         }
-        Ok(Progress::More)
+        Ok(if is_over { self.end() } else { Progress::More })
     }
 
     fn pressure(&self) -> Backpressure {
