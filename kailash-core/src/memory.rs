@@ -70,9 +70,9 @@ impl MemoryBudget {
 
         let limit = Size::describe_limit(self.0.limit);
         let message =
-            format!("with {subject}, the nodes would hold more than {limit}, the limit for one flow");
+            format!("{subject} would take the flow beyond {limit}, its limit `flows.max_memory_bytes`");
         Error::new(ErrorKind::Limit, "flow.memory", message).with_retry(Retry::Never).with_hint(
-            "hold fewer keys or windows, set `expire`, or raise `flows.max_memory_bytes` of the host",
+            "hold fewer keys or windows, set `expire`, or raise `flows.max_memory_bytes` in the config of the host",
         )
     }
 }

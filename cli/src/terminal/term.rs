@@ -96,7 +96,7 @@ fn colours_allowed() -> bool {
 
 /// Escapes the control characters in `text`, so that a document cannot control the terminal. Keeps newlines and tabs.
 pub(crate) fn sanitize(text: &str) -> Cow<'_, str> {
-    let harmless = |c: char| !c.is_control() || c == '\n' || c == '\t';
+    let harmless = |c: char| !(c.is_control() || reverses_text(c)) || c == '\n' || c == '\t';
     if text.chars().all(harmless) {
         return text.into();
     }
@@ -121,6 +121,16 @@ pub(crate) fn columns(text: &str) -> usize {
 pub(crate) fn padded(text: &str, width: usize) -> String {
     // `format!` also panics for a width above 65,535.
     text.to_owned() + &" ".repeat(width.saturating_sub(columns(text)))
+}
+
+/// Returns whether `c` makes a terminal show the text after it in another order.
+fn reverses_text(c: char) -> bool {
+    matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Like [`sanitize`], for an entry of a list. Its further lines are indented, so that none passes for another entry.
+pub(crate) fn sanitize_entry(text: &str) -> String {
+    sanitize(text).replace('\n', "\n      ")
 }
 
 /// Fits `text` into one line of at most `width` columns.
@@ -200,5 +210,10 @@ mod tests {
             [padded("温度", 5), padded("e\u{301}", 2), padded("abc", 2)],
             ["温度 ", "e\u{301} ", "abc"]
         );
+    }
+
+    #[test]
+    fn entry_cannot_forge_another_or_reverse_its_line() {
+        assert_eq!(sanitize_entry("bad\nFAKE \u{202e}a"), "bad\n      FAKE \\u{202e}a");
     }
 }

@@ -14,7 +14,9 @@ use base64::{
     engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD},
 };
 
-use super::{MIN_SECRET_BYTES, assignment_ranges, is_secret_name, url_secret_ranges};
+use super::{
+    MIN_SECRET_BYTES, assignment_ranges, is_secret_name, percent::PercentDecoded, url_secret_ranges,
+};
 use crate::{expr::encode_url_part, locks::RwLockExt};
 
 /// The values of one source that stay known. A server may still repeat the token before the present one.
@@ -22,6 +24,9 @@ const VALUES_PER_SOURCE: usize = 3;
 
 /// The path of a web address counts as its secret from this length on. Shorter ones, such as `/invoke`, are common.
 const MIN_SECRET_PATH_BYTES: usize = 16;
+
+/// A segment or a value of a secret address counts by itself from this length on.
+const MIN_TOKEN_BYTES: usize = 12;
 
 /// The newest values of each source, such as `env:TOKEN`. A file whose token changes every hour thus takes no more room
 /// over the years.
@@ -40,8 +45,8 @@ struct KnownSecret {
 pub fn register(source: &str, value: &str) {
     remember(source, value, || {
         let whole = value.trim();
-        let mut parts = vec![whole];
-        parts.extend(credentials_in(whole));
+        let mut parts = vec![whole.to_owned()];
+        parts.extend(credentials_in(whole).map(str::to_owned));
         parts.extend(secret_parts_of_web_address(whole));
         parts
     });
@@ -50,10 +55,10 @@ pub fn register(source: &str, value: &str) {
 /// Like [`register`], for the address of a server with its login. Only the login is masked, because an operator needs the
 /// rest to understand a message.
 pub fn register_address(source: &str, address: &str) {
-    remember(source, address, || credentials_in(address).collect());
+    remember(source, address, || credentials_in(address).map(str::to_owned).collect());
 }
 
-fn remember<'v>(source: &str, value: &'v str, parts: impl FnOnce() -> Vec<&'v str>) {
+fn remember(source: &str, value: &str, parts: impl FnOnce() -> Vec<String>) {
     let is_known = |values: &Vec<KnownSecret>| values.iter().any(|known| known.value == value);
     // The same source may be read as a whole secret and as an address, so the two are kept apart by their parts.
     let parts = parts();
@@ -62,7 +67,7 @@ fn remember<'v>(source: &str, value: &'v str, parts: impl FnOnce() -> Vec<&'v st
         return;
     }
 
-    let mut all: Vec<String> = parts.into_iter().flat_map(spellings).collect();
+    let mut all: Vec<String> = parts.iter().flat_map(|part| spellings(part)).collect();
     all.sort_unstable();
     all.dedup();
 
@@ -81,13 +86,28 @@ fn credentials_in(text: &str) -> impl Iterator<Item = &str> {
     ranges.map(|range| &text[range])
 }
 
-/// Returns the path and the query of a webhook's address. Messages often show a URL without one of them.
-fn secret_parts_of_web_address(text: &str) -> Vec<&str> {
+/// Returns the parts of a webhook's address that a message may show alone: its path, its query, and each long segment or
+/// value, which is usually the token.
+#[doc(hidden)]
+#[must_use]
+pub fn secret_parts_of_web_address(text: &str) -> Vec<String> {
     let after_scheme = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
     let Some((_, rest)) = after_scheme.and_then(|rest| rest.split_once(['/', '?'])) else {
         return Vec::new();
     };
-    rest.split('?').filter(|part| part.len() >= MIN_SECRET_PATH_BYTES).collect()
+
+    let mut parts: Vec<String> =
+        rest.split('?').filter(|part| part.len() >= MIN_SECRET_PATH_BYTES).map(str::to_owned).collect();
+    for piece in rest.split(['/', '?', '&']) {
+        let value = piece.split_once('=').map_or(piece, |(_, value)| value);
+        // A token has digits or capitals, unlike a word such as `notifications`.
+        if value.len() >= MIN_TOKEN_BYTES
+            && value.contains(|c: char| c.is_ascii_digit() || c.is_ascii_uppercase())
+        {
+            parts.push(PercentDecoded::of(value).text);
+        }
+    }
+    parts
 }
 
 /// Returns `secret` as it is written in plain text, in quotes, in a URL or a form, and in Base64.
@@ -135,10 +155,16 @@ pub(super) fn known_ranges(text: &str) -> Vec<Range<usize>> {
         return Vec::new();
     }
 
+    // Encoders differ in which characters they keep, and in the case of their digits.
+    let decoded = text.contains('%').then(|| PercentDecoded::of(text));
+
     let mut found = Vec::new();
     for secret in KNOWN.read_locked().values().flatten() {
         for spelling in secret.spellings.iter().filter(|spelling| text.contains(spelling.as_str())) {
             found.extend(text.match_indices(spelling).map(|(start, _)| start..start + spelling.len()));
+        }
+        if let Some(decoded) = &decoded {
+            found.extend(secret.spellings.iter().flat_map(|spelling| decoded.original_ranges(spelling)));
         }
         found.extend(cut_off_starts(text, &secret.value));
     }
@@ -188,6 +214,7 @@ mod tests {
         assert_eq!(mask_known("?p=s3%20cr%2Fet%2B%224711%22%26more"), "?p=***");
         assert_eq!(mask_known("p=s3+cr%2Fet%2B%224711%22%26more"), "p=***");
         assert_eq!(mask_known(&format!("{secret:?}")), "\"***\"");
+        assert_eq!(mask_known("100%: s3%20cr/et%2b%224711%22%26more."), "100%: ***.");
         assert_eq!(mask_known("wrong: s3 cr/et+…"), "wrong: ***…");
         for user in ["a:", "ab:", "abc:"] {
             let masked = mask_known(&STANDARD.encode(format!("{user}{secret}"))).into_owned();
@@ -224,6 +251,13 @@ mod tests {
             "https://chat.example/***: 500"
         );
         assert_eq!(mask_known("sent code=0123456789abcdef"), "sent ***");
+    }
+
+    #[test]
+    fn token_of_a_webhook_is_masked_by_itself() {
+        register("env:TOKEN_HOOK", "https://chat.example/notifications/Token0123456?sig=Signature%2B789");
+
+        assert_eq!(mask_known("notifications: Token0123456, Signature+789"), "notifications: ***, ***");
     }
 
     #[test]

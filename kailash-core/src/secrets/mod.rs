@@ -9,6 +9,7 @@ mod commands;
 mod data;
 mod known;
 mod names;
+mod percent;
 
 use std::{borrow::Cow, ops::Range};
 
@@ -18,7 +19,7 @@ use serde_json::Value as Json;
 pub use self::bodies::{is_request_part, secret_fields};
 pub(crate) use self::data::Visibility;
 #[doc(hidden)]
-pub use self::known::spellings;
+pub use self::known::{secret_parts_of_web_address, spellings};
 use self::{
     bodies::field_secret_ranges,
     commands::{COMMAND, find_in_argument, mask_arguments},

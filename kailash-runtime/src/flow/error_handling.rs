@@ -13,13 +13,15 @@ use kailash_core::{
 };
 
 use super::stats::NodeCounters;
-use crate::plan::FlowMember;
+use crate::plan::{FlowMember, FlowPlan};
 
 /// The first and the longest delay between retries of a transient error.
 const BACKOFF_RANGE_MS: (u64, u64) = (100, 30_000);
 
 /// Counts and logs the failures of a node, and decides whether they fail the flow.
 pub(super) struct ErrorHandler {
+    /// The name of the flow, because a host runs several.
+    flow: Text,
     pub(super) node: Text,
     pub(super) counters: Arc<NodeCounters>,
     /// Whether the first dropped item fails the flow.
@@ -27,18 +29,14 @@ pub(super) struct ErrorHandler {
 }
 
 impl ErrorHandler {
-    /// Creates the handler for `node`. The node's `on_error` decides; `Continue` defers to the workflow's `policy`.
-    pub(super) fn new(
-        node: &FlowMember,
-        policy: Option<FailurePolicy>,
-        counters: &Arc<NodeCounters>,
-    ) -> Self {
+    /// Creates the handler for `node`. The node's `on_error` decides; `Continue` defers to the policy of the `plan`.
+    pub(super) fn new(plan: &FlowPlan, node: &FlowMember, counters: &Arc<NodeCounters>) -> Self {
         let fail_fast = match node.flow.on_error {
-            OnError::Continue => policy == Some(FailurePolicy::FailFast),
+            OnError::Continue => plan.on_failure == Some(FailurePolicy::FailFast),
             OnError::Output => false,
             OnError::Stop => true,
         };
-        Self { node: node.id.clone(), counters: Arc::clone(counters), fail_fast }
+        Self { flow: plan.name.clone(), node: node.id.clone(), counters: Arc::clone(counters), fail_fast }
     }
 
     /// Counts `items` as failed, and logs the error at exponentially growing intervals.
@@ -48,7 +46,7 @@ impl ErrorHandler {
     pub(super) fn record_failure(&self, items: usize, error: &Error) -> Result<()> {
         let failed = self.counters.record_failed(items, error);
         if items == 0 || failed.is_power_of_two() {
-            tracing::warn!(node = %self.node, failed, %error, "flow node failed");
+            tracing::warn!(flow = %self.flow, node = %self.node, failed, %error, "flow node failed");
         }
         if self.fail_fast { Err(error.clone()) } else { Ok(()) }
     }
@@ -57,7 +55,7 @@ impl ErrorHandler {
     pub(super) fn record_retry(&self, attempt: u32, error: &Error) {
         self.counters.record_retry(error);
         if attempt.is_power_of_two() {
-            tracing::warn!(node = %self.node, attempt, %error, "flow node retries an item");
+            tracing::warn!(flow = %self.flow, node = %self.node, attempt, %error, "flow node retries an item");
         }
     }
 }

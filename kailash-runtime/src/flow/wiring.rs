@@ -163,8 +163,7 @@ impl FlowWiring {
         for (index, endpoints) in endpoints.into_iter().enumerate() {
             let slots = slots.by_ref().take(endpoints.replicas.len()).collect();
             if flow.is_local[index] {
-                let errors =
-                    Arc::new(ErrorHandler::new(&plan.members[index], plan.on_failure, &flow.counters[index]));
+                let errors = Arc::new(ErrorHandler::new(plan, &plan.members[index], &flow.counters[index]));
                 wiring.add_node(&probes, index, &errors, slots, endpoints);
             }
         }

@@ -12,7 +12,7 @@ use kailash_runtime::{DeadLetter, Fleet};
 use super::{BrokerCommand, flow_letters::FlowOptions, print_json, print_message};
 use crate::terminal::{
     refusal::Refusal,
-    term::{TermPainter, sanitize},
+    term::{TermPainter, sanitize, sanitize_entry},
 };
 
 const ABOUT: &str = "\
@@ -116,7 +116,7 @@ fn write_list(out: &mut dyn Write, letters: &[DeadLetter]) -> io::Result<()> {
     for DeadLetter { id, queue, run, unit, node_type, at, error, .. } in letters {
         let id = paint.bold(id);
         let unit = sanitize(unit);
-        let error = sanitize(error);
+        let error = sanitize_entry(error);
         if run.is_empty() {
             writeln!(out, "{id}  {at}  cannot be read\n    {error}")?;
             continue;

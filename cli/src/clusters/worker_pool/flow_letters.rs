@@ -20,7 +20,7 @@ use crate::{
     local::executor::block_on,
     terminal::{
         refusal::Refusal,
-        term::{TermPainter, sanitize},
+        term::{TermPainter, sanitize, sanitize_entry},
     },
 };
 
@@ -181,7 +181,7 @@ fn write_list(out: &mut dyn Write, letters: &[FlowLetter]) -> io::Result<()> {
     for FlowLetter { id, node, failed_at, error, .. } in letters {
         let at = failed_at.map(|at| at.to_string()).unwrap_or_default();
         let node = sanitize(node.as_deref().unwrap_or_default());
-        writeln!(out, "{}  {at}  {node}\n    {}", paint.bold(sanitize(id)), sanitize(error))?;
+        writeln!(out, "{}  {at}  {node}\n    {}", paint.bold(sanitize(id)), sanitize_entry(error))?;
     }
     Ok(())
 }

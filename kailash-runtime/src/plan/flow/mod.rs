@@ -43,6 +43,8 @@ use super::{
 /// The plan of a workflow that runs continuously.
 #[derive(Clone)]
 pub(crate) struct FlowPlan {
+    /// The name of its document.
+    pub(crate) name: Text,
     pub(crate) members: Vec<Arc<FlowMember>>,
     pub(crate) links: Vec<FlowLink>,
     /// The failure policy for nodes that do not set their own.
@@ -156,7 +158,12 @@ impl FlowPlan {
                 durable.qos = Qos::Reliable;
             }
         }
-        Ok(Self { members, links, on_failure: workflow.document().on_failure })
+        Ok(Self {
+            name: workflow.document().name.clone(),
+            members,
+            links,
+            on_failure: workflow.document().on_failure,
+        })
     }
 
     pub(crate) fn durable_links(&self) -> impl Iterator<Item = &FlowLink> {

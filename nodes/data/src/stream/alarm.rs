@@ -260,12 +260,14 @@ impl KeyedLogic for AlarmLogic {
             return Ok(());
         };
 
-        if is_raised || holds {
+        // An item that clears an alarm at once frees its memory.
+        let is_over = is_raised && if until.is_some() { holds } else { !holds };
+        let is_kept = if is_over { self.clear_after > 0 } else { is_raised || holds };
+        if is_kept {
             out.check_replacement(slot.as_ref().map(|state| &state.item), item)?;
         }
         match slot {
             Some(state) if is_raised => {
-                let is_over = if until.is_some() { holds } else { !holds };
                 state.clearing_since = is_over.then(|| state.clearing_since.unwrap_or(event.time));
                 state.item = item.clone();
             }

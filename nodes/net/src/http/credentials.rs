@@ -62,11 +62,20 @@ pub(super) fn mask_repeated_secrets(
         }
     }
     // In data, fields come back as cursors, refresh tokens and links to the next page, which must keep working.
-    let fields = if is_data { Vec::new() } else { secret_fields(request) };
+    let mut fields = if is_data { Vec::new() } else { secret_fields(request) };
+    fields.extend(parts_of_secret_url(&request.url));
     let SentSecrets(tokens) = SentSecrets::new(request, auth, fields);
     if let Some(masked) = mask_tokens(&response.body, &tokens, min_bytes) {
         response.body = masked.into();
     }
+}
+
+/// Returns the parts of `url` that grant access, if all of it was read as a secret.
+fn parts_of_secret_url(url: &Url) -> Vec<String> {
+    if secrets::mask_known(url.as_str()) != MASK {
+        return Vec::new();
+    }
+    secrets::secret_parts_of_web_address(url.as_str())
 }
 
 /// Returns the values in the URL and the body of `request` that are named like a secret.
@@ -178,5 +187,15 @@ mod tests {
             assert!(has_secret_field(&body.replace("NAME", "password")), "{body}");
             assert!(!has_secret_field(&body.replace("NAME", "note")), "{body}");
         }
+    }
+
+    #[test]
+    fn only_a_secret_url_has_parts_that_a_response_must_not_repeat() {
+        let secret = "http://chat.example/hooks/Repeated0123456";
+        secrets::register("env:REPEATED_HOOK", secret);
+
+        let parts = |url: &str| parts_of_secret_url(&url.parse().unwrap());
+        assert_eq!(parts(secret), ["hooks/Repeated0123456", "Repeated0123456"]);
+        assert_eq!(parts("http://erp.example/orders/Order0123456789"), [""; 0]);
     }
 }

@@ -62,8 +62,8 @@ ports! {
             Kind::Text,
             "The URL, http or https. In the config, it may be a secret: `env:NAME` or `file:PATH`.",
         ),
-        METHOD as Data: with_default(Kind::Text, "GET", "GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS"),
-        HEADERS as Data: optional(Kind::Map, "Headers by name. Use `auth` for secrets."),
+        METHOD as Selector: with_default(Kind::Text, "GET", "GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS"),
+        HEADERS as Selector: optional(Kind::Map, "Headers by name. Use `auth` for secrets."),
         PARAMS as Data: optional(Kind::Map, "Query parameters by name; a list repeats the parameter."),
         BODY as Data: optional(
             Kind::Any,

@@ -12,7 +12,7 @@ use crate::{
     local::executor::block_on,
     terminal::{
         refusal::Refusal,
-        term::{err, out, sanitize},
+        term::{err, out, sanitize, sanitize_entry},
         time_argument,
     },
 };
@@ -87,7 +87,7 @@ fn print_new_lines(
 }
 
 fn log_lines(flow: &FlowResponse) -> Vec<String> {
-    let notes = flow.notes.iter().map(|FlowNote { at, what }| format!("{at}  {}", sanitize(what)));
+    let notes = flow.notes.iter().map(|FlowNote { at, what }| format!("{at}  {}", sanitize_entry(what)));
     let parts = parts::lines(&flow.overview).into_iter().map(|line| format!("node {}", line.trim_start()));
     let failures = flow.nodes.iter().filter(|node| node.failed > 0).filter_map(|node| {
         let line = format!(
@@ -96,7 +96,7 @@ fn log_lines(flow: &FlowResponse) -> Vec<String> {
             node.failed,
             node.error.as_ref()?
         );
-        Some(sanitize(&line).into_owned())
+        Some(sanitize_entry(&line))
     });
     notes.chain(parts).chain(failures).collect()
 }

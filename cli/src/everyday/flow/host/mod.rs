@@ -29,7 +29,7 @@ use crate::{
     local::executor::block_on,
     terminal::{
         refusal::Refusal,
-        term::{TermPainter, aligned, columns, err, one_line, out, padded, sanitize, width},
+        term::{TermPainter, aligned, columns, err, one_line, out, padded, sanitize, sanitize_entry, width},
     },
 };
 
@@ -131,7 +131,7 @@ fn health_lines(flow: &FlowOverview) -> impl Iterator<Item = String> + use<> {
     let letters = (flow.dead_letters > 0).then(|| {
         format!("dead letters: {}; see `kailash dlq list --flow {} --url URL`", flow.dead_letters, flow.name)
     });
-    flow.failure.clone().into_iter().chain(letters).map(|line| format!("  {}", sanitize(&line)))
+    flow.failure.clone().into_iter().chain(letters).map(|line| format!("  {}", sanitize_entry(&line)))
 }
 
 /// Returns indented lines about the connection of each node, what it waits for, and the time of its last error.

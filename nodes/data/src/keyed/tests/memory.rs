@@ -167,3 +167,15 @@ async fn one_large_item_counts_only_once() {
         assert_eq!(stage.recording.errors, [""; 0], "{type_name}");
     }
 }
+
+#[tokio::test]
+async fn large_item_clears_an_alarm_although_the_budget_is_full() {
+    let mut stage = start("Alarm", value!({"when": "v > 80"})).await;
+    stage.process(0, &items(0..1)).await;
+    stage.checkpoint();
+
+    stage.restart_with_memory(1).await;
+    stage.process(0, &[value!({"k": 0, "v": 0, "note": ("a".repeat(5000))})]).await;
+    assert_eq!(stage.recording.errors, [""; 0]);
+    assert_eq!(stage.recording.items.len(), 2);
+}

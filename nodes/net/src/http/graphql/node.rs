@@ -59,7 +59,7 @@ ports! {
         QUERY as Statement: required(Kind::Text, "The GraphQL document: a query or a mutation."),
         VARIABLES as Data: optional(Kind::Map, "The values of the query's variables, by name."),
         OPERATION_NAME as Data: optional(Kind::Text, "The operation to execute, if the query has several."),
-        HEADERS as Data: optional(Kind::Map, "Headers by name. Use `auth` for secrets."),
+        HEADERS as Selector: optional(Kind::Map, "Headers by name. Use `auth` for secrets."),
     }
     pub(super) outputs Out {
         DATA: new(Kind::Any, "The data; with pagination, the items of the connection.").streaming(),

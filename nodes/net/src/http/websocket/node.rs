@@ -114,7 +114,7 @@ fn buffer_messages() -> usize {
 ports! {
     pub(super) inputs In {
         URL as Url: required(Kind::Text, "The URL, ws or wss."),
-        HEADERS as Data: optional(Kind::Map, "Headers of the handshake by name. Use `auth` for secrets."),
+        HEADERS as Selector: optional(Kind::Map, "Headers of the handshake by name. Use `auth` for secrets."),
         MESSAGE as Data: optional(
             Kind::Any,
             "The message to send after connecting: text, bytes, or another value that is sent as JSON.",
