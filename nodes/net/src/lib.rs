@@ -18,6 +18,8 @@ pub mod messaging;
 #[cfg(feature = "mqtt")]
 pub mod mqtt;
 #[cfg(feature = "site")]
+mod outage;
+#[cfg(feature = "site")]
 mod redis_queue;
 #[cfg(feature = "gateway")]
 pub mod senders;

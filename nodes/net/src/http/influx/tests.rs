@@ -13,6 +13,7 @@ use wiremock::{
 };
 
 use super::InfluxDbWriter;
+use crate::http::tests::mock_server::start_mock;
 
 /// Passes one batch to the node in a flow, and returns the items that have failed.
 async fn write(config: Value, items: &[Value]) -> kailash_core::Result<Vec<Value>> {
@@ -63,6 +64,79 @@ async fn readings_are_told_apart_by_name_and_a_refused_request_fails_no_point() 
     }
 }
 
+/// Writes three points to a server that answers each request with the second of them with `status` and `reason`.
+async fn write_with_refusal(status: u16, reason: &'static str) -> kailash_core::Result<Vec<Value>> {
+    let server = start_mock(move |request: &Request| {
+        if !String::from_utf8_lossy(&request.body).contains("odd") {
+            return ResponseTemplate::new(204);
+        }
+        ResponseTemplate::new(status).set_body_json(serde_json::json!({"message": reason}))
+    })
+    .await;
+
+    let items = ["first", "odd", "last"].map(|name| value!({"name": name, "value": 1, "time": 1}));
+    write(value!({"url": (server.uri()), "bucket": "b", "measurement": "m"}), &items).await
+}
+
+#[tokio::test]
+async fn refused_point_fails_alone_whatever_the_status() {
+    for (status, reason) in [
+        (400, "line 1: the time is outside of the retention period"),
+        (403, "the data is outside of the retention period"),
+        (500, "partial write: points beyond retention policy dropped=1"),
+        (400, "a reason of a later release"),
+    ] {
+        let failed = write_with_refusal(status, reason).await.unwrap();
+        assert_eq!(failed, [value!({"name": "odd", "value": 1, "time": 1})], "{reason}");
+    }
+}
+
+#[tokio::test]
+async fn fault_of_the_server_fails_no_point() {
+    for (status, reason) in [
+        (500, "failed to parse line protocol: write error, errno: 28"),
+        (400, "failed to parse line protocol: No space left on device"),
+        (500, "partial write"),
+        (500, "conflict with a running compaction"),
+        (422, "Adding a new database would exceed limit of 5 databases"),
+        (402, "the plan has ended"),
+        (405, "method not allowed"),
+        (503, "starting"),
+    ] {
+        let error = write_with_refusal(status, reason).await.unwrap_err();
+        assert_ne!(error.retry(), Retry::Never, "{reason}");
+    }
+}
+
+#[tokio::test]
+async fn token_is_sent_under_the_scheme_that_the_server_takes() {
+    let token = tempfile::NamedTempFile::new().unwrap();
+    let auth = value!({"bearer": (format!("file:{}", token.path().display()))});
+    let config =
+        |url: String| value!({"url": url, "bucket": "b", "measurement": "m", "auth": (auth.clone())});
+    let points = [value!({"time": 1, "v": 1})];
+
+    let unused = format!("http://{}", kailash_test_support::free_address());
+    let empty = write(config(unused), &points).await.unwrap_err();
+    assert_eq!(empty.code(), "http.secret");
+    assert_ne!(empty.retry(), Retry::Never);
+
+    std::fs::write(&token, "t0ken-4711").unwrap();
+    for (header, requests) in [("Bearer t0ken-4711", 2), ("Token t0ken-4711", 3)] {
+        let server = start_mock(move |request: &Request| {
+            ResponseTemplate::new(if request.headers["authorization"] == header { 204 } else { 401 })
+        })
+        .await;
+        let node = NodeTest::new::<InfluxDbWriter>(config(server.uri()), &Services::default()).unwrap();
+
+        for _ in 0..2 {
+            node.run(value!({"data": (points.to_vec())})).await.unwrap();
+        }
+
+        assert_eq!(server.received_requests().await.unwrap().len(), requests, "{header}");
+    }
+}
+
 mod needs_influxdb {
     use std::process::Command;
 
@@ -71,7 +145,7 @@ mod needs_influxdb {
     use super::*;
 
     #[tokio::test]
-    async fn points_are_stored_as_written_and_a_conflicting_one_fails_alone() {
+    async fn points_of_all_types_are_stored_as_written_and_a_conflicting_one_fails_alone() {
         let folder = tempfile::tempdir().unwrap();
         let address = free_address();
         let config = format!(
@@ -109,5 +183,19 @@ mod needs_influxdb {
             stored,
             value!([(row("1970-01-01T00:00:01Z", value!(20))), (row("1970-01-01T00:00:03Z", value!(20.5)))])
         );
+
+        let config = value!({"url": (format!("http://{address}")), "database": "plant", "measurement_field": "machine", "time": "at"});
+        let reading = |at: i64, value: Value| value!({"machine": "oven 1", "name": "n", "value": value, "at": (10_i64.pow(18) + at), "time": "early"});
+        let readings = [reading(1, value!(true)), reading(2, value!(230.5)), reading(3, value!("idle"))];
+        assert_eq!(write(config, &readings).await.unwrap(), []);
+
+        let rows = query("select value, value_bool, value_text, item_time from \"oven 1\"").await.unwrap();
+        let stored = kailash_core::Path::parse("results.0.series.0.values").resolve(&rows).unwrap();
+        let expected = value!([
+            ["2001-09-09T01:46:40.000000001Z", null, true, null, "early"],
+            ["2001-09-09T01:46:40.000000002Z", 230.5, null, null, "early"],
+            ["2001-09-09T01:46:40.000000003Z", null, null, "idle", "early"],
+        ]);
+        assert_eq!(stored, expected);
     }
 }
