@@ -1,6 +1,6 @@
 //! A server that a node reaches over TCP, with or without TLS and a password.
 
-use std::{fmt, path::PathBuf, sync::Arc};
+use std::{fmt, io, path::PathBuf, sync::Arc};
 
 use kailash_core::{Error, ErrorKind, Result, node::Context};
 use kailash_nodes_kit::{
@@ -9,7 +9,11 @@ use kailash_nodes_kit::{
     tls::http_config,
 };
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsConnector, client::TlsStream, rustls::pki_types::ServerName};
+use tokio_rustls::{
+    TlsConnector,
+    client::TlsStream,
+    rustls::{self, CertificateError, pki_types::ServerName},
+};
 use url::Url;
 
 /// A server, and the rights to connect to it.
@@ -84,9 +88,32 @@ impl ServerAccess {
         let name = ServerName::try_from(self.host().trim_matches(['[', ']']).to_owned());
         let name = name.map_err(|error| Error::invalid("server.url", error.to_string()))?;
         TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| {
-            self.unreachable(&format!("TLS has failed: {error}"))
-                .with_hint("check that the scheme fits the port; set `ca_file` for a self-signed certificate")
+            self.unreachable(&format!("TLS has failed: {error}")).with_hint(self.tls_hint(&error))
         })
+    }
+
+    fn tls_hint(&self, error: &io::Error) -> String {
+        let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+        let Some(rustls::Error::InvalidCertificate(fault)) = cause else {
+            return "check that the scheme fits the port".to_owned();
+        };
+
+        match fault {
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => format!(
+                "use a name that the certificate has as `subjectAltName`, or give the server a certificate for `{}`",
+                self.host()
+            ),
+            CertificateError::Expired
+            | CertificateError::ExpiredContext { .. }
+            | CertificateError::NotValidYet
+            | CertificateError::NotValidYetContext { .. } => {
+                "check the clock of this machine, or renew the certificate".to_owned()
+            }
+            _ if self.ca_file.is_some() => {
+                "check that `ca_file` has the present certificate of the server, or that of its CA".to_owned()
+            }
+            _ => "set `ca_file` for a self-signed certificate".to_owned(),
+        }
     }
 
     /// Returns an error after which a flow tries again.

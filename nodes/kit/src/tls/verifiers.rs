@@ -208,20 +208,31 @@ pub(super) struct DeviceVerifier {
 }
 
 impl DeviceVerifier {
-    /// Returns whether `certificate` is itself trusted, is valid at `now`, and names the server.
-    fn accepts(&self, certificate: &CertificateDer<'_>, name: &ServerName<'_>, now: UnixTime) -> bool {
-        let Ok(parsed) = Certificate::from_der(certificate) else { return false };
+    /// Checks that `certificate` is valid at `now` and names the server. Returns `None` unless it is itself trusted.
+    fn check_trusted(
+        &self,
+        certificate: &CertificateDer<'_>,
+        name: &ServerName<'_>,
+        now: UnixTime,
+    ) -> Option<Result<(), rustls::Error>> {
+        let parsed = Certificate::from_der(certificate).ok()?;
         let content = parsed.tbs_certificate();
         if content.issuer() != content.subject() {
-            return false;
+            return None;
         }
         let trusted = self.trusted.get_or_init(|| hashes(&rustls_native_certs::load_native_certs().certs));
-        let [not_before, not_after] = [content.validity().not_before, content.validity().not_after]
-            .map(|time| time.to_unix_duration().as_secs());
-        trusted.contains(&blake3::hash(certificate))
-            && (not_before..=not_after).contains(&now.as_secs())
-            && ParsedCertificate::try_from(certificate)
-                .is_ok_and(|parsed| verify_server_name(&parsed, name).is_ok())
+        if !trusted.contains(&blake3::hash(certificate)) {
+            return None;
+        }
+
+        let validity = content.validity();
+        if now.as_secs() < validity.not_before.to_unix_duration().as_secs() {
+            return Some(Err(CertificateError::NotValidYet.into()));
+        }
+        if now.as_secs() > validity.not_after.to_unix_duration().as_secs() {
+            return Some(Err(CertificateError::Expired.into()));
+        }
+        Some(ParsedCertificate::try_from(certificate).and_then(|parsed| verify_server_name(&parsed, name)))
     }
 }
 
@@ -234,8 +245,9 @@ impl ServerCertVerifier for DeviceVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        if self.accepts(certificate, name, now) {
-            return Ok(ServerCertVerified::assertion());
+        // The authorities would refuse a trusted certificate for being self-signed, which hides its real fault.
+        if let Some(outcome) = self.check_trusted(certificate, name, now) {
+            return outcome.map(|()| ServerCertVerified::assertion());
         }
         self.authorities.verify_server_cert(certificate, intermediates, name, ocsp, now)
     }
