@@ -5,12 +5,13 @@ use std::path::Path;
 use kailash_core::{Error, ErrorKind, Result, Retry, Value, comparison::display_value, node::Inputs};
 use kailash_nodes_kit::{files, media_type, policy::FileAccess};
 use lettre::{
-    Message,
+    Address, Message,
     message::{
         Attachment, Mailbox, Mailboxes, MultiPart, SinglePart,
         header::{Cc, ContentType, To},
     },
 };
+use url::Host;
 
 use super::In;
 
@@ -25,10 +26,35 @@ fn invalid(message: String) -> Error {
 }
 
 pub(super) fn parse_mailbox(text: &str) -> Result<Mailbox> {
-    text.parse().ok().filter(|_| !text.trim().contains(char::is_control)).ok_or_else(|| {
+    read_mailbox(text.trim()).ok_or_else(|| {
         invalid(format!("{} is not an e-mail address", display_value(&text.into())))
             .with_hint("write `name@domain` or `Name <name@domain>`, and several of them as a list")
     })
+}
+
+fn read_mailbox(text: &str) -> Option<Mailbox> {
+    if text.contains(char::is_control) {
+        return None;
+    }
+    let mut mailbox = text.parse().ok().or_else(|| with_unquoted_name(text))?;
+
+    // Every server takes the form of a domain in ASCII (RFC 5890), and few take another.
+    if !mailbox.email.domain().is_ascii() {
+        let domain = Host::parse(mailbox.email.domain()).ok()?.to_string();
+        mailbox.email = Address::new(mailbox.email.user(), domain).ok()?;
+    }
+    Some(mailbox)
+}
+
+/// Reads a name with brackets, commas or colons, around which people leave out the quotes that RFC 5322 demands.
+fn with_unquoted_name(text: &str) -> Option<Mailbox> {
+    let (name, address) = text.strip_suffix('>')?.split_once('<')?;
+
+    // In a list, the earlier addresses would count as a name and get no message.
+    if name.contains('@') && name.trim() != address.trim() {
+        return None;
+    }
+    Some(Mailbox::new(Some(name.trim().to_owned()), address.trim().parse().ok()?))
 }
 
 /// Returns `None` if there are no addresses.

@@ -1,6 +1,8 @@
 //! `SendEmail`: sends a message over SMTP.
 
+mod login;
 mod message;
+mod session;
 mod smtp;
 #[cfg(test)]
 mod tests;
@@ -21,7 +23,7 @@ use serde::Deserialize;
 
 use self::{
     message::{compose, parse_mailbox},
-    smtp::{Encryption, SmtpServer},
+    smtp::{Encryption, SMTPS_PORT, SmtpServer},
 };
 use crate::server_access::ServerAccess;
 
@@ -50,7 +52,7 @@ pub(crate) struct SendEmail {
 
 impl SendEmail {
     fn smtp_server(&self, files: &FileAccess) -> Result<SmtpServer> {
-        let schemes = [("smtp", 587), ("smtps", 465)];
+        let schemes = [("smtp", 587), ("smtps", SMTPS_PORT)];
         let access =
             ServerAccess::new(&self.server, schemes, self.password.clone(), self.ca_file.as_deref(), files)
                 .map_err(|error| error.at("server"))?;

@@ -1,39 +1,31 @@
-//! Delivers a message to an SMTP server.
-//!
-//! lettre speaks the protocol. TLS is added here, so that this node trusts the same certificates as all others.
+//! Delivers a message to an SMTP server, and decides whether a refusal concerns that message or all of them.
 
-use std::{
-    io,
-    net::SocketAddr,
-    pin::Pin,
-    task::{self, Poll},
-    time::Duration,
-};
+use std::{io, net::IpAddr, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Result, node::Context};
-use lettre::{
-    Message,
-    address::Envelope,
-    transport::smtp::{
-        self,
-        authentication::{Credentials, Mechanism},
-        client::{AsyncSmtpConnection, AsyncTokioStream},
-        commands::{Mail, Rcpt, Rset, Starttls},
-        extension::ClientId,
-    },
-};
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
-    time::timeout,
-};
-use tokio_rustls::client::TlsStream;
+use lettre::{Address, Message};
+use tokio::time::timeout;
 
-use crate::server_access::ServerAccess;
+use super::{
+    login::LoginMechanism,
+    session::{REPLY_TIMEOUT, SmtpReply, SmtpSession, SmtpStream},
+};
+use crate::{outage::as_outage, server_access::ServerAccess};
 
-/// The waits until the server has accepted the user, and until it has accepted the message.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(20);
-const SEND_TIMEOUT: Duration = Duration::from_secs(300);
+/// The wait for a connection, and for the handshake of TLS.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The usual port for TLS from the start.
+pub(super) const SMTPS_PORT: u16 = 465;
+
+/// The code of the reply that asks for the message.
+const START_INPUT: u16 = 354;
+/// The codes with which a server demands a login or TLS, or takes no mail at all, after whatever command.
+const ACCESS_REFUSALS: [u16; 5] = [521, 530, 534, 535, 538];
+/// Postfix delays its refusal of a client or a sender until the first recipient.
+const DELAYED_REFUSALS: [&str; 3] =
+    ["Client host rejected", "Helo command rejected", "Sender address rejected"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Encryption {
@@ -50,151 +42,206 @@ pub(super) struct SmtpServer {
 
 impl SmtpServer {
     pub(super) async fn send(&self, message: &Message, cx: &Context) -> Result<()> {
-        let mut session = timeout(LOGIN_TIMEOUT, Box::pin(self.log_in(cx))).await.unwrap_or_else(|_| {
-            Err(self.access.unreachable(&"no answer").with_hint("port 465 needs `smtps://`"))
-        })?;
-        let send = async {
-            let (envelope, refusals) = self.accepted_part(&mut session, message.envelope()).await?;
-            session.send(&envelope, &message.formatted()).await.map_err(|error| self.convert(&error))?;
-            refusals.into_iter().for_each(|refusal| cx.warn("email.refused", 1, || refusal));
-            Ok::<_, Error>(())
+        let (mut stream, client) = Box::pin(self.connect(cx)).await.map_err(as_outage)?;
+        let mut session = SmtpSession::new(&mut *stream);
+        let outcome = Box::pin(self.converse(&mut session, &client, message, cx)).await;
+
+        // The outcome stands, whatever becomes of the goodbye.
+        drop(timeout(QUIT_TIMEOUT, session.command("QUIT")).await);
+        outcome
+    }
+
+    /// Returns a stream with the configured encryption, and the name of the client on it.
+    async fn connect(&self, cx: &Context) -> Result<(Box<dyn SmtpStream>, String)> {
+        let no_answer = |_| self.access.unreachable(&"no answer");
+        let mut stream = timeout(CONNECT_TIMEOUT, self.access.connect()).await.map_err(no_answer)??;
+        let client = match stream.local_addr().map_err(|error| self.lost(&error))?.ip() {
+            IpAddr::V4(address) => format!("[{address}]"),
+            IpAddr::V6(address) => format!("[IPv6:{address}]"),
         };
-        timeout(SEND_TIMEOUT, Box::pin(send)).await.map_err(|_| self.access.unreachable(&"no answer"))??;
-        // The message is accepted, whatever becomes of the goodbye.
-        drop(timeout(Duration::from_secs(1), session.quit()).await);
+
+        match self.encryption {
+            Encryption::None => return Ok((Box::new(stream), client)),
+            Encryption::StartTls => self.request_tls(&mut SmtpSession::new(&mut stream), &client).await?,
+            Encryption::FromStart => {}
+        }
+        let secured = timeout(CONNECT_TIMEOUT, self.access.secure(stream, cx)).await.map_err(no_answer)??;
+        Ok((Box::new(secured), client))
+    }
+
+    async fn request_tls(&self, session: &mut SmtpSession<'_>, client: &str) -> Result<()> {
+        self.await_greeting(session).await?;
+        self.require_success(session.hello(client).await, "it refuses this client")?;
+
+        if !session.offers("STARTTLS") {
+            let error = self.access.unreachable(&"it does not offer STARTTLS");
+            return Err(error.with_hint("for a relay in a trusted network, set `tls: false`"));
+        }
+        self.require_success(session.command("STARTTLS").await, "it refuses STARTTLS")
+    }
+
+    async fn await_greeting(&self, session: &mut SmtpSession<'_>) -> Result<()> {
+        // A server that waits for TLS never greets, so the long wait would only delay the hint.
+        let may_await_tls =
+            self.encryption != Encryption::FromStart && self.access.url.port() == Some(SMTPS_PORT);
+        let limit = if may_await_tls { CONNECT_TIMEOUT } else { REPLY_TIMEOUT };
+
+        match session.reply_within(limit).await {
+            Err(error) if self.encryption != Encryption::FromStart => {
+                Err(self.lost(&error).with_hint("check the port; 465 needs `smtps://`"))
+            }
+            greeting => self.require_success(greeting, "it refuses the connection"),
+        }
+    }
+
+    async fn converse(
+        &self,
+        session: &mut SmtpSession<'_>,
+        client: &str,
+        message: &Message,
+        cx: &Context,
+    ) -> Result<()> {
+        // A server does not repeat its greeting after STARTTLS.
+        if self.encryption != Encryption::StartTls {
+            self.await_greeting(session).await?;
+        }
+        self.require_success(session.hello(client).await, "it refuses this client")?;
+        self.log_in(session, cx).await.map_err(as_outage)?;
+
+        let content = message.formatted();
+        self.name_sender(session, message, &content).await?;
+        let refusals = self.name_recipients(session, message.envelope().to()).await?;
+        self.transfer(session, &content).await?;
+
+        for refusal in refusals {
+            cx.warn("email.refused", 1, || refusal);
+        }
         Ok(())
     }
 
-    /// Asks for each of several recipients, because lettre gives up at the first that is refused. Also returns the refusals.
-    async fn accepted_part(
+    async fn log_in(&self, session: &mut SmtpSession<'_>, cx: &Context) -> Result<()> {
+        let (Some(username), Some(password)) = (&self.username, self.access.password(cx).await?) else {
+            return Ok(());
+        };
+
+        let offered = session.mechanisms();
+        let Some(mechanism) = LoginMechanism::choose(&offered) else {
+            if offered.is_empty() {
+                let hint = "set `tls: true`, or remove `username` and `password` for an open relay";
+                return Err(self.refuses_all("offers no login").with_hint(hint));
+            }
+            let error = self.refuses_all(&format!("offers a login only with {:.100}", offered.join(", ")));
+            return Err(error.with_hint("enable PLAIN, LOGIN or CRAM-MD5 at the server"));
+        };
+
+        let reply =
+            mechanism.log_in(session, username, &password).await.map_err(|error| self.lost(&error))?;
+        if !reply.is_success() {
+            let error = self.refuses_all(&format!("refuses the login: {reply}"));
+            return Err(error.with_hint("check `username`, `password` and `tls`"));
+        }
+        Ok(())
+    }
+
+    /// The sender comes from the config, so its refusal concerns all messages.
+    async fn name_sender(
         &self,
-        session: &mut AsyncSmtpConnection,
-        envelope: &Envelope,
-    ) -> Result<(Envelope, Vec<Error>)> {
-        let from = envelope.from().cloned();
-        if envelope.to().len() == 1 || session.command(Mail::new(from.clone(), Vec::new())).await.is_err() {
-            return Ok((envelope.clone(), Vec::new()));
+        session: &mut SmtpSession<'_>,
+        message: &Message,
+        content: &[u8],
+    ) -> Result<()> {
+        let envelope = message.envelope();
+        let sender = envelope.from().map(Address::to_string).unwrap_or_default();
+        let mut command = format!("MAIL FROM:<{sender}>");
+
+        // Only the part of an address before its `@` has no form in ASCII.
+        let mut addresses = envelope.from().into_iter().chain(envelope.to());
+        if let Some(address) = addresses.find(|address| !address.user().is_ascii()) {
+            if !session.offers("SMTPUTF8") {
+                let message =
+                    format!("{} lacks SMTPUTF8, which the address {address} needs", self.access.url);
+                let error =
+                    Error::invalid("email.refused", message).with_hint("use only ASCII before the `@`");
+                return Err(if sender.is_ascii() { error } else { as_outage(error) });
+            }
+            command.push_str(" SMTPUTF8");
         }
-        let mut accepted = Vec::new();
+        if !content.is_ascii() && session.offers("8BITMIME") {
+            command.push_str(" BODY=8BITMIME");
+        }
+
+        let reply = session.command(&command).await.map_err(|error| self.lost(&error))?;
+        if !reply.is_success() {
+            return Err(as_outage(self.refusal("the sender", &reply)));
+        }
+        Ok(())
+    }
+
+    /// Returns the refusals of single recipients. It fails unless one is accepted and none is deferred.
+    async fn name_recipients(
+        &self,
+        session: &mut SmtpSession<'_>,
+        recipients: &[Address],
+    ) -> Result<Vec<Error>> {
         let mut refusals = Vec::new();
-        for to in envelope.to() {
-            match session.command(Rcpt::new(to.clone(), Vec::new())).await {
-                Err(error) if error.is_permanent() && AsRef::<str>::as_ref(to).is_ascii() => {
-                    refusals.push(Error::invalid(
-                        "email.refused",
-                        format!("{to} does not get the message: {error}"),
-                    ));
-                }
-                _ => accepted.push(to.clone()),
+        for (index, recipient) in recipients.iter().enumerate() {
+            let reply = session.command(&format!("RCPT TO:<{recipient}>")).await;
+            let reply = reply.map_err(|error| self.lost(&error))?;
+            if reply.is_success() {
+                continue;
             }
-        }
-        session.command(Rset).await.map_err(|error| self.convert(&error))?;
-        Ok((Envelope::new(from, accepted).unwrap_or_else(|_| envelope.clone()), refusals))
-    }
 
-    async fn log_in(&self, cx: &Context) -> Result<AsyncSmtpConnection> {
-        let stream = self.access.connect().await?;
-        let client = match stream.local_addr().map_err(|error| self.access.unreachable(&error))? {
-            SocketAddr::V4(address) => ClientId::Ipv4(*address.ip()),
-            SocketAddr::V6(address) => ClientId::Ipv6(*address.ip()),
-        };
-        let stream: Box<dyn AsyncTokioStream> = match self.encryption {
-            Encryption::None => Box::new(stream),
-            Encryption::FromStart => {
-                Box::new(SecureStream { greeting: b"", tls: self.access.secure(stream, cx).await? })
+            let refusal = self.refusal(&format!("the recipient {recipient}"), &reply);
+            let are_all_refused = index + 1 == recipients.len() && refusals.len() == index;
+            if refusal.kind() == ErrorKind::Unavailable || are_all_refused {
+                return Err(refusal);
             }
-            Encryption::StartTls => {
-                let stream = self.request_tls(stream, &client).await?;
-                Box::new(SecureStream {
-                    greeting: b"220 ready\r\n",
-                    tls: self.access.secure(stream, cx).await?,
-                })
-            }
-        };
-        let session = AsyncSmtpConnection::connect_with_transport(stream, &client).await;
-        let mut session = session.map_err(|error| self.convert(&error))?;
-        if let (Some(username), Some(password)) = (self.username.clone(), self.access.password(cx).await?) {
-            let credentials = Credentials::new(username, password);
-            session
-                .auth(&[Mechanism::Plain, Mechanism::Login], &credentials)
-                .await
-                .map_err(|error| self.convert(&error))?;
+            refusals.push(refusal);
         }
-        Ok(session)
+        Ok(refusals)
     }
 
-    /// Speaks up to STARTTLS over a second handle of `stream`. Whatever that has buffered is dropped with it.
-    async fn request_tls(&self, stream: TcpStream, client: &ClientId) -> Result<TcpStream> {
-        let handles =
-            stream.into_std().and_then(|stream| Ok((TcpStream::from_std(stream.try_clone()?)?, stream)));
-        let (plain, stream) = handles.map_err(|error| self.access.unreachable(&error))?;
-        let session = AsyncSmtpConnection::connect_with_transport(Box::new(plain), client).await;
-        let mut session = session.map_err(|error| self.convert(&error))?;
-        if !session.can_starttls() {
-            return Err(self
-                .access
-                .unreachable(&"it does not offer STARTTLS")
-                .with_hint("for a relay in a trusted network, set `tls: false`"));
+    async fn transfer(&self, session: &mut SmtpSession<'_>, content: &[u8]) -> Result<()> {
+        let reply = session.command("DATA").await.map_err(|error| self.lost(&error))?;
+        if reply.code != START_INPUT {
+            return Err(self.refusal("the message", &reply));
         }
-        session.command(Starttls).await.map_err(|error| self.convert(&error))?;
-        drop(session);
-        TcpStream::from_std(stream).map_err(|error| self.access.unreachable(&error))
+
+        let reply = session.message(content).await.map_err(|error| self.lost(&error))?;
+        if !reply.is_success() {
+            return Err(self.refusal("the message", &reply));
+        }
+        Ok(())
     }
 
-    fn convert(&self, error: &smtp::Error) -> Error {
-        if !error.is_permanent() && !error.is_client() {
-            return self.access.unreachable(error);
-        }
-        let message = format!("{} refuses the message: {error}", self.access.url);
-        match error.status().map(u16::from) {
-            // A flow keeps its items until the password is right.
-            Some(530 | 534 | 535) => Error::new(ErrorKind::Unavailable, "email.refused", message)
-                .with_hint("check `username`, `password` and `tls`"),
-            _ => Error::invalid("email.refused", message),
+    /// Checks a reply from before any message was named. So even a permanent refusal is no fault of the item.
+    fn require_success(&self, reply: io::Result<SmtpReply>, refusal: &str) -> Result<()> {
+        match reply {
+            Ok(reply) if reply.is_success() => Ok(()),
+            Ok(reply) => Err(self.access.unreachable(&format!("{refusal}: {reply}"))),
+            Err(error) => Err(self.lost(&error)),
         }
     }
-}
 
-#[derive(Debug)]
-struct SecureStream {
-    /// Read before the stream. lettre waits for a greeting, which a server does not repeat after STARTTLS.
-    greeting: &'static [u8],
-    tls: TlsStream<TcpStream>,
-}
-
-impl AsyncTokioStream for SecureStream {
-    fn peer_addr(&self) -> io::Result<SocketAddr> {
-        self.tls.get_ref().0.peer_addr()
-    }
-}
-
-impl AsyncRead for SecureStream {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut task::Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        match self.greeting {
-            [] => Pin::new(&mut self.tls).poll_read(cx, buffer),
-            _ => Pin::new(&mut self.greeting).poll_read(cx, buffer),
+    /// Returns the error for a `reply` that does not accept `subject`.
+    fn refusal(&self, subject: &str, reply: &SmtpReply) -> Error {
+        if !reply.is_permanent_refusal() {
+            return self.access.unreachable(&format!("it defers {subject}: {reply}"));
         }
-    }
-}
 
-impl AsyncWrite for SecureStream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut task::Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.tls).poll_write(cx, bytes)
+        let refusal = format!("refuses {subject}: {reply}");
+        if ACCESS_REFUSALS.contains(&reply.code) || DELAYED_REFUSALS.iter().any(|text| refusal.contains(text))
+        {
+            return self.refuses_all(&refusal).with_hint("check `from`, `username`, `password` and `tls`");
+        }
+        Error::invalid("email.refused", format!("{} {refusal}", self.access.url))
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.tls).poll_flush(cx)
+    fn refuses_all(&self, problem: &str) -> Error {
+        Error::new(ErrorKind::Unavailable, "email.refused", format!("{} {problem}", self.access.url))
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.tls).poll_shutdown(cx)
+    fn lost(&self, error: &io::Error) -> Error {
+        self.access.unreachable(error)
     }
 }
