@@ -4,6 +4,7 @@
 //! there, and the frame itself under `KEY:data:ID` on a second server.
 
 mod connection;
+mod group;
 mod limited_replies;
 mod queue;
 mod reader;

@@ -54,8 +54,6 @@ pub(super) struct QueueConsumer {
     pub(super) key: String,
     pub(super) group: String,
     pub(super) name: String,
-    /// The id after which a new group begins.
-    pub(super) start: &'static str,
     pub(super) claim_after: Duration,
     /// Whether Redis may hold entries that this consumer has taken before.
     pub(super) has_backlog: bool,
@@ -66,19 +64,6 @@ impl QueueConsumer {
     /// The list that holds the taken elements of a list.
     fn taken_key(&self) -> String {
         format!("{}:taken:{}:{}", self.key, self.group, self.name)
-    }
-
-    /// Creates the group of a stream, unless it exists.
-    pub(super) async fn join(&self, redis: &mut RedisConnection) -> Result<()> {
-        if self.kind == QueueKind::List {
-            return Ok(());
-        }
-        let mut create = pipe();
-        create.cmd("XGROUP").arg(&["CREATE", &self.key, &self.group, self.start, "MKSTREAM"]);
-        redis
-            .query::<()>(&create)
-            .await
-            .or_else(|error| if error.message().contains("BUSYGROUP") { Ok(()) } else { Err(error) })
     }
 
     /// Takes up to `limit` entries. Those before them must be acknowledged.

@@ -3,6 +3,11 @@
 //! Each pull first acknowledges the entries of the one before, once they are on disk. Their ids are part of the same
 //! checkpoint, so a restart acknowledges them instead of emitting them again.
 
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use kailash_core::{
@@ -24,6 +29,7 @@ use super::{
     DATA_FIELD, FRAME_ID_FIELD, QueueKind,
     connection::{RedisConnections, RedisServers},
     frame_key,
+    group::{self, GroupStart},
     queue::{QueueConsumer, QueueEntry, SleepEnd},
     redis_config,
 };
@@ -47,7 +53,8 @@ redis_config! {
         /// the node].
         #[schemars(transform = Role::Data)]
         consumer: Option<String>,
-        /// Whether a new group skips the entries that the stream already has.
+        /// Whether a new group skips the entries that the stream has at the first start of the flow. If Redis loses the group
+        /// later, nothing more is skipped.
         #[serde(default)]
         only_new: bool,
         /// The time after which the node takes over the entries that another member has not acknowledged [default: 5m].
@@ -94,13 +101,15 @@ impl NodeType for RedisReader {
             key: self.key.clone(),
             group: self.group.clone().unwrap_or_else(|| "kailash".to_owned()),
             name: self.consumer.clone().unwrap_or_else(|| cx.node.to_string()),
-            start: if self.only_new { "$" } else { "0" },
             claim_after: self.claim_after.unwrap_or(Seconds(300 * SECOND)).duration(),
             has_backlog: true,
             claimed_at: None,
         };
         let format = (!self.edgeflow).then_some(self.format);
         let remaining = self.max_messages.unwrap_or(u64::MAX);
+        let only_new = self.only_new && self.kind == QueueKind::Stream;
+        let has_joined = Arc::new(AtomicBool::new(false));
+
         Ok(Body::source(move |_: Inputs, cx: &Context| {
             // A run stores nothing before its node ends, so a failure would lose the acknowledged entries.
             if cx.flow_start().is_none() {
@@ -111,6 +120,8 @@ impl NodeType for RedisReader {
                 servers: servers.clone(),
                 connections: None,
                 consumer: consumer.clone(),
+                only_new,
+                has_joined: Arc::clone(&has_joined),
                 sleep: None,
                 format,
                 remaining,
@@ -125,6 +136,9 @@ struct QueueSource {
     servers: RedisServers,
     connections: Option<RedisConnections>,
     consumer: QueueConsumer,
+    only_new: bool,
+    /// Whether the node has joined its group before. A flow without durable links reopens a failed source without its state.
+    has_joined: Arc<AtomicBool>,
     /// The wait of an idle consumer. It outlasts a pull that is interrupted, because Redis cannot cancel it.
     sleep: Option<BoxFuture<'static, Result<SleepEnd>>>,
     /// `None` for frames of EdgeFlow.
@@ -132,21 +146,48 @@ struct QueueSource {
     remaining: u64,
     /// The number of entries in the last pull.
     unacknowledged: usize,
-    /// The ids of those of a stream, under the name of their key and group.
+    /// The ids of those of a stream, under the name of their key and group. With `only_new`, also the bookmark of the last
+    /// entry, which is empty until there is one.
     state: StageState,
+}
+
+impl QueueSource {
+    async fn connect(&mut self, cx: &Context) -> Result<RedisConnections> {
+        let mut connections = self.servers.connect(cx).await?;
+        if self.consumer.kind == QueueKind::List {
+            return Ok(connections);
+        }
+
+        let bookmark = self.state.get(&self.bookmark_key()).cloned();
+        let is_stored = bookmark.is_some();
+        let start = match bookmark {
+            Some(bookmark) if self.only_new => GroupStart::After(bookmark),
+            None if self.only_new && !self.has_joined.load(Relaxed) => GroupStart::End,
+            _ => GroupStart::Beginning,
+        };
+        let skipped = group::join(&self.consumer, start, &mut connections.queue).await?;
+
+        self.has_joined.store(true, Relaxed);
+        if self.only_new && !is_stored {
+            self.state.set(self.bookmark_key(), skipped);
+        }
+        Ok(connections)
+    }
+
+    fn bookmark_key(&self) -> String {
+        format!("bookmark:{}:{}", self.consumer.key, self.consumer.group)
+    }
 }
 
 #[async_trait]
 impl Source for QueueSource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
-        let redis = match &mut self.connections {
+        let connections = match self.connections.take() {
             Some(connections) => connections,
-            unconnected => {
-                let connections = unconnected.insert(self.servers.connect(cx).await?);
-                self.consumer.join(&mut connections.queue).await?;
-                connections
-            }
+            None => self.connect(cx).await?,
         };
+        let redis = self.connections.insert(connections);
+
         let state_key = format!("unacknowledged:{}:{}", self.consumer.key, self.consumer.group);
         let stored = self.state.remove(&state_key).unwrap_or_default();
         let ids: Vec<&str> = stored.as_list().into_iter().flatten().filter_map(Value::as_str).collect();
@@ -197,6 +238,11 @@ impl Source for QueueSource {
                 state_key,
                 entries.iter().filter_map(QueueEntry::id).map(Value::from).collect::<Value>(),
             );
+        }
+        if self.only_new
+            && let Some(last) = entries.last()
+        {
+            self.state.set(self.bookmark_key(), group::bookmark(last));
         }
         Ok(Progress::More)
     }

@@ -111,6 +111,68 @@ mod needs_redis {
         assert_eq!(as_stream.run(value!({"data": [1]})).await.unwrap_err().code(), "redis.kind");
     }
 
+    #[tokio::test]
+    async fn only_new_skips_nothing_after_the_stream_was_lost() {
+        let config = value!({"only_new": true});
+        for is_durable in [true, false] {
+            let redis = RedisServer::on_tcp("");
+            redis.query::<String>("XADD camera 1-1 v old");
+            let reader = node("RedisReader", &redis, &config);
+            let mut source = open(&reader, &StageState::default());
+            source.pull(&flow_context(), &mut FlowOutput::default()).await.unwrap();
+
+            redis.query::<()>("FLUSHALL");
+            redis.query::<String>("XADD camera 1-1 v new");
+            let mut source = if is_durable {
+                open(&node("RedisReader", &redis, &config), source.state().unwrap())
+            } else {
+                open(&reader, &StageState::default())
+            };
+
+            assert_eq!(payloads(&pull(&mut *source, 1).await), value!([{"v": "new"}]), "{is_durable}");
+        }
+    }
+
+    #[tokio::test]
+    async fn only_new_repeats_nothing_after_the_group_was_destroyed() {
+        let redis = RedisServer::on_tcp("");
+        redis.query::<String>("XADD camera * v old");
+        let reader = node("RedisReader", &redis, &value!({"only_new": true}));
+        let mut source = open(&reader, &StageState::default());
+        source.pull(&flow_context(), &mut FlowOutput::default()).await.unwrap();
+
+        for value in ["first", "second"] {
+            redis.query::<u64>("XGROUP DESTROY camera kailash");
+            redis.query::<String>(&format!("XADD camera * v {value}"));
+            source = open(&reader, &source.state().unwrap().clone());
+
+            assert_eq!(payloads(&pull(&mut *source, 1).await), value!([{"v": value}]));
+        }
+    }
+
+    #[tokio::test]
+    async fn reader_needs_no_right_to_create_a_group_that_exists() {
+        let redis = RedisServer::on_tcp("");
+        redis.query::<()>("ACL SETUSER reader on >s3cret-4711 ~camera +xreadgroup +xack +xautoclaim");
+        redis.query::<String>("XADD camera * v 1");
+        let password = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&password, "s3cret-4711").unwrap();
+        let password = format!("file:{}", password.path().display());
+        let reader = node(
+            "RedisReader",
+            &redis,
+            &value!({"username": "reader", "password": password, "only_new": true}),
+        );
+
+        let mut source = open(&reader, &StageState::default());
+        let missing = source.pull(&flow_context(), &mut FlowOutput::default()).await.unwrap_err();
+        assert!(missing.hint().unwrap_or_default().contains("XGROUP CREATE"), "{missing}");
+
+        redis.query::<()>("XGROUP CREATE camera kailash 0");
+        let out = pull(&mut *open(&reader, &StageState::default()), 1).await;
+        assert_eq!(payloads(&out), value!([{"v": "1"}]));
+    }
+
     /// The output of a flow whose last pull had no items.
     struct IdleOutput {
         out: FlowOutput,
