@@ -7,6 +7,7 @@ use std::{
 
 use aws_lc_rs::hmac;
 use axum::http::{HeaderMap, StatusCode};
+use base64::{Engine, prelude::BASE64_STANDARD_NO_PAD};
 use kailash_core::{Error, ErrorKind, Result, exec::Timestamp, locks::MutexExt, lru::LruMap, node::Role};
 use kailash_nodes_kit::{
     blocking::blocking,
@@ -20,7 +21,7 @@ use crate::gateway::web::problem::HttpProblem;
 
 const MAX_REMEMBERED: usize = 100_000;
 
-/// How a sender signs.
+/// How a sender signs. In both styles, the signature may be in Base64 instead of hex.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 enum SignatureStyle {
@@ -40,8 +41,8 @@ pub(super) struct SignatureConfig {
     /// The header, if it is not that of the style.
     #[schemars(transform = Role::Data)]
     header: Option<String>,
-    /// How long a signature is accepted only once. With `stripe`, also how far its time may be from now [default: 5m, or
-    /// 24h with `github`].
+    /// How long a signature is accepted only once. With `stripe`, also how far its time may be from now. 0 turns both
+    /// checks off [default: 5m, or 24h with `github`].
     replay_window: Option<Seconds>,
 }
 
@@ -72,6 +73,16 @@ impl Drop for SignatureClaim {
 fn refusal(message: impl Into<String>) -> HttpProblem {
     HttpProblem::from(Error::new(ErrorKind::Denied, "requests.signature", message))
         .with_status(StatusCode::UNAUTHORIZED)
+}
+
+/// Decodes a signature from hex, or from Base64 in either alphabet. A SHA-256 in Base64 is never valid hex of that length.
+fn decode(signature: &str) -> Option<Vec<u8>> {
+    if let Ok(bytes) = hex::decode(signature) {
+        return Some(bytes);
+    }
+
+    let standard = signature.trim_end_matches('=').replace('-', "+").replace('_', "/");
+    BASE64_STANDARD_NO_PAD.decode(standard).ok()
 }
 
 impl SignatureCheck {
@@ -125,12 +136,16 @@ impl SignatureCheck {
         let signature = signer.sign().as_ref().to_vec();
         let is_equal =
             |sent: Vec<u8>| aws_lc_rs::constant_time::verify_slices_are_equal(&sent, &signature).is_ok();
-        let signed_at = signed_at
-            .filter(|_| candidates.into_iter().filter_map(|sent| hex::decode(sent).ok()).any(is_equal));
-        let signed_at = signed_at.ok_or_else(|| refusal("the signature is wrong"))?;
-        if now.saturating_since(signed_at).max(signed_at.saturating_since(now)) > self.window {
+        let is_signed = candidates.into_iter().filter_map(decode).any(is_equal);
+        let (true, Some(signed_at)) = (is_signed, signed_at) else {
+            return Err(refusal("the signature is wrong"));
+        };
+
+        let distance = now.saturating_since(signed_at).max(signed_at.saturating_since(now));
+        if !self.window.is_zero() && distance > self.window {
             return Err(refusal("the time of the signature is beyond `replay_window`; check both clocks"));
         }
+
         let mut seen = self.seen.locked();
         if seen.get(&signature).is_some_and(|until| now <= *until) {
             return Err(Error::new(
@@ -161,9 +176,13 @@ mod tests {
     const SIGNATURE: &str = "sha256=757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";
 
     async fn check(style: &str) -> Arc<SignatureCheck> {
+        check_with_window(style, None).await
+    }
+
+    async fn check_with_window(style: &str, seconds: Option<u64>) -> Arc<SignatureCheck> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, SECRET).unwrap();
-        let config = value!({"style": style, "secret": (format!("file:{}", file.path().display()))});
+        let config = value!({"style": style, "replay_window": seconds, "secret": (format!("file:{}", file.path().display()))});
         SignatureCheck::new(&from_value(&config).unwrap()).await.unwrap()
     }
 
@@ -184,6 +203,29 @@ mod tests {
         assert_eq!(status(&check, SIGNATURE, BODY, 0), 200);
         assert_eq!(status(&check, &SIGNATURE[7..].to_uppercase(), BODY, 86_400), 409);
         assert_eq!(status(&check, SIGNATURE, BODY, 86_401), 200);
+    }
+
+    #[tokio::test]
+    async fn signature_in_base64_counts_as_the_same_one_in_hex() {
+        let bytes = hex::decode(&SIGNATURE[7..]).unwrap();
+        let check = check("github").await;
+        let standard = base64::prelude::BASE64_STANDARD.encode(&bytes);
+        let url_safe = base64::prelude::BASE64_URL_SAFE_NO_PAD.encode(&bytes);
+
+        assert_eq!(status(&check, &standard, b"Hello, World?", 0), 401);
+        assert_eq!(status(&check, &standard, BODY, 0), 200);
+        assert_eq!(status(&check, &format!("sha256={url_safe}"), BODY, 0), 409);
+        assert_eq!(status(&check, SIGNATURE, BODY, 0), 409);
+    }
+
+    #[tokio::test]
+    async fn stripe_signature_without_a_window_is_valid_at_any_time() {
+        let check = check_with_window("stripe", Some(0)).await;
+        let header = "t=1000,v1=ca2ac8c2b1ea625d5396dca35ec34348f621100031d5d94620602bda0be3f305";
+
+        assert_eq!(status(&check, header, BODY, 1001), 200);
+        assert_eq!(status(&check, header, BODY, 9000), 200);
+        assert_eq!(status(&check, header, b"Hello, World?", 1000), 401);
     }
 
     #[tokio::test]

@@ -104,15 +104,39 @@ async fn caller_receives_the_item_derived_from_its_request() {
     assert_eq!(flow.counts().await, [Some(value!(1)), Some(value!(0))]);
 }
 
-#[tokio::test]
-async fn signed_request_reaches_the_flow_once_even_without_a_response() {
-    // The example in GitHub's guide "Validating webhook deliveries".
-    const SIGNATURE: &str = "sha256=757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";
+/// The example in GitHub's guide "Validating webhook deliveries".
+const SIGNATURE: &str = "sha256=757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";
+
+/// Starts a flow that demands signatures with the secret of [`SIGNATURE`].
+async fn flow_with_signatures(timeout_s: u64) -> TestFlow {
     let secret = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&secret, concat!("It's a Secret to ", "Everybody")).unwrap();
+
     let signature = value!({"style": "github", "secret": (format!("file:{}", secret.path().display()))});
-    let config = kailash_core::from_value(&value!({"signature": signature, "timeout_s": 1})).unwrap();
-    let mut flow = TestFlow::new(config).await;
+    let config = value!({"signature": signature, "timeout_s": timeout_s});
+    TestFlow::new(kailash_core::from_value(&config).unwrap()).await
+}
+
+#[tokio::test]
+async fn signed_request_may_be_repeated_after_an_error_but_not_after_a_redirect() {
+    let mut flow = flow_with_signatures(10).await;
+    let address = flow.listener.address;
+    let signed = || post(address, "/", "Hello, World!").header("X-Hub-Signature-256", SIGNATURE);
+
+    for answer in [500, 303] {
+        flow.reply_stage = ReplyStage::new(HttpClient::default(), answer);
+        let caller = spawn_request(signed());
+        let items = flow.receive(1).await;
+        flow.reply(items).await;
+        assert_eq!(caller.await.unwrap().status(), answer);
+    }
+
+    assert_eq!(status(signed()).await, 409);
+}
+
+#[tokio::test]
+async fn signed_request_reaches_the_flow_once_even_without_a_response() {
+    let mut flow = flow_with_signatures(1).await;
     let address = flow.listener.address;
     let signed = |body| post(address, "/", body).header("X-Hub-Signature-256", SIGNATURE);
     assert_eq!(status(post(address, "/", "Hello, World!")).await, 401);
