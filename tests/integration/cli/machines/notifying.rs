@@ -1,18 +1,29 @@
 //! The recipes that notify people.
 
-use std::{process::Stdio, sync::mpsc};
+use std::{
+    collections::HashSet,
+    process::Stdio,
+    sync::{Arc, Mutex, mpsc},
+};
 
-use axum::{Router, extract::Path, routing::post};
+use axum::{Router, extract::Path, http::StatusCode, routing::post};
 use kailash_test_support::process::ChildProcess;
 use serde_json::{Value, json};
 
 use super::{append, recipe};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn chat_recipe_posts_a_line_as_text() {
+async fn chat_recipe_posts_a_line_as_text_after_a_server_error() {
     let (sender, requests) = mpsc::channel();
-    let receive =
-        move |Path(chat): Path<String>, body: String| async move { sender.send((chat, body)).unwrap() };
+    let has_failed = Arc::new(Mutex::new(HashSet::new()));
+    let receive = move |Path(chat): Path<String>, body: String| async move {
+        let is_first = has_failed.lock().unwrap().insert(chat.clone());
+        if is_first {
+            return StatusCode::INTERNAL_SERVER_ERROR;
+        }
+        sender.send((chat, body)).unwrap();
+        StatusCode::OK
+    };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async { axum::serve(listener, Router::new().route("/{chat}", post(receive))).await });
