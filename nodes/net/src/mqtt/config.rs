@@ -9,7 +9,13 @@ use kailash_nodes_kit::{
     secret::SecretRef,
 };
 
-use super::{address::BrokerAddress, message, settings::MqttSettings, version::ProtocolVersion};
+use super::{
+    address::BrokerAddress,
+    message,
+    presence::{PresenceConfig, PresenceMessages},
+    settings::MqttSettings,
+    version::ProtocolVersion,
+};
 
 /// The broker settings that both MQTT node types share.
 pub(super) struct MqttCommonConfig<'c> {
@@ -23,6 +29,8 @@ pub(super) struct MqttCommonConfig<'c> {
     pub(super) key_file: &'c Option<PathBuf>,
     pub(super) version: ProtocolVersion,
     pub(super) qos: u8,
+    pub(super) birth: Option<&'c PresenceConfig>,
+    pub(super) will: Option<&'c PresenceConfig>,
 }
 
 impl MqttCommonConfig<'_> {
@@ -54,6 +62,23 @@ impl MqttCommonConfig<'_> {
             }
         }
         CertificateFiles::validate(setup);
+        self.validate_presence(setup);
+    }
+
+    fn validate_presence(&self, setup: &mut Setup<'_>) {
+        for (key, config) in [("birth", self.birth), ("will", self.will)] {
+            if let Some(Err(error)) = config.map(PresenceConfig::message) {
+                setup.issues.push(Issue::from_error(&error).at(format!("config.{key}")));
+            }
+        }
+
+        // Only under the same id does a broker end the old connection, and publish its will, before it accepts the new one.
+        if self.birth.is_some() && self.will.is_some() && self.client_id.is_none() {
+            let message =
+                "after a quick restart, the will of the old connection may follow the new birth message";
+            let issue = Issue::warning("mqtt.will", message).at("config.will");
+            setup.issues.push(issue.hint("set a `client_id` that no other client uses"));
+        }
     }
 
     /// Returns the connection settings.
@@ -67,6 +92,10 @@ impl MqttCommonConfig<'_> {
             ca_file: self.ca_file.clone(),
             certificate: CertificateFiles::new(self.cert_file.clone(), self.key_file.clone()),
             version: self.version,
+            presence: PresenceMessages {
+                birth: self.birth.map(PresenceConfig::message).transpose()?,
+                will: self.will.map(PresenceConfig::message).transpose()?,
+            },
             policy: NodePolicy::of(services),
         })
     }

@@ -78,10 +78,10 @@ impl MqttConnection {
         session: SessionOptions,
         subscription: Option<Arc<SubscriptionInbox>>,
     ) -> Self {
-        let ConnectOptions { mut options, transport, version } = connect;
+        let ConnectOptions { mut options, transport, version, presence } = connect;
         let broker = transport.address.to_string();
         let socket = Arc::clone(&transport.socket);
-        // A subscriber publishes nothing.
+        // A subscriber publishes only its birth message and its will.
         options.set_outgoing_inflight_upper_limit(if subscription.is_some() { 1 } else { MAX_IN_FLIGHT });
         options.set_max_request_batch(PACKET_BATCH).set_read_batch_size(PACKET_BATCH);
         options.set_clean_start(!session.persistent);
@@ -94,8 +94,15 @@ impl MqttConnection {
         let (client, events) = AsyncClient::builder(options).capacity(requests).build();
         let (sender, status) = watch::channel(ConnectionStatus::Connecting(None));
         let (stop, stopped) = oneshot::channel();
-        let connection_task =
-            ConnectionTask::new((client.clone(), events), sender, subscription, session, transport, version);
+        let connection_task = ConnectionTask::new(
+            (client.clone(), events),
+            sender,
+            subscription,
+            session,
+            transport,
+            version,
+            presence,
+        );
         let task = tokio::spawn(connection_task.run(stopped));
         Self { client, broker, socket, status, stop: Some(stop), task: Some(task) }
     }
@@ -176,7 +183,7 @@ impl MqttConnection {
     pub(super) async fn close(mut self) {
         drop(self.stop.take());
         if let Some(task) = self.task.take()
-            && let Ok(Err(error)) = timeout(DISCONNECT_TIMEOUT * 2, task).await
+            && let Ok(Err(error)) = timeout(DISCONNECT_TIMEOUT * 3, task).await
         {
             tracing::debug!(
                 target: "kailash_nodes::mqtt::connection",

@@ -23,6 +23,7 @@ use super::{
     error,
     inbox::SubscriptionInbox,
     linger::LingerPolicy,
+    presence::{PresenceMessage, PresenceMessages, warn_of_rejection},
     transport::BrokerTransport,
     version::{self, ProtocolVersion},
 };
@@ -59,6 +60,9 @@ pub(super) struct ConnectionTask {
     linger: LingerPolicy,
     /// The keep-alive time of the present connection in seconds, which the broker may have chosen.
     keep_alive_s: u16,
+    presence: PresenceMessages,
+    /// The birth message of the present connection, until the request queue has room for it.
+    due_birth: Option<PresenceMessage>,
 }
 
 impl ConnectionTask {
@@ -69,6 +73,7 @@ impl ConnectionTask {
         session: SessionOptions,
         transport: BrokerTransport,
         version: ProtocolVersion,
+        presence: PresenceMessages,
     ) -> Self {
         let is_v311 = version == ProtocolVersion::V311;
         transport.install(&mut events.options, is_v311);
@@ -88,6 +93,8 @@ impl ConnectionTask {
             connected_at: None,
             pending_capabilities: None,
             linger: LingerPolicy::new(Instant::now().into_std()),
+            presence,
+            due_birth: None,
         }
     }
 
@@ -100,6 +107,7 @@ impl ConnectionTask {
                 tokio::task::yield_now().await;
             }
             self.assign_keep_alive();
+            self.queue_birth();
             let event = tokio::select! {
                 event = self.next_event() => event,
                 _ = &mut stopped => return self.disconnect().await,
@@ -163,6 +171,25 @@ impl ConnectionTask {
         self.status.send_replace(status);
         if let Some(subscription) = &self.subscription {
             subscription.wake();
+        }
+    }
+
+    /// Lets the nodes use the connection. The birth message precedes their messages and follows the subscription, so that no
+    /// reaction to it is missed.
+    fn become_ready(&mut self, broker: BrokerCapabilities) {
+        if let Some(birth) = &self.presence.birth {
+            self.due_birth = Some(birth.within(broker.max_qos, broker.retain));
+            self.queue_birth();
+        }
+        self.set_status(ConnectionStatus::Ready(broker));
+    }
+
+    fn queue_birth(&mut self) {
+        if let Some(birth) = &self.due_birth
+            && let Some(notice) = birth.try_publish(&self.client)
+        {
+            self.due_birth = None;
+            drop(tokio::spawn(warn_of_rejection(notice, self.broker.clone())));
         }
     }
 
@@ -233,7 +260,7 @@ impl ConnectionTask {
                         request.map_err(|error| Error::internal(format!("cannot subscribe: {error}")))?;
                         self.pending_capabilities = Some(capabilities);
                     }
-                    None => self.set_status(ConnectionStatus::Ready(capabilities)),
+                    None => self.become_ready(capabilities),
                 }
                 Ok(())
             }
@@ -243,7 +270,7 @@ impl ConnectionTask {
                     .map_err(|error| error.at(self.broker.clone()))?;
                 self.is_subscribed = true;
                 if let Some(capabilities) = self.pending_capabilities.take() {
-                    self.set_status(ConnectionStatus::Ready(capabilities));
+                    self.become_ready(capabilities);
                 }
                 Ok(())
             }
@@ -253,7 +280,7 @@ impl ConnectionTask {
                 if let Some(capabilities) =
                     self.pending_capabilities.take_if(|_| self.transport.socket.is_paused())
                 {
-                    self.set_status(ConnectionStatus::Ready(capabilities));
+                    self.become_ready(capabilities);
                 }
                 Ok(())
             }
@@ -294,6 +321,7 @@ impl ConnectionTask {
             );
         }
         self.pending_capabilities = None;
+        self.due_birth = None;
         self.transport.socket.resume();
         self.set_status(ConnectionStatus::Connecting(Some(error)));
         Ok(wait)
@@ -306,8 +334,28 @@ impl ConnectionTask {
         f64::from(u32::try_from(hasher.finish() >> 32).unwrap_or(0)) / (f64::from(u32::MAX) + 1.0)
     }
 
-    async fn disconnect(self) {
+    /// Publishes the will, which a broker discards at a DISCONNECT. Returns whether the broker has it, or there is none.
+    async fn publish_will(&mut self) -> bool {
+        let Some(will) = &self.presence.will else { return true };
+        let Some(notice) = will.try_publish(&self.client) else { return false };
+
+        // A subscriber with a backlog has stopped reading, and would miss the acknowledgement.
+        self.transport.socket.resume();
+        let poll = async { while self.events.poll().await.is_ok() {} };
+        tokio::select! {
+            biased;
+            () = warn_of_rejection(notice, self.broker.clone()) => true,
+            _ = timeout(DISCONNECT_TIMEOUT, poll) => false,
+        }
+    }
+
+    async fn disconnect(mut self) {
         let _write_through = self.transport.socket.write_through();
+        if self.connected_at.is_some() && !self.publish_will().await {
+            // If the connection ends without a DISCONNECT, the broker publishes the will itself.
+            return;
+        }
+
         // A session that is not persistent expires immediately.
         let session_expiry_interval = (!self.persistent).then_some(0);
         let properties = DisconnectProperties {

@@ -12,6 +12,7 @@ mod linger;
 mod message;
 mod payload;
 mod pings;
+mod presence;
 mod publish;
 mod reply;
 mod session_store;

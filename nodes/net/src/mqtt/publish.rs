@@ -25,7 +25,9 @@ use super::{
     config::MqttCommonConfig,
     delivery::publish,
     message::{MqttMessage, MqttMessageDefaults, parse_qos},
-    payload, reply,
+    payload,
+    presence::PresenceConfig,
+    reply,
     settings::MqttSettings,
     topic,
     version::ProtocolVersion,
@@ -96,6 +98,13 @@ pub struct MqttPublish {
     /// `auto`, two short connections without credentials find the version of a broker silent for a second.
     #[serde(default)]
     protocol_version: ProtocolVersion,
+    /// A message that the node publishes each time it has connected: a map of `topic`, `payload`, and optionally `qos` and
+    /// `retain`.
+    #[serde(default)]
+    birth: Option<PresenceConfig>,
+    /// The last will, in the same form as `birth`. It is published when the connection ends, whether it is lost or closed.
+    #[serde(default)]
+    will: Option<PresenceConfig>,
 }
 
 fn default_qos() -> u8 {
@@ -127,6 +136,8 @@ impl MqttPublish {
             key_file: &self.key_file,
             version: self.protocol_version,
             qos: self.qos,
+            birth: self.birth.as_ref(),
+            will: self.will.as_ref(),
         }
     }
 }

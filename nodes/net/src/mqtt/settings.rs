@@ -11,7 +11,9 @@ use kailash_nodes_kit::{
 };
 use rumqttc::{AckMode, Broker, MqttOptions, tokio_rustls::TlsConnector};
 
-use super::{address::BrokerAddress, transport::BrokerTransport, version::ProtocolVersion};
+use super::{
+    address::BrokerAddress, presence::PresenceMessages, transport::BrokerTransport, version::ProtocolVersion,
+};
 
 /// How long a broker stores the session of a disconnected client by default.
 pub(super) const SESSION_EXPIRY: Duration = Duration::from_secs(60);
@@ -30,6 +32,7 @@ pub(super) struct MqttSettings {
     pub(super) ca_file: Option<PathBuf>,
     pub(super) certificate: Option<CertificateFiles>,
     pub(super) version: ProtocolVersion,
+    pub(super) presence: PresenceMessages,
     pub(super) policy: NodePolicy,
 }
 
@@ -38,6 +41,7 @@ pub(super) struct ConnectOptions {
     pub(super) options: MqttOptions,
     pub(super) transport: BrokerTransport,
     pub(super) version: ProtocolVersion,
+    pub(super) presence: PresenceMessages,
 }
 
 impl MqttSettings {
@@ -51,6 +55,9 @@ impl MqttSettings {
         options.set_keep_alive(self.keep_alive);
         options.set_ack_mode(AckMode::Manual);
         options.set_connect_timeout(Duration::from_secs(10));
+        if let Some(will) = &self.presence.will {
+            options.set_last_will(will.to_will());
+        }
         if self.policy.settings().is_some() {
             self.check_policy().await?;
         }
@@ -75,7 +82,7 @@ impl MqttSettings {
             socket: Arc::default(),
             max_message_bytes: None,
         };
-        Ok(ConnectOptions { options, transport, version: self.version })
+        Ok(ConnectOptions { options, transport, version: self.version, presence: self.presence.clone() })
     }
 
     /// Checks the secret, the CA file and the broker address against the node policy.

@@ -19,6 +19,7 @@ use super::{
     config::MqttCommonConfig,
     connection::SessionOptions,
     message::parse_qos,
+    presence::PresenceConfig,
     settings::SESSION_EXPIRY,
     source::{MqttSource, SubscriberSettings},
     topic,
@@ -124,6 +125,13 @@ pub struct MqttSubscribe {
     /// `auto`, two short connections without credentials find the version of a broker silent for a second.
     #[serde(default)]
     protocol_version: ProtocolVersion,
+    /// A message that the node publishes each time it has connected: a map of `topic`, `payload`, and optionally `qos` and
+    /// `retain`.
+    #[serde(default)]
+    birth: Option<PresenceConfig>,
+    /// The last will, in the same form as `birth`. It is published when the connection ends, whether it is lost or closed.
+    #[serde(default)]
+    will: Option<PresenceConfig>,
 }
 
 fn default_qos() -> u8 {
@@ -163,6 +171,8 @@ impl MqttSubscribe {
             key_file: &self.key_file,
             version: self.protocol_version,
             qos: self.qos,
+            birth: self.birth.as_ref(),
+            will: self.will.as_ref(),
         }
     }
 }

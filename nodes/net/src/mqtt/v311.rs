@@ -19,6 +19,9 @@ const SUBSCRIBE: u8 = 8;
 const SUBACK: u8 = 9;
 const DISCONNECT: u8 = 14;
 
+/// Marks a CONNECT with a will, which has properties of its own.
+const WILL_FLAG: u8 = 0b100;
+
 const NO_PROPERTIES: &[u8] = &[0];
 /// A Receive Maximum of 16. A broker of 3.1.1 cannot announce its limit, and may drop what exceeds it.
 const CONNACK_PROPERTIES: &[u8] = &[3, 0x21, 0, 16];
@@ -102,10 +105,14 @@ impl Decoder for TranslationCodec {
 /// Writes a packet of MQTT 5 as 3.1.1. Returns `None` if it is malformed.
 fn downgrade(first: u8, body: &[u8], out: &mut BytesMut) -> Option<()> {
     match first >> 4 {
-        // The nodes set no will, which would have properties of its own.
         CONNECT => {
             let (flags_and_keep_alive, rest) = body.strip_prefix(b"\0\x04MQTT\x05")?.split_at_checked(3)?;
-            write_packet(first, &[b"\0\x04MQTT\x04", flags_and_keep_alive, skip_properties(rest)?], out)
+            let payload = skip_properties(rest)?;
+            let (client_id, mut rest) = payload.split_at_checked(string_length(payload)?)?;
+            if flags_and_keep_alive[0] & WILL_FLAG != 0 {
+                rest = skip_properties(rest)?;
+            }
+            write_packet(first, &[b"\0\x04MQTT\x04", flags_and_keep_alive, client_id, rest], out)
         }
         PUBLISH => {
             let (head, rest) = split_publish(first, body)?;

@@ -4,6 +4,7 @@ mod broker;
 mod configs;
 mod connection;
 mod peer;
+mod presence;
 mod publish;
 mod reply;
 mod retained;
