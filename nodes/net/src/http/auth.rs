@@ -10,7 +10,7 @@ use reqwest::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{ClientCredentials, executor::AuthHeader};
+use super::{ClientCredentials, executor::AuthHeader, s3::S3Credentials};
 
 /// The authentication scheme of a request.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -47,6 +47,8 @@ pub(super) enum AuthConfig {
     /// A bearer token obtained with the client credentials grant (RFC 6749, 4.4).
     #[serde(rename = "oauth2")]
     OAuth2(ClientCredentials),
+    /// A signature of each request, for S3 and compatible object stores (AWS Signature Version 4).
+    S3(S3Credentials),
 }
 
 pub(super) fn api_key_header() -> String {
@@ -54,27 +56,39 @@ pub(super) fn api_key_header() -> String {
 }
 
 impl AuthConfig {
-    /// Validates the header name or the token URL.
+    /// Validates the header name, the token URL or the region.
     pub(super) fn validate(&self) -> Result<()> {
         match self {
             Self::ApiKey { header, .. } => header_name(header).map(drop),
             Self::OAuth2(grant) => grant.validate(),
+            Self::S3(key) => key.validate(),
             Self::Bearer(_) | Self::Basic { .. } | Self::Digest { .. } => Ok(()),
         }
     }
 
-    /// Returns the reference to the secret.
-    pub(super) fn secret_ref(&self) -> &SecretRef {
+    /// Returns the references to the secrets.
+    pub(super) fn secret_refs(&self) -> Vec<&SecretRef> {
         match self {
             Self::Bearer(secret)
             | Self::Basic { password: secret, .. }
             | Self::Digest { password: secret, .. }
-            | Self::ApiKey { value: secret, .. } => secret,
-            Self::OAuth2(grant) => &grant.client_secret,
+            | Self::ApiKey { value: secret, .. } => vec![secret],
+            Self::OAuth2(grant) => vec![&grant.client_secret],
+            Self::S3(key) => key.secret_refs(),
         }
     }
 
-    /// Returns the header to send, marked as sensitive. Returns `None` for OAuth 2.0, whose tokens the host manages.
+    /// Returns whether a request carries a secret, and not only a proof of it.
+    pub(super) fn sends_secret(&self) -> bool {
+        match self {
+            Self::Digest { .. } => false,
+            Self::S3(key) => key.session_token.is_some(),
+            _ => true,
+        }
+    }
+
+    /// Returns the header to send, marked as sensitive. Returns `None` for OAuth 2.0, whose tokens the host manages, and
+    /// for S3, whose header depends on the request.
     pub(super) async fn header(&self, cx: &Context) -> Result<Option<AuthHeader>> {
         let (name, text) = match self {
             Self::Bearer(token) => {
@@ -86,7 +100,7 @@ impl AuthConfig {
                 (AUTHORIZATION, format!("Basic {}", BASE64.encode(pair)))
             }
             Self::ApiKey { header, value } => (header_name(header)?, value.read("http.secret", cx).await?),
-            Self::OAuth2(_) => return Ok(None),
+            Self::OAuth2(_) | Self::S3(_) => return Ok(None),
         };
         Ok(Some((name, sensitive_value(text)?)))
     }

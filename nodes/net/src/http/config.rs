@@ -43,7 +43,8 @@ macro_rules! request_config {
             /// SECRET}}`, `{"api_key": {"header": NAME, "value": SECRET}}` or `{"oauth2": {"token_url": URL,
             /// "client_id": ID, "client_secret": SECRET}}`. A secret is `env:NAME` or `file:PATH`. It is sent only to
             /// the origin of the URL in the config; a request to another origin fails. `digest` takes the same fields
-            /// as `basic`.
+            /// as `basic`. `{"s3": {"access_key_id": SECRET, "secret_access_key": SECRET, "region": NAME}}` signs requests
+            /// for object storage, and also takes a `session_token`.
             #[serde(default)]
             auth: Option<crate::http::AuthConfig>,
             /// The number of retries after a failure to connect. Idempotent requests are also retried after a timeout
@@ -210,8 +211,8 @@ impl SendOptions<'_> {
 
     /// Builds the executor for these options, with the host's shared client and tokens.
     pub(super) fn executor(&self, services: &Services) -> Result<RequestExecutor> {
-        if let Some(auth) = self.auth {
-            NodePolicy::of(services).check_secret(auth.secret_ref())?;
+        for secret in self.auth.into_iter().flat_map(AuthConfig::secret_refs) {
+            NodePolicy::of(services).check_secret(secret)?;
         }
         let client = HttpClient::from_services(services);
         let folder = services.get::<WorkDir>().cloned().unwrap_or_default();
@@ -319,7 +320,7 @@ pub(super) fn bind_auth(
         Some(AuthConfig::OAuth2(grant)) => parse_url(&grant.token_url).ok(),
         _ => None,
     };
-    let sends_secret = auth.is_some_and(|auth| !matches!(auth, AuthConfig::Digest { .. }))
+    let sends_secret = auth.is_some_and(AuthConfig::sends_secret)
         || setup
             .config
             .get("auth_type")

@@ -34,6 +34,7 @@ impl SentSecrets {
             headers.filter(|(_, value)| !value.to_str().is_ok_and(|text| request.holds_secret(text)));
         let values = auth.map(|(_, value)| value).into_iter().chain(headers.map(|(_, value)| value));
         let mut tokens: Vec<String> = values.filter_map(token_of).chain(others).take(MAX_TOKENS).collect();
+        tokens.extend(request.signer.as_ref().and_then(|signer| signer.session_token.clone()));
         // One token may contain another.
         tokens.sort_by_key(|token| Reverse(token.len()));
         Self(tokens)

@@ -9,7 +9,7 @@ use reqwest::{
 use super::{
     AuthConfig, HttpClient, OAuthTokens, credentials::strip_secret_headers, digest::PasswordUse,
     error::redacted_url, policy_client::PolicyClient, prepared_request::PreparedRequest,
-    response::BufferedResponse, send::RequestSender,
+    response::BufferedResponse, s3::S3Signer, send::RequestSender,
 };
 
 /// An authentication header, whose value is secret.
@@ -83,6 +83,8 @@ impl RequestExecutor {
             Some(secret) => Some(secret),
             None => self.auth_header(&client, &request.url, cx).await?,
         };
+        request.signer = self.signer(cx).await?;
+
         let response = self.sender.send(&client, &request, secret.clone(), cx).await?;
         // The server did not execute a rejected request, so any method can be resent. It may have executed a redirected
         // one.
@@ -100,6 +102,14 @@ impl RequestExecutor {
         match self.auth {
             Some(AuthConfig::Digest { .. }) => PasswordUse::DigestOnly,
             _ => PasswordUse::BasicFirst,
+        }
+    }
+
+    /// Returns the signer of the requests, if `auth` has one. [`Self::auth_header`] checks their origin.
+    pub(super) async fn signer(&self, cx: &Context) -> Result<Option<S3Signer>> {
+        match &self.auth {
+            Some(AuthConfig::S3(key)) => key.signer(cx).await.map(Some),
+            _ => Ok(None),
         }
     }
 

@@ -27,6 +27,7 @@ mod redirect;
 mod request;
 pub mod response;
 mod rest;
+mod s3;
 mod sdk_config;
 mod sdk_outputs;
 mod send;

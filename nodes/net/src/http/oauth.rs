@@ -206,6 +206,7 @@ async fn fetch_token(
         idempotent: true,
         secret: None,
         password_use: PasswordUse::BasicFirst,
+        signer: None,
     };
     let sender = RequestSender {
         max_response_bytes: MAX_RESPONSE_BYTES,

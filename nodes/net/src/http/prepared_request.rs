@@ -16,6 +16,7 @@ use super::{
     form::encode_form,
     parts::{add_params, encode_body, encode_json, essence, header_map, parse_method, parse_url},
     request::In,
+    s3::S3Signer,
 };
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -34,6 +35,8 @@ pub(super) struct PreparedRequest {
     /// An authentication header that overrides the one from the config.
     pub(super) secret: Option<AuthHeader>,
     pub(super) password_use: PasswordUse,
+    /// Signs the request each time that it is sent.
+    pub(super) signer: Option<S3Signer>,
 }
 
 impl PreparedRequest {
@@ -111,6 +114,7 @@ impl PreparedRequest {
             idempotent,
             secret: None,
             password_use: PasswordUse::BasicFirst,
+            signer: None,
         }
     }
 

@@ -57,6 +57,7 @@ pub(super) fn apply_redirect(
     if next.origin() != request.url.origin() {
         check_redirect(request, first, &next)?;
         *secret = None;
+        request.signer = None;
         strip_secret_headers(&mut request.headers);
     }
     request.url = next;

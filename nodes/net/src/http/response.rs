@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize, de::IgnoredAny};
 use super::{
     error::{self, from_reqwest, redacted_url},
     parts::{essence, is_json},
-    throttling,
+    s3, throttling,
 };
 use crate::charset;
 
@@ -55,6 +55,8 @@ pub(super) struct BufferedResponse {
     pub(super) redirected: bool,
     /// Whether the URL of the first request holds a secret, which a redirect may repeat.
     pub(super) has_secret_url: bool,
+    /// Whether the first request was signed for an object store.
+    pub(super) is_from_s3: bool,
     /// The character set from the config, if any.
     pub(super) encoding: Option<&'static Encoding>,
 }
@@ -104,6 +106,17 @@ impl BufferedResponse {
         let retry_after = throttling::requested_delay(self.status, &self.headers, cx.clock());
         let error =
             error::status(self.status, &self.headers, &self.url, retry_after, idempotent, self.redirected);
+
+        if self.is_from_s3 {
+            let clock_lead_ms =
+                cx.clock().now().unix_millis() - throttling::server_time(&self.headers, cx.clock());
+            if let Some(refusal) =
+                s3::explain_refusal(self.status, &self.headers, &self.body, clock_lead_ms, &error)
+            {
+                return refusal.at(redacted_url(&self.url));
+            }
+        }
+
         let Some(reason) = reason_in(&self.body) else { return error };
 
         let message = format!("{}: {reason}", error.message());

@@ -111,9 +111,10 @@ impl RequestSender {
     ) -> Result<BufferedResponse> {
         let idempotent = request.idempotent;
         let has_secret_url = secrets::mask_urls(request.url.as_str().to_owned()) != request.url.as_str();
+        let is_from_s3 = request.signer.is_some();
         let mut redirected = false;
         match self.send_and_follow(client, request, secret, waited, &mut redirected, cx).await {
-            Ok(response) => Ok(BufferedResponse { redirected, has_secret_url, ..response }),
+            Ok(response) => Ok(BufferedResponse { redirected, has_secret_url, is_from_s3, ..response }),
             Err(error) if redirected && !idempotent && error.code() != "http.redirect" => {
                 Err(after_redirect(error))
             }
@@ -180,7 +181,7 @@ impl RequestSender {
         secret: &Option<AuthHeader>,
         cx: &Context,
     ) -> Result<HopOutcome> {
-        let mut response = send_once(client, request, secret.as_ref()).await?;
+        let mut response = send_once(client, request, secret.as_ref(), cx).await?;
         let status = response.status();
         if let Some(next) = self.follow_redirects.then(|| next_url(&response)).flatten() {
             return next.map(|next| HopOutcome::Redirect(status, next));
@@ -207,6 +208,7 @@ impl RequestSender {
             waited,
             redirected: false,
             has_secret_url: false,
+            is_from_s3: false,
             encoding,
         }))
     }
@@ -218,17 +220,25 @@ enum HopOutcome {
     Final(BufferedResponse),
 }
 
-/// Sends `request` unchanged and returns the response as soon as its head has arrived.
+/// Sends `request` with its credentials, and returns the response as soon as its head has arrived.
 pub(super) async fn send_once(
     client: &PolicyClient,
     request: &PreparedRequest,
     secret: Option<&AuthHeader>,
+    cx: &Context,
 ) -> Result<Response> {
     let mut headers = request.headers.clone();
     if let Some((name, value)) = secret {
         headers.insert(name, value.clone());
     }
-    let mut builder = client.request(request.method.clone(), &request.url)?.headers(headers);
+
+    let mut url = Cow::Borrowed(&request.url);
+    if let Some(signer) = &request.signer {
+        let body = request.body.clone().unwrap_or_default();
+        url = Cow::Owned(signer.sign(&request.method, &request.url, &mut headers, body, cx).await?);
+    }
+
+    let mut builder = client.request(request.method.clone(), &url)?.headers(headers);
     if let Some(body) = &request.body {
         builder = builder.body(body.clone());
     }

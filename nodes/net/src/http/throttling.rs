@@ -73,7 +73,7 @@ fn header_number(headers: &HeaderMap, field: &str) -> Option<f64> {
 }
 
 /// Returns the server's time in Unix milliseconds. Falls back to the local clock, which may be far off.
-fn server_time(headers: &HeaderMap, clock: &dyn Clock) -> i64 {
+pub(super) fn server_time(headers: &HeaderMap, clock: &dyn Clock) -> i64 {
     let date = headers.get(DATE).and_then(|date| unix_millis(date.to_str().ok()?));
     date.unwrap_or_else(|| clock.now().unix_millis())
 }

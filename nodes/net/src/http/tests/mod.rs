@@ -11,6 +11,7 @@ mod responses;
 mod rest;
 mod rest_pages;
 mod rest_short_pages;
+mod s3;
 mod sdk;
 mod source_helpers;
 mod throttling;

@@ -133,7 +133,8 @@ impl WebSocketConnector {
             let mut request = self.handshake_request(inputs, &key)?;
             request.password_use = self.executor.password_use();
             let secret = self.executor.auth_header(&client, &inputs.url, cx).await?;
-            let response = send::send_once(&client, &request, secret.as_ref()).await?;
+            request.signer = self.executor.signer(cx).await?;
+            let response = send::send_once(&client, &request, secret.as_ref(), cx).await?;
             let status = response.status();
             if status == StatusCode::UNAUTHORIZED
                 && !renewed
