@@ -152,7 +152,7 @@ pub mod policy {
     pub use kailash_nodes_kit::policy::{NodePolicy, PolicySettings, PythonLimits};
 }
 
-/// SQL nodes for SQLite and PostgreSQL: `SQLDatabase`, `AsyncSQLDatabase` and `SQLBulkUpsert`.
+/// SQL nodes for SQLite, PostgreSQL, MySQL and MariaDB: `SQLDatabase`, `AsyncSQLDatabase` and `SQLBulkUpsert`.
 ///
 /// See [`kailash_nodes_sql`].
 #[cfg(feature = "sql")]

@@ -44,6 +44,7 @@ install_packages() {
     [chromium]=chromium [ffmpeg]=ffmpeg [fiu-run]=fiu-utils [strace]=strace [unshare]=util-linux [ip]=iproute2
     [docker-registry]=docker-registry [conntrack]=conntrack [busybox]=busybox-static [b3sum]=b3sum
     [influxd]=influxdb [logger]=bsdutils [logrotate]=logrotate [socat]=socat [nginx]=nginx-light
+    [mariadbd]=mariadb-server
   )
   local missing=() name
   for name in "${!package_of[@]}"; do

@@ -4,7 +4,8 @@
 //! sqlite:shop.db   sqlite:///shop.db    relative to the working directory
 //! sqlite:/srv/a.db sqlite:////srv/a.db  absolute
 //! sqlite::memory:                       in memory
-//! postgres://app@db.local:5432/shop     a server
+//! postgres://app@db.local:5432/shop     a PostgreSQL server
+//! mysql://app@db.local:3306/shop        a MySQL or MariaDB server
 //! env:DATABASE_URL file:/run/secrets/db any of these, read at each run
 //! ```
 
@@ -14,7 +15,13 @@ use kailash_core::{
     Error, Result,
     node::{Context, Role},
 };
-use kailash_nodes_kit::{policy::database::DatabaseLocation, secret::SecretRef};
+use kailash_nodes_kit::{
+    policy::{
+        NodePolicy,
+        database::{DatabaseLocation, mysql},
+    },
+    secret::SecretRef,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 
@@ -67,7 +74,11 @@ impl Address {
                 "store the connection string outside the document and refer to it with env:NAME or file:PATH",
             ));
         }
-        DatabaseLocation::parse(text).map(drop)
+
+        if let DatabaseLocation::MySql(url) = DatabaseLocation::parse(text)? {
+            mysql::options(&url, &NodePolicy::default())?;
+        }
+        Ok(())
     }
 
     /// Returns the connection string.
@@ -101,7 +112,9 @@ pub(crate) fn has_password(text: &str) -> bool {
     let user = rest.rsplit_once('@').map_or("", |(user, _)| user);
     let query = rest.split_once('?').map_or("", |(_, query)| query);
     user.contains(':')
-        || query.split('&').any(|pair| pair.split('=').next().is_some_and(|name| name.contains("pass")))
+        || query
+            .split('&')
+            .any(|pair| pair.split('=').next().is_some_and(|name| name.to_ascii_lowercase().contains("pass")))
 }
 
 #[cfg(test)]
@@ -117,6 +130,8 @@ mod tests {
             "postgresql+psycopg://app:hunter2@db/shop",
             "postgres://app:hunt/er2@db/shop",
             "postgres://db/shop?user=app&password=hunter2",
+            "mysql://app:hunter2@db/shop",
+            "mariadb://db/shop?user=app&Password=hunter2",
         ] {
             let address: Address = from_value(&value!(text)).unwrap();
             let error = address.validate().unwrap_err();

@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use crate::tokens::SqlToken;
+use crate::tokens::{SqlToken, unquote};
 
 /// The columns that a statement sets to a parameter.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +38,7 @@ enum Clause {
 }
 
 /// The tokens that may follow the whole value for a column. The empty one stands for the end of the statement.
-const VALUE_ENDS: [&str; 7] = [",", ")", ";", "", "where", "from", "returning"];
+const VALUE_ENDS: [&str; 10] = [",", ")", ";", "", "where", "from", "returning", "on", "order", "limit"];
 
 impl Assignments {
     /// Reads `VALUES (?, ?)` and `SET column = ?`. Each of `placeholders` has a byte range and its parameter.
@@ -62,12 +62,19 @@ impl Assignments {
                 (_, _, ")") => depth = depth.saturating_sub(1),
                 (Clause::Start, 0, "into" | "update") => clause = Clause::Target,
                 (Clause::Target, 0, "values") => clause = Clause::Values,
+                (Clause::Target, 0, "value") if !found.table.is_empty() && previous != "." => {
+                    clause = Clause::Values;
+                }
                 (_, 0, "set") => clause = Clause::Set,
+                // `ON DUPLICATE KEY UPDATE`
+                (_, 0, "update") if previous == "key" => clause = Clause::Set,
                 (_, 0, "select" | "on" | "from" | "where" | "returning") => clause = Clause::Other,
                 // `UPDATE OR IGNORE table`
                 (Clause::Target, 0, name) if name == "or" || previous == "or" => {}
-                (Clause::Target, 0, name) if found.table.is_empty() || previous == "." => {
-                    found.table.push(unquote(name));
+                (Clause::Target, 0, "ignore" | "low_priority") => {}
+                (Clause::Target, 0, _) if found.table.is_empty() || previous == "." => {
+                    // MySQL distinguishes tables by their letter case.
+                    found.table.push(unquote(&text[span.clone()]));
                 }
                 (Clause::Target, 1, name) if name != "," => names.push(unquote(name).into()),
                 (Clause::Values, 0, ",") => position = 0,
@@ -83,7 +90,7 @@ impl Assignments {
                 (Clause::Values, 1, "(" | ",") => {
                     names.get(position).cloned().map_or(ColumnRef::Position(position), ColumnRef::Name)
                 }
-                (Clause::Set, 0, "=") if matches!(word(index.wrapping_sub(3)), "set" | ",") => {
+                (Clause::Set, 0, "=") if matches!(word(index.wrapping_sub(3)), "set" | "update" | ",") => {
                     ColumnRef::Name(unquote(word(index - 2)).into())
                 }
                 _ => continue,
@@ -94,30 +101,24 @@ impl Assignments {
     }
 }
 
-fn unquote(name: &str) -> String {
-    let quotes = [("\"", "\""), ("`", "`"), ("'", "'"), ("[", "]")];
-    let unquoted = quotes.into_iter().find_map(|(open, close)| {
-        Some(name.strip_prefix(open)?.strip_suffix(close)?.replace(&close.repeat(2), close))
-    });
-    unquoted.unwrap_or_else(|| name.to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tokens::{SqlDialect, scan};
+    use crate::tokens::{Dialect, scan};
 
     #[test]
     fn only_parameters_that_are_stored_unchanged_are_assignments() {
         for (sql, expected) in [
             ("INSERT INTO t VALUES (?, f(?, ?), ?), (1, ? + 1, ?)", "t 0=0 2=3 2=5"),
-            ("REPLACE INTO main.[T 1] AS x (a, \"b \"\"\") VALUES (?, ?);", "main.t 1 a=0 b \"=1"),
+            ("REPLACE INTO main.[T 1] AS x (a, \"b \"\"\") VALUES (?, ?);", "main.T 1 a=0 b \"=1"),
             ("INSERT INTO t (a) VALUES (?) ON CONFLICT (a) DO UPDATE SET b = ? WHERE c = ?", "t a=0 b=1"),
             ("WITH w AS (VALUES (?)) UPDATE OR IGNORE t SET a = ?, b = c = ?, d = ?", "t a=1 d=3"),
+            ("INSERT INTO `T` (a) VALUE (?) ON DUPLICATE KEY UPDATE b = ?, c = ?", "T a=0 b=1 c=2"),
+            ("UPDATE IGNORE t SET a = ? LIMIT ?", "t a=0"),
             ("INSERT INTO t SELECT a, b = ? FROM u", "t"),
             ("DELETE FROM t WHERE a = ?", ""),
         ] {
-            let tokens = scan(sql, SqlDialect::Sqlite);
+            let tokens = scan(sql, Dialect::Sqlite);
             let spans = sql.match_indices('?').map(|(offset, _)| offset..offset + 1);
             let placeholders: Vec<_> = spans.zip(0_usize..).collect();
             let found = Assignments::find(sql, &tokens, &placeholders);

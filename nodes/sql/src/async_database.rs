@@ -8,7 +8,11 @@ use kailash_core::{
     node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Role, Setup, Spec},
     ports,
 };
-use kailash_nodes_kit::{output_form::OutputForm, policy::FileAccess, seconds::seconds};
+use kailash_nodes_kit::{
+    output_form::OutputForm,
+    policy::{FileAccess, database::DatabaseLocation},
+    seconds::seconds,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -20,11 +24,12 @@ use crate::{
     query_executor::QueryExecutor,
     sdk_config,
     sdk_rows::{self, encode_bytes},
-    tokens::{SqlDialect, scan},
+    statement::SqlStatement,
+    tokens::{Dialect, scan},
     verbs::words,
 };
 
-/// Runs one SQL statement on SQLite or PostgreSQL and returns its rows and metadata as one map.
+/// Runs one SQL statement on SQLite, PostgreSQL, MySQL or MariaDB and returns its rows and metadata as one map.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AsyncSqlDatabase {
@@ -108,14 +113,17 @@ enum DatabaseType {
     PostgreSql,
     /// SQLite.
     Sqlite,
+    /// MySQL or MariaDB.
+    #[serde(alias = "mariadb")]
+    MySql,
 }
 
-impl DatabaseType {
-    fn name(self) -> &'static str {
-        match self {
-            Self::PostgreSql => "postgresql",
-            Self::Sqlite => "sqlite",
-        }
+/// Returns the `database_type` of a result.
+fn type_name(dialect: Dialect) -> &'static str {
+    match dialect {
+        Dialect::Postgres => "postgresql",
+        Dialect::Sqlite => "sqlite",
+        Dialect::MySql => "mysql",
     }
 }
 
@@ -193,7 +201,7 @@ impl NodeType for AsyncSqlDatabase {
         }
         self.address()?.validate().map_err(|error| error.at("connection_string"))?;
         match setup.config.get("query").and_then(Value::as_str) {
-            Some(query) => self.check_admin(query),
+            Some(query) => self.check_admin(query, self.configured_dialect()),
             None => Ok(()),
         }
     }
@@ -237,37 +245,43 @@ impl AsyncSqlDatabase {
             Error::missing("sql.address", message).at(field.to_owned())
         };
         let database = self.database.as_deref().ok_or_else(|| missing("database"))?;
-        let text = match self.database_type {
-            DatabaseType::Sqlite => format!("sqlite:{database}"),
-            DatabaseType::PostgreSql => {
-                let host = self.host.as_deref().ok_or_else(|| missing("host"))?;
-                let user = self.user.as_ref().map_or_else(String::new, |user| format!("{user}@"));
-                format!("postgres://{user}{host}:{}/{database}", self.port.unwrap_or(5432))
-            }
+        let (scheme, usual_port) = match self.database_type {
+            DatabaseType::Sqlite => return from_value(&format!("sqlite:{database}").into()),
+            DatabaseType::PostgreSql => ("postgres", 5432),
+            DatabaseType::MySql => ("mysql", 3306),
         };
-        from_value(&text.into())
+
+        let host = self.host.as_deref().ok_or_else(|| missing("host"))?;
+        let user = self.user.as_ref().map_or_else(String::new, |user| format!("{user}@"));
+        let port = self.port.unwrap_or(usual_port);
+        from_value(&format!("{scheme}://{user}{host}:{port}/{database}").into())
     }
 
-    fn kind(&self) -> DatabaseType {
-        match &self.connection_string {
-            Some(Address::Plain(text)) if text.trim_start().starts_with("sqlite") => DatabaseType::Sqlite,
-            Some(Address::Plain(_)) => DatabaseType::PostgreSql,
-            _ => self.database_type,
+    /// Returns the dialect as far as the config shows it. A secret may hold the address of another kind of database.
+    fn configured_dialect(&self) -> Dialect {
+        if let Some(Address::Plain(text)) = &self.connection_string {
+            return match DatabaseLocation::parse(text) {
+                Ok(DatabaseLocation::Postgres(_)) => Dialect::Postgres,
+                Ok(DatabaseLocation::MySql(_)) => Dialect::MySql,
+                _ => Dialect::Sqlite,
+            };
+        }
+        match self.database_type {
+            DatabaseType::Sqlite => Dialect::Sqlite,
+            DatabaseType::PostgreSql => Dialect::Postgres,
+            DatabaseType::MySql => Dialect::MySql,
         }
     }
 
     /// Rejects administrative statements unless the config allows them.
-    fn check_admin(&self, query: &str) -> Result<()> {
+    fn check_admin(&self, query: &str, dialect: Dialect) -> Result<()> {
         if !self.validate_queries || self.allow_admin {
             return Ok(());
         }
-        let dialect = match self.kind() {
-            DatabaseType::Sqlite => SqlDialect::Sqlite,
-            DatabaseType::PostgreSql => SqlDialect::Postgres,
-        };
+
         let tokens = scan(query, dialect);
         let first = words(query, &tokens).next().unwrap_or_default().to_ascii_lowercase();
-        if ["create", "alter", "drop", "truncate", "grant", "revoke"].contains(&first.as_str()) {
+        if ["create", "alter", "drop", "rename", "truncate", "grant", "revoke"].contains(&first.as_str()) {
             let message = format!("`{first}` is an administrative statement");
             return Err(Error::invalid("sql.admin", message).with_hint("set `allow_admin`").at("query"));
         }
@@ -276,10 +290,14 @@ impl AsyncSqlDatabase {
 
     async fn run(&self, executor: &QueryExecutor, mut inputs: Inputs, cx: &Context) -> Result<Map> {
         let query = inputs.text(In::QUERY)?;
-        self.check_admin(&query)?;
-        let (query, params) = sdk_rows::normalize_query(query, inputs.take(In::PARAMS).unwrap_or_default());
+        let pool = executor.pool(cx).await?;
+        let dialect = pool.target.dialect();
+        self.check_admin(&query, dialect)?;
+
+        let params = inputs.take(In::PARAMS).unwrap_or_default();
+        let (query, params) = sdk_rows::normalize_query(query, params, dialect);
         let is_numbered = params.as_list().is_some();
-        let (pool, statement) = executor.statement(query.clone(), params, cx).await?;
+        let statement = SqlStatement::new(query.clone(), params, dialect)?;
         let (mut rows, summary, _) = executor.execute(&pool, &statement, cx).await?;
         let mut columns = summary.columns;
         if statement.changes_rows && columns.is_empty() {
@@ -315,7 +333,7 @@ impl AsyncSqlDatabase {
         result.insert("data", data);
         result.insert("row_count", count);
         result.insert("query", query);
-        result.insert("database_type", self.kind().name());
+        result.insert("database_type", type_name(dialect));
         result.insert("format", self.result_format.name());
         if self.result_format == SdkResultFormat::List && count > 0 {
             result.insert("columns", columns.into_iter().map(Value::from).collect::<Vec<_>>());

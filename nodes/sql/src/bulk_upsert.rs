@@ -45,9 +45,9 @@ pub enum TransactionScope {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SqlBulkUpsert {
-    /// The database, as for SQLDatabase: `sqlite:PATH`, `sqlite::memory:`, `postgres://USER@HOST:PORT/DATABASE`, or a
-    /// reference `env:NAME` or `file:PATH` to a connection string. All workflows and runs of a host share
-    /// `sqlite::memory:` until the host restarts.
+    /// The database, as for SQLDatabase: `sqlite:PATH`, `sqlite::memory:`, `postgres://USER@HOST:PORT/DATABASE`,
+    /// `mysql://USER@HOST:PORT/DATABASE`, or a reference `env:NAME` or `file:PATH` to a connection string. All
+    /// workflows and runs of a host share `sqlite::memory:` until the host restarts.
     connection_string: Address,
     /// The table, as `table` or `schema.table`, spelled as the database stores it. PostgreSQL stores unquoted names in
     /// lower case.

@@ -1,4 +1,4 @@
-//! Database targets and connections, with dispatch to SQLite or PostgreSQL.
+//! Database targets and connections, with dispatch to SQLite, PostgreSQL or MySQL.
 
 use std::{
     net::IpAddr,
@@ -10,10 +10,11 @@ use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, Result, SyncBox, node::Context};
 use kailash_nodes_kit::policy::{
     NodePolicy,
-    database::{DatabaseLocation, invalid_address, pin_addresses, server_options},
+    database::{self, DatabaseLocation, invalid_address, mysql::MySqlOptions},
 };
 use sqlx::{
     ConnectOptions,
+    mysql::{MySqlConnectOptions, MySqlSslMode},
     postgres::{PgConnectOptions, PgSslMode},
     sqlite::SqliteConnectOptions,
 };
@@ -21,11 +22,11 @@ use sqlx::{
 use crate::{
     address::has_password,
     error::SqlResult,
-    postgres,
+    mysql, postgres,
     row_batcher::RowBatcher,
     sqlite,
     statement::SqlStatement,
-    tokens::SqlDialect,
+    tokens::Dialect,
     upsert::{RowGroup, UpsertTable},
 };
 
@@ -44,6 +45,8 @@ pub(crate) enum DatabaseTarget {
         /// Whether statements may depend on the server's date style and time zone, which cost a second login.
         uses_dates: bool,
     },
+    /// A MySQL or MariaDB server. Its default for TLS is that of PostgreSQL.
+    MySql { options: MySqlOptions, policy: NodePolicy },
 }
 
 impl DatabaseTarget {
@@ -74,26 +77,29 @@ impl DatabaseTarget {
                     .busy_timeout(SQLITE_BUSY_TIMEOUT);
                 Self::Sqlite { options: options.disable_statement_logging(), memory: false, confined }
             }
-            DatabaseLocation::Server(text) => {
-                let options = server_options(text, &policy)?;
+            DatabaseLocation::Postgres(text) => {
+                let options = database::postgres::options(text, &policy)?;
                 if has_password(text) && may_be_unencrypted(&options) {
-                    let host = options.get_host();
-                    tracing::warn!(
-                        target: "kailash_nodes::sql::connection",
-                        host,
-                        "a database password may be sent without TLS; set sslmode=verify-full"
-                    );
+                    warn_of_plain_login(options.get_host());
                 }
                 Self::Postgres { options: postgres::configure(options), policy, uses_dates: true }
+            }
+            DatabaseLocation::MySql(text) => {
+                let options = database::mysql::options(text, &policy)?;
+                if has_password(text) && mysql_may_be_unencrypted(&options.driver) {
+                    warn_of_plain_login(options.driver.get_host());
+                }
+                Self::MySql { options, policy }
             }
         })
     }
 
     /// Returns the SQL dialect of the database.
-    pub(crate) fn dialect(&self) -> SqlDialect {
+    pub(crate) fn dialect(&self) -> Dialect {
         match self {
-            Self::Sqlite { .. } => SqlDialect::Sqlite,
-            Self::Postgres { .. } => SqlDialect::Postgres,
+            Self::Sqlite { .. } => Dialect::Sqlite,
+            Self::Postgres { .. } => Dialect::Postgres,
+            Self::MySql { .. } => Dialect::MySql,
         }
     }
 
@@ -116,6 +122,13 @@ impl DatabaseTarget {
                 let database = options.get_database().unwrap_or(options.get_username());
                 format!("postgres://{host}:{}/{database}", options.get_port())
             }
+            Self::MySql { options: MySqlOptions { driver, .. }, .. } => {
+                let database = driver.get_database().unwrap_or_default();
+                match driver.get_socket() {
+                    Some(socket) => format!("mysql://localhost/{database}?socket={}", socket.display()),
+                    None => format!("mysql://{}:{}/{database}", driver.get_host(), driver.get_port()),
+                }
+            }
         }
     }
 
@@ -130,11 +143,14 @@ impl DatabaseTarget {
                 .await
                 .map(SyncBox::new)
                 .map(SqlConnection::Sqlite),
-            Self::Postgres { options, policy, uses_dates } => connect_server(options, policy, *uses_dates)
+            Self::Postgres { options, policy, uses_dates } => connect_postgres(options, policy, *uses_dates)
                 .boxed()
                 .await
                 .map(SyncBox::new)
                 .map(SqlConnection::Postgres),
+            Self::MySql { options, policy } => {
+                connect_mysql(options, policy).boxed().await.map(SyncBox::new).map(SqlConnection::MySql)
+            }
         };
         result.map_err(|error| self.locate(error))
     }
@@ -146,13 +162,13 @@ impl DatabaseTarget {
 }
 
 /// Connects to the first reachable server address that the policy allows.
-async fn connect_server(
+async fn connect_postgres(
     options: &PgConnectOptions,
     policy: &NodePolicy,
     uses_dates: bool,
 ) -> Result<postgres::PostgresConnection> {
     let mut result = Err(invalid_address());
-    for options in pin_addresses(options, policy).await? {
+    for options in database::postgres::pin_addresses(options, policy).await? {
         result = if uses_dates {
             postgres::PostgresConnection::open_with_date_settings(&options).await
         } else {
@@ -165,14 +181,42 @@ async fn connect_server(
     result
 }
 
+/// Connects to the first server address that the policy allows and that accepts the login.
+async fn connect_mysql(options: &MySqlOptions, policy: &NodePolicy) -> Result<mysql::MySqlSession> {
+    let mut result = Err(invalid_address());
+    for driver in database::mysql::pin_addresses(&options.driver, policy).await? {
+        result = mysql::MySqlSession::open(driver, options.time_zone.clone()).await;
+        if !result.as_ref().is_err_and(|error| error.code() == "sql.connect") {
+            break;
+        }
+    }
+    result
+}
+
 /// Returns whether traffic may go to another machine without TLS.
 fn may_be_unencrypted(options: &PgConnectOptions) -> bool {
-    let host = options.get_host();
-    let is_local = options.get_socket().is_some()
-        || host.starts_with('/')
-        || host == "localhost"
-        || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    let is_local = options.get_socket().is_some() || is_local_host(options.get_host());
     !is_local && matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer)
+}
+
+/// Like [`may_be_unencrypted`], for MySQL.
+fn mysql_may_be_unencrypted(options: &MySqlConnectOptions) -> bool {
+    let is_local = options.get_socket().is_some() || is_local_host(options.get_host());
+    !is_local && matches!(options.get_ssl_mode(), MySqlSslMode::Disabled | MySqlSslMode::Preferred)
+}
+
+fn is_local_host(host: &str) -> bool {
+    host.starts_with('/')
+        || host == "localhost"
+        || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+fn warn_of_plain_login(host: &str) {
+    tracing::warn!(
+        target: "kailash_nodes::sql::connection",
+        host,
+        "a database password may be sent without TLS; set sslmode=verify-full"
+    );
 }
 
 /// A database connection. Dropping it cancels the running statement.
@@ -181,6 +225,8 @@ pub(crate) enum SqlConnection {
     Sqlite(SyncBox<sqlite::InterruptibleSqlite>),
     /// A PostgreSQL connection.
     Postgres(SyncBox<postgres::PostgresConnection>),
+    /// A MySQL or MariaDB connection.
+    MySql(SyncBox<mysql::MySqlSession>),
 }
 
 impl SqlConnection {
@@ -189,6 +235,7 @@ impl SqlConnection {
         match self {
             Self::Sqlite(_) => true,
             Self::Postgres(connection) => connection.is_alive().boxed().await,
+            Self::MySql(connection) => connection.is_alive().boxed().await,
         }
     }
 
@@ -202,6 +249,7 @@ impl SqlConnection {
         match self {
             Self::Sqlite(connection) => connection.run(statement, batcher).boxed().await,
             Self::Postgres(connection) => connection.run(statement, read_only, batcher).boxed().await,
+            Self::MySql(connection) => connection.run(statement, read_only, batcher).boxed().await,
         }
     }
 
@@ -217,6 +265,8 @@ impl SqlConnection {
             Self::Sqlite(connection) => connection.fit_statement(statement, cx).boxed().await?,
             // The server names the type of each parameter.
             Self::Postgres(_) => None,
+            // It fits the values while it binds them.
+            Self::MySql(_) => None,
         };
         self.run(fitted.as_ref().unwrap_or(statement), read_only, batcher).await
     }
@@ -231,6 +281,7 @@ impl SqlConnection {
         match self {
             Self::Sqlite(connection) => connection.insert(table, group, cx).boxed().await,
             Self::Postgres(connection) => connection.insert(table, group).boxed().await,
+            Self::MySql(connection) => connection.insert(table, group).boxed().await,
         }
     }
 
@@ -240,6 +291,7 @@ impl SqlConnection {
             // Waits for other writers now instead of failing at its first change.
             Self::Sqlite(connection) => connection.control("BEGIN IMMEDIATE").boxed().await,
             Self::Postgres(connection) => connection.begin(false).boxed().await,
+            Self::MySql(connection) => connection.begin().boxed().await,
         }
     }
 
@@ -248,6 +300,7 @@ impl SqlConnection {
         match self {
             Self::Sqlite(connection) => connection.control(sql).boxed().await,
             Self::Postgres(connection) => connection.end(sql).boxed().await,
+            Self::MySql(connection) => connection.end(sql).boxed().await,
         }
     }
 }

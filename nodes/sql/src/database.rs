@@ -24,28 +24,30 @@ use crate::{
     sdk_config,
 };
 
-/// Runs one SQL statement on SQLite or PostgreSQL and returns its rows.
+/// Runs one SQL statement on SQLite, PostgreSQL, MySQL or MariaDB and returns its rows.
 ///
 /// Each statement runs in its own transaction. Parameters are always bound, never pasted into the text. Session changes
 /// (`SET`, `PRAGMA`, `ATTACH`, temporary tables, session locks) end with the statement.
 ///
 /// The date style and the time zone of a PostgreSQL server apply as in `psql`; dates and times in the result are ISO 8601.
+/// A session of MySQL or MariaDB is in UTC, unless the connection string has `?timezone=`.
 /// The parameter of `IN (?)` may be a list. An empty text is stored as null in a column of numbers, times or booleans.
 ///
 /// PgBouncer works with its default settings, in session and in transaction pooling; only procedures that commit need session
 /// pooling, and statement pooling is not supported. A write to a standby fails with `sql.read_only` and may be retried: the next attempt connects again.
 ///
-/// Text for a `json` or `jsonb` parameter is parsed as JSON if it holds an object, an array or a quoted string. Any
-/// other text becomes a JSON string, including `123` and `true`. `?::text::jsonb` always parses, and
+/// In PostgreSQL, text for a `json` or `jsonb` parameter is parsed as JSON if it holds an object, an array or a quoted
+/// string. Any other text becomes a JSON string, including `123` and `true`. `?::text::jsonb` always parses, and
 /// `to_jsonb(?::text)` never does.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SqlDatabase {
-    /// The database: `sqlite:PATH`, `sqlite::memory:` or `postgres://USER@HOST:PORT/DATABASE`. Pass a connection string
-    /// that contains a password as `env:NAME` or `file:PATH`. `sqlite:PATH` and `sqlite:///PATH` start where other
-    /// relative paths do; four slashes start an absolute path. A SQLite file is created unless `read_only` is set. All
-    /// workflows and runs of a host share `sqlite::memory:` until the host restarts. By default TLS is used only if the
-    /// server offers it, and the certificate is not verified. Append `?sslmode=verify-full` for a remote server.
+    /// The database: `sqlite:PATH`, `sqlite::memory:`, `postgres://USER@HOST:PORT/DATABASE`, or
+    /// `mysql://USER@HOST:PORT/DATABASE` for MySQL and MariaDB. Pass a connection string that contains a password as
+    /// `env:NAME` or `file:PATH`. `sqlite:PATH` and `sqlite:///PATH` start where other relative paths do; four slashes
+    /// start an absolute path. A SQLite file is created unless `read_only` is set. All workflows and runs of a host
+    /// share `sqlite::memory:` until the host restarts. By default TLS is used only if the server offers it, and the
+    /// certificate is not verified. Append `?sslmode=verify-full` for a remote server.
     connection_string: Address,
     /// Whether the database rejects all writes. A read-only node may run again after a crash.
     #[serde(default)]
@@ -94,11 +96,15 @@ const EXECUTION_TIME: &str = "execution_time";
 
 impl NodeType for SqlDatabase {
     fn spec() -> Spec {
-        Spec::new("SQLDatabase", "data", "Runs a SQL statement on SQLite or PostgreSQL and returns its rows.")
-            .ports(In)
-            .ports(Out)
-            .effect(Effect::Effectful)
-            .with_peer()
+        Spec::new(
+            "SQLDatabase",
+            "data",
+            "Runs a SQL statement on SQLite, PostgreSQL or MySQL and returns its rows.",
+        )
+        .ports(In)
+        .ports(Out)
+        .effect(Effect::Effectful)
+        .with_peer()
     }
 
     fn sdk(_: &str) -> SdkNode {

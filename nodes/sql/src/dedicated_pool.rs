@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use kailash_core::Result;
-use kailash_nodes_kit::policy::{NodePolicy, database::server_options};
+use kailash_nodes_kit::policy::{NodePolicy, database};
 use sqlx::{ConnectOptions as _, sqlite::SqliteConnectOptions};
 
 use crate::{connection::DatabaseTarget, lease::SqlLease, pool::ConnectionPool, postgres};
@@ -36,7 +36,7 @@ impl DedicatedPool {
     /// Kind `Invalid`, code `sql.address`.
     pub fn postgres(url: &str, size: usize) -> Result<Self> {
         let policy = NodePolicy::default();
-        let given = server_options(url, &policy)?;
+        let given = database::postgres::options(url, &policy)?;
         let mut options = postgres::configure(given.clone()).statement_cache_capacity(CACHED_STATEMENTS);
         if let Some(name) = given.get_application_name() {
             options = options.application_name(name);

@@ -24,6 +24,14 @@ impl SqlFailure {
     pub(crate) fn is_from_read_only_server(&self) -> bool {
         (self.error.kind(), self.error.code()) == (ErrorKind::Unavailable, "sql.read_only")
     }
+
+    /// Converts it for a node with `read_only`, where a rejected write is the statement's fault, not the server's.
+    pub(crate) fn for_read_only_node(self) -> Self {
+        if !self.is_from_read_only_server() {
+            return self;
+        }
+        Self { error: denied("sql.read_only", self.error.message().to_owned()), ..self }
+    }
 }
 
 /// The result of an operation on a connection.

@@ -13,7 +13,7 @@ use crate::{
     pool::PooledConnection,
     row_batcher::{RowBatcher, RowCollector},
     statement::SqlStatement,
-    tokens::SqlDialect,
+    tokens::Dialect,
 };
 
 /// The result of a statement.
@@ -39,7 +39,7 @@ impl SqlLease {
         Self { pooled, limit, is_in_transaction: false, is_reusable: true }
     }
 
-    pub(crate) fn dialect(&self) -> SqlDialect {
+    pub(crate) fn dialect(&self) -> Dialect {
         self.pooled.target().dialect()
     }
 
@@ -61,6 +61,7 @@ impl SqlLease {
             SqlConnection::Postgres(postgres) => {
                 postgres.begin_with("BEGIN ISOLATION LEVEL READ COMMITTED").boxed()
             }
+            SqlConnection::MySql(mysql) => mysql.begin().boxed(),
         };
         let begun = limited(self.limit, begin).await;
         begun.map_err(|failure| self.pooled.target().locate(failure.error))?;
@@ -106,7 +107,7 @@ impl SqlLease {
             Err(failure) => {
                 self.pooled.report_failure(&failure);
                 // PostgreSQL's cached statements may be out of date.
-                self.is_reusable = is_reusable && failure.usable && self.dialect() == SqlDialect::Sqlite;
+                self.is_reusable = is_reusable && failure.usable && self.dialect() == Dialect::Sqlite;
                 // The caller has generated the statement, so a position in it would not help the user.
                 Err(failure.error.at(self.pooled.target().display_name()))
             }

@@ -1,12 +1,13 @@
-//! SQL nodes for SQLite and PostgreSQL: `SQLDatabase`, `AsyncSQLDatabase` and `SQLBulkUpsert`.
+//! SQL nodes for SQLite, PostgreSQL, MySQL and MariaDB: `SQLDatabase`, `AsyncSQLDatabase` and `SQLBulkUpsert`.
 //!
-//! A node resolves its [`Address`] at each run, and borrows a connection from [`SqlPools`]. The modules `sqlite` and
-//! `postgres` hold what differs between the two databases.
+//! A node resolves its [`Address`] at each run, and borrows a connection from [`SqlPools`]. The modules `sqlite`,
+//! `postgres` and `mysql` hold what differs between the databases.
 
 mod address;
 mod assignments;
 mod async_database;
 mod bulk_upsert;
+mod comparisons;
 mod confinement;
 mod connection;
 mod database;
@@ -14,6 +15,7 @@ mod dedicated_pool;
 mod error;
 mod lease;
 mod list_parameter;
+mod mysql;
 mod pool;
 mod pool_registry;
 mod postgres;
@@ -39,8 +41,7 @@ pub use database::SqlDatabase;
 use kailash_core::{Registry, Result, ServicesBuilder};
 pub use pool_registry::SqlPools;
 pub use row_batcher::ResultFormat;
-pub use tokens::SqlDialect;
-pub use transaction::{PooledDatabase, SqlTransaction};
+pub use transaction::{PooledDatabase, SqlDialect, SqlTransaction};
 pub use upsert::OnConflict;
 #[doc(hidden)]
 pub use {

@@ -1,10 +1,11 @@
-//! Lets a list be the parameter of `IN (?)`. It stays one parameter, so it may have any length.
+//! Lets a list be the parameter of `IN (?)`. In SQLite and PostgreSQL it stays one parameter, so it may have
+//! any length.
 
 use std::ops::Range;
 
 use kailash_core::{Error, Result, Value};
 
-use crate::tokens::{SqlDialect, SqlToken};
+use crate::tokens::{Dialect, SqlToken};
 
 /// The SQL that replaces `IN (?)`.
 #[derive(Clone, Debug)]
@@ -22,7 +23,7 @@ impl ListTest {
         text: &str,
         tokens: &[(SqlToken, Range<usize>)],
         offset: usize,
-        dialect: SqlDialect,
+        dialect: Dialect,
     ) -> Option<Self> {
         let is = |index: usize, word: &str| {
             tokens.get(index).is_some_and(|(_, span)| text[span.clone()].eq_ignore_ascii_case(word))
@@ -32,9 +33,10 @@ impl ListTest {
         let keyword = placeholder.checked_sub(1 + brackets).filter(|index| is(*index, "in"))?;
         let (first, before, after) = match dialect {
             // With `+`, the items are converted to the type of the column, like those of a written list.
-            SqlDialect::Sqlite => (keyword, "IN (SELECT +value FROM json_each(", "))"),
-            SqlDialect::Postgres if is(keyword.wrapping_sub(1), "not") => (keyword - 1, "<> ALL(", ")"),
-            SqlDialect::Postgres => (keyword, "= ANY(", ")"),
+            Dialect::Sqlite => (keyword, "IN (SELECT +value FROM json_each(", "))"),
+            Dialect::Postgres if is(keyword.wrapping_sub(1), "not") => (keyword - 1, "<> ALL(", ")"),
+            Dialect::Postgres => (keyword, "= ANY(", ")"),
+            Dialect::MySql => (keyword, "IN (", ")"),
         };
         Some(Self { span: tokens[first].1.start..tokens[placeholder + brackets].1.end, before, after })
     }

@@ -172,7 +172,7 @@ pub(crate) fn pool_key(
             hasher.update(path.as_os_str().as_encoded_bytes());
             path
         }
-        DatabaseLocation::Server(text) => {
+        DatabaseLocation::Postgres(text) | DatabaseLocation::MySql(text) => {
             hasher.update(b"server");
             hasher.update(text.as_bytes());
             std::path::PathBuf::new()

@@ -67,11 +67,14 @@ pub(crate) struct StatementSummary {
 impl QueryExecutor {
     pub(crate) async fn collect(&self, mut inputs: Inputs, cx: &Context) -> Result<Outputs> {
         let (query, parameters) = read_inputs(&mut inputs)?;
+        let pool = self.pool(cx).await?;
+        let dialect = pool.target.dialect();
         let (query, parameters) = match self.form {
             OutputForm::Own => (query, parameters),
-            OutputForm::Sdk => sdk_rows::normalize_query(query, parameters),
+            OutputForm::Sdk => sdk_rows::normalize_query(query, parameters, dialect),
         };
-        let (pool, statement) = self.statement(query, parameters, cx).await?;
+        let statement = SqlStatement::new(query, parameters, dialect)?;
+
         let (rows, mut summary, duration) = self.execute(&pool, &statement, cx).await?;
         if self.form.is_sdk() {
             if summary.columns.is_empty() {
@@ -130,21 +133,16 @@ impl QueryExecutor {
         cx: Context,
         mut sink: ChannelSink,
     ) -> Result<StatementSummary> {
-        let (pool, statement) = self.statement(query, parameters, &cx).await?;
+        let pool = self.pool(&cx).await?;
+        let statement = SqlStatement::new(query, parameters, pool.target.dialect())?;
         let pooled = pool.acquire(self.timeout).await?;
         let outcome = self.run(pooled, &statement, &mut sink, &cx).await;
         outcome.map_err(|error| pool.target.locate(in_doubt(error, self.pool_config.read_only)))
     }
 
-    pub(crate) async fn statement(
-        &self,
-        query: Text,
-        parameters: Value,
-        cx: &Context,
-    ) -> Result<(Arc<ConnectionPool>, SqlStatement)> {
-        let pool = self.pools.get(&self.pool_config, cx).await?;
-        let statement = SqlStatement::new(query, parameters, pool.target.dialect())?;
-        Ok((pool, statement))
+    /// Returns the pool of the database. Its address may be a secret, so only the pool knows the dialect.
+    pub(crate) async fn pool(&self, cx: &Context) -> Result<Arc<ConnectionPool>> {
+        self.pools.get(&self.pool_config, cx).await
     }
 
     async fn run(

@@ -3,16 +3,37 @@
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use kailash_core::{Map, Text, Value};
 
+use crate::tokens::{Dialect, SqlToken, scan};
+
 /// Normalizes a query and its parameters. A single value becomes the only parameter, and `%s` is a placeholder like
 /// `?`.
-pub(crate) fn normalize_query(query: Text, parameters: Value) -> (Text, Value) {
+pub(crate) fn normalize_query(query: Text, parameters: Value, dialect: Dialect) -> (Text, Value) {
     let parameters = match parameters {
         Value::Null | Value::Map(_) | Value::List(_) => parameters,
         single => Value::list(vec![single]),
     };
-    let uses_percent_s = parameters.as_list().is_some() && !query.contains('?') && query.contains("%s");
-    let query = if uses_percent_s { query.replace("%s", "?").into() } else { query };
-    (query, parameters)
+    if parameters.as_list().is_none() || !query.contains("%s") {
+        return (query, parameters);
+    }
+
+    let tokens = scan(&query, dialect);
+    if tokens.iter().any(|(token, _)| *token == SqlToken::Question) {
+        return (query, parameters);
+    }
+
+    // Within quotes it is text, as in `LIKE '%sensor'` and in the time format `'%H:%i:%s'`.
+    let mut normalized = String::with_capacity(query.len());
+    let mut from = 0;
+    for pair in tokens.windows(2) {
+        let span = pair[0].1.start..pair[1].1.end;
+        if &query[span.clone()] == "%s" {
+            normalized.push_str(&query[from..span.start]);
+            normalized.push('?');
+            from = span.end;
+        }
+    }
+    normalized.push_str(&query[from..]);
+    (normalized.into(), parameters)
 }
 
 /// Replaces the bytes in a row, which is a map or a list, with base64 text.
@@ -43,12 +64,19 @@ mod tests {
 
     #[test]
     fn percent_placeholders_and_single_parameters_are_normalized() {
-        let (query, parameters) = normalize_query("SELECT %s, %s".into(), value!([1, 2]));
+        let (query, parameters) = normalize_query("SELECT %s, %s".into(), value!([1, 2]), Dialect::Sqlite);
         assert_eq!((&*query, parameters), ("SELECT ?, ?", value!([1, 2])));
-        let (query, parameters) = normalize_query("SELECT ?".into(), value!(1));
+        let (query, parameters) = normalize_query("SELECT ?".into(), value!(1), Dialect::Sqlite);
         assert_eq!((&*query, parameters), ("SELECT ?", value!([1])));
-        let (query, _) = normalize_query("SELECT '%s'".into(), value!(null));
+        let (query, _) = normalize_query("SELECT '%s'".into(), value!(null), Dialect::Sqlite);
         assert_eq!(&*query, "SELECT '%s'");
+    }
+
+    #[test]
+    fn percent_within_quotes_stays_text() {
+        let query = r"SELECT DATE_FORMAT(%s, '%i:%s'), 'it\'s %s?', 7 %size";
+        let (query, _) = normalize_query(query.into(), value!([1]), Dialect::MySql);
+        assert_eq!(&*query, r"SELECT DATE_FORMAT(?, '%i:%s'), 'it\'s %s?', 7 %size");
     }
 
     #[test]

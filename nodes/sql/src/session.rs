@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use crate::tokens::{SqlDialect, SqlToken};
+use crate::tokens::{Dialect, SqlToken};
 
 /// The first keywords of statements that change a PostgreSQL session.
 const POSTGRES_KEYWORDS: [&str; 12] = [
@@ -23,24 +23,38 @@ const POSTGRES_KEYWORDS: [&str; 12] = [
 ];
 /// Parts of the names of functions that change a PostgreSQL session.
 const POSTGRES_FUNCTIONS: [&str; 5] = ["set_config", "pg_advisory", "pg_try_advisory", "setseed", "dblink"];
+/// The first keywords of statements that change a MySQL session.
+const MYSQL_KEYWORDS: [&str; 11] =
+    ["set", "use", "lock", "flush", "backup", "prepare", "execute", "call", "do", "handler", "xa"];
 /// The first keywords of statements that change a SQLite session.
 const SQLITE_KEYWORDS: [&str; 3] = ["attach", "detach", "pragma"];
 
 /// Returns whether the statement `text` may change its session.
-pub(crate) fn may_change(text: &str, tokens: &[(SqlToken, Range<usize>)], dialect: SqlDialect) -> bool {
+pub(crate) fn may_change(text: &str, tokens: &[(SqlToken, Range<usize>)], dialect: Dialect) -> bool {
     let mut words =
         tokens.iter().filter(|(token, _)| *token == SqlToken::Word).map(|(_, span)| &text[span.clone()]);
     let Some(first) = words.next().map(str::to_ascii_lowercase) else { return false };
     match dialect {
-        SqlDialect::Sqlite => {
+        Dialect::Sqlite => {
             SQLITE_KEYWORDS.contains(&first.as_str()) || creates_temporary(&first, text, tokens)
         }
-        SqlDialect::Postgres => {
+        Dialect::Postgres => {
             // Searching the whole text also covers quoted names.
             let lower = text.to_ascii_lowercase();
             POSTGRES_KEYWORDS.contains(&first.as_str())
                 || POSTGRES_FUNCTIONS.iter().any(|name| lower.contains(name))
                 || lower.contains("pg_temp")
+                || creates_temporary(&first, text, tokens)
+        }
+        Dialect::MySql => {
+            let is_at_sign = |offset: usize| text.as_bytes().get(offset) == Some(&b'@');
+            // `@@name` is a setting, which only `SET` changes.
+            let has_variable = tokens.iter().any(|(_, span)| {
+                is_at_sign(span.start) && !is_at_sign(span.end) && !is_at_sign(span.start.wrapping_sub(1))
+            });
+            MYSQL_KEYWORDS.contains(&first.as_str())
+                || has_variable
+                || words.any(|word| word.eq_ignore_ascii_case("get_lock"))
                 || creates_temporary(&first, text, tokens)
         }
     }
@@ -73,7 +87,7 @@ mod tests {
     use super::*;
     use crate::tokens::scan;
 
-    fn changes_session(sql: &str, dialect: SqlDialect) -> bool {
+    fn changes_session(sql: &str, dialect: Dialect) -> bool {
         may_change(sql, &scan(sql, dialect), dialect)
     }
 
@@ -89,10 +103,14 @@ mod tests {
             "SELECT 1 AS a INTO LOCAL TEMP t",
             "DO $$ BEGIN SET search_path = other; END $$",
         ] {
-            assert!(changes_session(sql, SqlDialect::Postgres), "{sql}");
+            assert!(changes_session(sql, Dialect::Postgres), "{sql}");
         }
         for sql in ["pragma foreign_keys = on", "ATTACH 'a.db' AS a", "CREATE TABLE temp.t (id)"] {
-            assert!(changes_session(sql, SqlDialect::Sqlite), "{sql}");
+            assert!(changes_session(sql, Dialect::Sqlite), "{sql}");
+        }
+        for sql in ["/*!40101 SET NAMES latin1 */", "# a\nUSE b", "SELECT @a := 1", "SELECT GET_LOCK('a', 0)"]
+        {
+            assert!(changes_session(sql, Dialect::MySql), "{sql}");
         }
     }
 
@@ -101,13 +119,13 @@ mod tests {
         for sql in [
             "UPDATE t SET temp = 1",
             "SELECT temp FROM sensors",
+            "SELECT @@version, 'a@b'",
             "INSERT INTO temp VALUES (1)",
             "CREATE TABLE sensors (temp REAL)",
         ] {
-            assert!(
-                !changes_session(sql, SqlDialect::Postgres) && !changes_session(sql, SqlDialect::Sqlite),
-                "{sql}"
-            );
+            for dialect in [Dialect::Sqlite, Dialect::Postgres, Dialect::MySql] {
+                assert!(!changes_session(sql, dialect), "{sql}");
+            }
         }
     }
 }

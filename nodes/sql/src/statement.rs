@@ -10,9 +10,10 @@ use kailash_core::{Error, Result, Text, Value};
 
 use crate::{
     assignments::Assignments,
+    comparisons::Comparisons,
     list_parameter::{ListTest, plain_list},
     session,
-    tokens::{SqlDialect, SqlToken, scan},
+    tokens::{Dialect, SqlToken, scan},
     verbs::{changes_rows, check_single, is_write_verb, words},
 };
 
@@ -27,6 +28,10 @@ pub(crate) struct SqlStatement {
     lists: BTreeMap<usize, ListTest>,
     /// The columns that it sets to a parameter.
     pub(crate) assignments: Assignments,
+    /// The columns that it compares with a parameter. Only MySQL needs them.
+    pub(crate) comparisons: Comparisons,
+    /// Its first word, in lower case.
+    pub(crate) first_word: String,
     /// The parameter values.
     pub(crate) values: Vec<Value>,
     /// Whether its main verb changes rows, so that it reports a count of changed rows.
@@ -47,7 +52,7 @@ impl SqlStatement {
     /// # Errors
     /// Kind `Invalid`: `sql.parameters` if placeholders and parameters do not match, `sql.statements` for more than one
     /// statement, `sql.transaction`, `sql.empty`.
-    pub(crate) fn new(text: Text, parameters: Value, dialect: SqlDialect) -> Result<Self> {
+    pub(crate) fn new(text: Text, parameters: Value, dialect: Dialect) -> Result<Self> {
         let tokens = scan(&text, dialect);
         check_single(&text, &tokens)?;
         let changes_rows = changes_rows(&text, &tokens);
@@ -89,11 +94,20 @@ impl SqlStatement {
         } else {
             Assignments::default()
         };
+        let comparisons = if dialect == Dialect::MySql {
+            Comparisons::find(&text, &tokens, &placeholders)
+        } else {
+            Comparisons::default()
+        };
+        let first_word = words(&text, &tokens).next().unwrap_or_default().to_ascii_lowercase();
+
         Ok(Self {
             text,
             placeholders,
             lists,
             assignments,
+            comparisons,
+            first_word,
             values,
             changes_rows,
             may_change,
@@ -110,6 +124,8 @@ impl SqlStatement {
             placeholders: Vec::new(),
             lists: BTreeMap::new(),
             assignments: Assignments::default(),
+            comparisons: Comparisons::default(),
+            first_word: String::new(),
             values,
             changes_rows: true,
             may_change: true,
@@ -120,11 +136,13 @@ impl SqlStatement {
     }
 
     /// Creates a statement of the program, with a value for each `?`. It must leave its session unchanged.
-    pub(crate) fn internal(text: Text, values: Vec<Value>, dialect: SqlDialect) -> Result<Self> {
+    pub(crate) fn internal(text: Text, values: Vec<Value>, dialect: Dialect) -> Result<Self> {
         let placeholders = match dialect {
             // Binding numbered placeholders takes quadratic time.
-            SqlDialect::Sqlite => Vec::new(),
-            SqlDialect::Postgres => bind_positional(&scan(&text, dialect), values.len(), dialect)?,
+            Dialect::Sqlite => Vec::new(),
+            Dialect::Postgres | Dialect::MySql => {
+                bind_positional(&scan(&text, dialect), values.len(), dialect)?
+            }
         };
         Ok(Self { placeholders, is_bulk: false, is_internal: true, ..Self::bulk(text, values) })
     }
@@ -139,8 +157,14 @@ impl SqlStatement {
         copy
     }
 
-    /// Renders the text, calling `write` for every placeholder.
-    pub(crate) fn render(&self, write: impl Fn(usize, &mut String)) -> RenderedSql {
+    /// Returns the index of the parameter of each placeholder, and whether that is the list of an `IN`.
+    pub(crate) fn parameter_uses(&self) -> impl Iterator<Item = (usize, bool)> {
+        let placeholders = self.placeholders.iter().enumerate();
+        placeholders.map(|(index, (_, parameter))| (*parameter, self.lists.contains_key(&index)))
+    }
+
+    /// Renders the text, calling `write` for every placeholder in order.
+    pub(crate) fn render(&self, mut write: impl FnMut(usize, &mut String)) -> RenderedSql {
         let mut rendered =
             RenderedSql { sql: String::with_capacity(self.text.len() + 16), marks: Vec::new() };
         let mut from = 0;
@@ -208,7 +232,7 @@ type Placeholders = Vec<(Range<usize>, usize)>;
 fn bind_positional(
     tokens: &[(SqlToken, Range<usize>)],
     supplied: usize,
-    dialect: SqlDialect,
+    dialect: Dialect,
 ) -> Result<Placeholders> {
     let numbered: Placeholders = tokens
         .iter()
@@ -220,7 +244,7 @@ fn bind_positional(
     let questions =
         tokens.iter().filter(|(token, _)| *token == SqlToken::Question).map(|(_, span)| span.clone());
     let questions: Placeholders = questions.enumerate().map(|(index, span)| (span, index)).collect();
-    if dialect == SqlDialect::Sqlite {
+    if dialect != Dialect::Postgres {
         if !numbered.is_empty() && !questions.is_empty() {
             return Err(parameter_error("`?` and numbered placeholders cannot be mixed in one query"));
         }
@@ -231,7 +255,7 @@ fn bind_positional(
     // In PostgreSQL `?` is also a JSONB operator. It stays one if the query uses `$1` or has no parameters.
     let placeholders = match dialect {
         _ if !numbered.is_empty() => numbered,
-        SqlDialect::Postgres if supplied == 0 => Vec::new(),
+        Dialect::Postgres if supplied == 0 => Vec::new(),
         _ => questions,
     };
     let expected = placeholders.iter().map(|(_, index)| index.wrapping_add(1)).max().unwrap_or(0);
@@ -251,12 +275,12 @@ fn bind_named(
     text: &str,
     tokens: &[(SqlToken, Range<usize>)],
     parameters: &kailash_core::Map,
-    dialect: SqlDialect,
+    dialect: Dialect,
 ) -> Result<(Placeholders, Vec<Value>)> {
     // In PostgreSQL `?` stays an operator.
     let mixes = |token: &SqlToken| match token {
         SqlToken::Numbered(_) => true,
-        SqlToken::Question => dialect == SqlDialect::Sqlite,
+        SqlToken::Question => dialect != Dialect::Postgres,
         _ => false,
     };
     if tokens.iter().any(|(token, _)| mixes(token)) {
@@ -315,11 +339,12 @@ mod tests {
 
     use super::*;
 
-    fn render_sql(sql: &str, parameters: Value, dialect: SqlDialect) -> Result<String> {
+    fn render_sql(sql: &str, parameters: Value, dialect: Dialect) -> Result<String> {
         let statement = SqlStatement::new(sql.into(), parameters, dialect)?;
         Ok(match dialect {
-            SqlDialect::Sqlite => statement.render(write_question).sql,
-            SqlDialect::Postgres => statement.render(write_dollar).sql,
+            Dialect::Sqlite => statement.render(write_question).sql,
+            Dialect::Postgres => statement.render(write_dollar).sql,
+            Dialect::MySql => statement.render(|_, sql| sql.push('?')).sql,
         })
     }
 
@@ -327,8 +352,8 @@ mod tests {
     fn placeholders_are_rendered_for_each_dialect() {
         let both = |sql: &str, parameters: Value| {
             (
-                render_sql(sql, parameters.clone(), SqlDialect::Sqlite).unwrap(),
-                render_sql(sql, parameters, SqlDialect::Postgres).unwrap(),
+                render_sql(sql, parameters.clone(), Dialect::Sqlite).unwrap(),
+                render_sql(sql, parameters, Dialect::Postgres).unwrap(),
             )
         };
         let (sqlite, postgres) = both("select ?, '?', ?", value!([1, 2]));
@@ -344,11 +369,8 @@ mod tests {
 
     #[test]
     fn operators_with_a_question_mark_stay_in_postgres() {
-        assert_eq!(
-            render_sql("select d ? 'a'", Value::Null, SqlDialect::Postgres).unwrap(),
-            "select d ? 'a'"
-        );
-        assert_eq!(render_sql("select d ? $1", value!([1]), SqlDialect::Postgres).unwrap(), "select d ? $1");
+        assert_eq!(render_sql("select d ? 'a'", Value::Null, Dialect::Postgres).unwrap(), "select d ? 'a'");
+        assert_eq!(render_sql("select d ? $1", value!([1]), Dialect::Postgres).unwrap(), "select d ? $1");
     }
 
     #[test]
@@ -368,28 +390,28 @@ mod tests {
             ("select $0", Value::Null),
             ("select $0, $1", value!([1])),
         ] {
-            for dialect in [SqlDialect::Sqlite, SqlDialect::Postgres] {
-                if sql == "select ?" && parameters == value!([]) && dialect == SqlDialect::Postgres {
+            for dialect in [Dialect::Sqlite, Dialect::Postgres, Dialect::MySql] {
+                if sql == "select ?" && parameters == value!([]) && dialect == Dialect::Postgres {
                     continue; // The server reports this case.
                 }
                 let error = render_sql(sql, parameters.clone(), dialect).unwrap_err();
                 assert_eq!(error.code(), "sql.parameters", "{sql} {parameters:?}");
             }
         }
-        assert!(render_sql("select :a", value!([1]), SqlDialect::Sqlite).is_err());
-        assert!(render_sql("select ?, $1", value!([1]), SqlDialect::Sqlite).is_err());
+        assert!(render_sql("select :a", value!([1]), Dialect::Sqlite).is_err());
+        assert!(render_sql("select ?, $1", value!([1]), Dialect::Sqlite).is_err());
         for sql in ["select :a, ?", "select ?", "select :a, ?1"] {
-            let error = render_sql(sql, value!({"a": 1}), SqlDialect::Sqlite).unwrap_err();
+            let error = render_sql(sql, value!({"a": 1}), Dialect::Sqlite).unwrap_err();
             assert_eq!(error.code(), "sql.parameters", "{sql}");
         }
-        let operator = render_sql("select d ? :a", value!({"a": 1}), SqlDialect::Postgres);
+        let operator = render_sql("select d ? :a", value!({"a": 1}), Dialect::Postgres);
         assert_eq!(operator.unwrap(), "select d ? $1");
     }
 
     #[test]
     fn one_query_is_one_statement_outside_of_transactions() {
         let code =
-            |sql| render_sql(sql, Value::Null, SqlDialect::Sqlite).err().map(|error| error.code().to_owned());
+            |sql| render_sql(sql, Value::Null, Dialect::Sqlite).err().map(|error| error.code().to_owned());
         assert_eq!(code("select 1; -- done\n ;"), None);
         assert_eq!(code("select 1; drop table t").as_deref(), Some("sql.statements"));
         assert_eq!(code("select begin from t; drop table t").as_deref(), Some("sql.statements"));
@@ -402,10 +424,21 @@ mod tests {
     }
 
     #[test]
+    fn blocks_of_a_mysql_procedure_are_one_statement() {
+        let procedure = "create procedure p() begin if a then select if(b, 1, 2); end if; \
+                         case c when 1 then select 3; end case; while d do select 4; end while; end";
+        assert!(render_sql(procedure, Value::Null, Dialect::MySql).is_ok());
+
+        let error =
+            render_sql(&format!("{procedure}; drop table t"), Value::Null, Dialect::MySql).unwrap_err();
+        assert_eq!(error.code(), "sql.statements");
+    }
+
+    #[test]
     fn positions_refer_to_the_original_text() {
         let text = "select :long_name,\n  'é', :b frm t";
         let statement =
-            SqlStatement::new(text.into(), value!({"long_name": 1, "b": 2}), SqlDialect::Postgres).unwrap();
+            SqlStatement::new(text.into(), value!({"long_name": 1, "b": 2}), Dialect::Postgres).unwrap();
         let rendered = statement.render(write_dollar);
         let position = rendered.sql.chars().position(|c| c == 'f').unwrap() + 1;
         assert_eq!(statement.location(rendered.original_offset(position)), "query line 2 column 11");
@@ -416,14 +449,13 @@ mod tests {
 
     #[test]
     fn main_verb_is_found_after_common_table_expressions() {
-        let changes = |sql: &str| {
-            SqlStatement::new(sql.into(), Value::Null, SqlDialect::Postgres).unwrap().changes_rows
-        };
+        let changes =
+            |sql: &str| SqlStatement::new(sql.into(), Value::Null, Dialect::Postgres).unwrap().changes_rows;
         assert!(changes("with a as (select 1) insert into t select * from a"));
         assert!(!changes("with a as (delete from t returning *) select * from a"));
         assert!(changes("delete from t") && !changes("create table update_log (a int)"));
         let may =
-            |sql: &str| SqlStatement::new(sql.into(), Value::Null, SqlDialect::Postgres).unwrap().may_change;
+            |sql: &str| SqlStatement::new(sql.into(), Value::Null, Dialect::Postgres).unwrap().may_change;
         assert!(may("with a as (delete from t returning *) select * from a") && !may("select 'delete'"));
     }
 }

@@ -4,19 +4,21 @@ use std::ops::Range;
 
 /// The SQL dialect of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SqlDialect {
+pub(crate) enum Dialect {
     /// SQLite.
     Sqlite,
     /// PostgreSQL.
     Postgres,
+    /// MySQL and MariaDB.
+    MySql,
 }
 
-impl SqlDialect {
+impl Dialect {
     /// Returns the maximum number of parameters in one statement.
     pub(crate) fn max_parameters(self) -> usize {
         match self {
             Self::Sqlite => 32_766,
-            Self::Postgres => 65_535,
+            Self::Postgres | Self::MySql => 65_535,
         }
     }
 }
@@ -42,9 +44,24 @@ pub(crate) enum SqlToken {
     Other,
 }
 
+/// Returns a name without its quotes.
+pub(crate) fn unquote(name: &str) -> String {
+    let quotes = [("\"", "\""), ("`", "`"), ("'", "'"), ("[", "]")];
+    let unquoted = quotes.into_iter().find_map(|(open, close)| {
+        Some(name.strip_prefix(open)?.strip_suffix(close)?.replace(&close.repeat(2), close))
+    });
+    unquoted.unwrap_or_else(|| name.to_owned())
+}
+
 /// Returns the tokens of `sql` with their byte ranges.
-pub(crate) fn scan(sql: &str, dialect: SqlDialect) -> Vec<(SqlToken, Range<usize>)> {
-    let mut scanner = SqlScanner { sql: sql.as_bytes(), position: 0, dialect, after_operand: false };
+pub(crate) fn scan(sql: &str, dialect: Dialect) -> Vec<(SqlToken, Range<usize>)> {
+    let mut scanner = SqlScanner {
+        sql: sql.as_bytes(),
+        position: 0,
+        dialect,
+        after_operand: false,
+        in_executable_comment: false,
+    };
     let mut tokens = Vec::new();
     while scanner.position < sql.len() {
         let start = scanner.position;
@@ -58,9 +75,11 @@ pub(crate) fn scan(sql: &str, dialect: SqlDialect) -> Vec<(SqlToken, Range<usize
 struct SqlScanner<'a> {
     sql: &'a [u8],
     position: usize,
-    dialect: SqlDialect,
+    dialect: Dialect,
     /// Whether a value or a name ends directly before this position, so that a colon belongs to a slice: `a[1:n]`.
     after_operand: bool,
+    /// Whether this position is within `/*! .. */`, whose content MySQL runs.
+    in_executable_comment: bool,
 }
 
 impl SqlScanner<'_> {
@@ -71,8 +90,18 @@ impl SqlScanner<'_> {
     fn token(&mut self) -> Option<SqlToken> {
         let after_operand = std::mem::replace(&mut self.after_operand, false);
         let first = self.peek(0);
+        let mysql = self.dialect == Dialect::MySql;
         match (first, self.peek(1)) {
-            (b'-', b'-') => self.skip_line(),
+            // In MySQL, `1--1` is a subtraction.
+            (b'-', b'-') if !mysql || self.peek(2) <= b' ' => self.skip_line(),
+            (b'#', _) if mysql => self.skip_line(),
+            (b'/', b'*') if mysql && matches!((self.peek(2), self.peek(3)), (b'!', _) | (b'M', b'!')) => {
+                self.enter_executable_comment();
+            }
+            (b'*', b'/') if self.in_executable_comment => {
+                self.position += 2;
+                self.in_executable_comment = false;
+            }
             (b'/', b'*') => self.skip_comment(),
             _ if first.is_ascii_whitespace() => self.position += 1,
             _ => return Some(self.significant_token(first, after_operand)),
@@ -81,13 +110,13 @@ impl SqlScanner<'_> {
     }
 
     fn significant_token(&mut self, first: u8, after_operand: bool) -> SqlToken {
-        let postgres = self.dialect == SqlDialect::Postgres;
+        let postgres = self.dialect == Dialect::Postgres;
+        let mysql = self.dialect == Dialect::MySql;
         self.after_operand = true;
         match first {
-            b'\'' => self.quoted(b'\'', false),
-            b'"' => self.quoted(b'"', false),
+            b'\'' | b'"' => self.quoted(first, mysql),
             b'`' if !postgres => self.quoted(b'`', false),
-            b'[' if !postgres => self.quoted(b']', false),
+            b'[' if self.dialect == Dialect::Sqlite => self.quoted(b']', false),
             b'e' | b'E' if postgres && self.peek(1) == b'\'' => {
                 self.position += 1;
                 self.quoted(b'\'', true)
@@ -183,12 +212,19 @@ impl SqlScanner<'_> {
         }
     }
 
+    /// Skips `/*!` or `/*M!`, and the version that may follow.
+    fn enter_executable_comment(&mut self) {
+        self.position += if self.peek(2) == b'M' { 4 } else { 3 };
+        self.number();
+        self.in_executable_comment = true;
+    }
+
     /// Skips a block comment. PostgreSQL comments nest.
     fn skip_comment(&mut self) {
         let mut depth = 0_usize;
         while self.position < self.sql.len() {
             match (self.peek(0), self.peek(1)) {
-                (b'/', b'*') if depth == 0 || self.dialect == SqlDialect::Postgres => depth += 1,
+                (b'/', b'*') if depth == 0 || self.dialect == Dialect::Postgres => depth += 1,
                 (b'*', b'/') => depth -= 1,
                 _ => {
                     self.position += 1;
@@ -219,7 +255,7 @@ mod tests {
     use super::*;
 
     /// Returns the text of each placeholder in `sql`.
-    fn placeholders(sql: &str, dialect: SqlDialect) -> Vec<&str> {
+    fn placeholders(sql: &str, dialect: Dialect) -> Vec<&str> {
         let is_placeholder =
             |token: &SqlToken| matches!(token, SqlToken::Question | SqlToken::Numbered(_) | SqlToken::Named);
         scan(sql, dialect)
@@ -231,7 +267,7 @@ mod tests {
 
     #[test]
     fn placeholders_are_found_in_every_style() {
-        for dialect in [SqlDialect::Sqlite, SqlDialect::Postgres] {
+        for dialect in [Dialect::Sqlite, Dialect::Postgres, Dialect::MySql] {
             let sql = "select ?, $2, ?3, :name, (:a_1),:b from t where x=:c";
             assert_eq!(placeholders(sql, dialect), ["?", "$2", "?3", ":name", ":a_1", ":b", ":c"]);
         }
@@ -247,8 +283,8 @@ mod tests {
             "select /* open ? :a",
         ];
         for sql in both {
-            assert!(placeholders(sql, SqlDialect::Sqlite).is_empty(), "{sql}");
-            assert!(placeholders(sql, SqlDialect::Postgres).is_empty(), "{sql}");
+            assert!(placeholders(sql, Dialect::Sqlite).is_empty(), "{sql}");
+            assert!(placeholders(sql, Dialect::Postgres).is_empty(), "{sql}");
         }
         for sql in [
             "select $$ ? :a $1 $$, $f$ ? $$ :b $f$",
@@ -256,26 +292,40 @@ mod tests {
             "select /* /* ? */ :a */ 1",
             "select a::int, b[1:n], c[2:3], foo$1",
         ] {
-            assert!(placeholders(sql, SqlDialect::Postgres).is_empty(), "{sql}");
+            assert!(placeholders(sql, Dialect::Postgres).is_empty(), "{sql}");
         }
         for sql in ["select `? :a`", "select [? :a]"] {
-            assert!(placeholders(sql, SqlDialect::Sqlite).is_empty(), "{sql}");
+            assert!(placeholders(sql, Dialect::Sqlite).is_empty(), "{sql}");
         }
     }
 
     #[test]
     fn placeholders_after_strings_and_comments_are_found() {
-        assert_eq!(placeholders("select '\\', ?", SqlDialect::Postgres), ["?"]);
-        assert_eq!(placeholders("select e'\\'', ?", SqlDialect::Postgres), ["?"]);
-        assert_eq!(placeholders("select /* /* */ ? */ 1", SqlDialect::Sqlite), ["?"]);
-        assert_eq!(placeholders("select a[:n], x::int, $1::date", SqlDialect::Postgres), [":n", "$1"]);
-        assert_eq!(placeholders("select $a, $1", SqlDialect::Postgres), ["$1"]);
+        assert_eq!(placeholders("select '\\', ?", Dialect::Postgres), ["?"]);
+        assert_eq!(placeholders("select e'\\'', ?", Dialect::Postgres), ["?"]);
+        assert_eq!(placeholders("select /* /* */ ? */ 1", Dialect::Sqlite), ["?"]);
+        assert_eq!(placeholders("select a[:n], x::int, $1::date", Dialect::Postgres), [":n", "$1"]);
+        assert_eq!(placeholders("select $a, $1", Dialect::Postgres), ["$1"]);
+    }
+
+    #[test]
+    fn mysql_has_its_own_quotes_and_comments() {
+        for (sql, expected) in [
+            (r#"select 'it\'s ? :a', "\" ?", `? :a`, :b"#, vec![":b"]),
+            (r"select 'C:\\', ?, `\`, ?", vec!["?", "?"]),
+            ("select 1 # it's ? :a\n, :b", vec![":b"]),
+            ("select 1--?, 2 -- :a", vec!["?"]),
+            ("select /*!50700 :a */ /*M! :b */ /*+ :c */ /* /* */ :d", vec![":a", ":b", ":d"]),
+            ("select @a := ?, j->'$[0]'", vec!["?"]),
+        ] {
+            assert_eq!(placeholders(sql, Dialect::MySql), expected, "{sql}");
+        }
     }
 
     proptest! {
         #[test]
         fn any_text_is_scanned_to_its_end(sql in "[ -~\n'\"$?:/*é]{0,60}") {
-            for dialect in [SqlDialect::Sqlite, SqlDialect::Postgres] {
+            for dialect in [Dialect::Sqlite, Dialect::Postgres, Dialect::MySql] {
                 let mut end = 0;
                 for (_, at) in scan(&sql, dialect) {
                     prop_assert!(at.start >= end && at.end > at.start && at.end <= sql.len());

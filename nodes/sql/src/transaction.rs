@@ -2,7 +2,7 @@
 
 use std::{fs::File, os::unix::fs::OpenOptionsExt, path::Path, sync::Arc, time::Duration};
 
-use kailash_core::{Result, Value, path_text};
+use kailash_core::{Error, Result, Value, path_text};
 use kailash_nodes_kit::{
     blocking::blocking,
     policy::{FileAccess, database::DatabaseLocation},
@@ -10,15 +10,23 @@ use kailash_nodes_kit::{
 
 use crate::{
     Address, ResultFormat, SqlPools, connection::DatabaseTarget, database::default_pool_size,
-    lease::SqlLease, pool::ConnectionPool, pool_registry::pool_key, statement::SqlStatement,
-    tokens::SqlDialect,
+    lease::SqlLease, pool::ConnectionPool, pool_registry::pool_key, statement::SqlStatement, tokens::Dialect,
 };
 
 /// The time allowed for getting a connection, and again for each statement.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RESULT_BYTES: usize = 256 << 20;
 
-/// A database, reached through the pool that SQL nodes with the default `pool_size` use for it.
+/// The SQL dialect of a [`SqlTransaction`]. Its callers write their own statements for each, and have none for MySQL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SqlDialect {
+    /// SQLite.
+    Sqlite,
+    /// PostgreSQL.
+    Postgres,
+}
+
+/// A SQLite or PostgreSQL database, reached through the pool that SQL nodes with the default `pool_size` use for it.
 #[derive(Clone, Debug)]
 pub struct PooledDatabase {
     pools: SqlPools,
@@ -43,6 +51,18 @@ impl PooledDatabase {
     pub fn host_file(pools: SqlPools, path: &Path) -> Self {
         let source = DatabaseSource::File(path_text::encode(path).to_string());
         Self { pools, source, files: FileAccess::default() }
+    }
+
+    /// Validates a literal `address` like [`Address::validate`], and checks that it has a [`SqlDialect`].
+    ///
+    /// # Errors
+    /// Kind `Invalid`, code `sql.password` or `sql.address`.
+    pub fn validate(address: &Address) -> Result<()> {
+        address.validate()?;
+        match address {
+            Address::Plain(text) => check_dialect(&DatabaseLocation::parse(text)?),
+            Address::Secret(_) => Ok(()),
+        }
     }
 
     /// Returns whether the database is a file that does not exist yet.
@@ -76,6 +96,8 @@ impl PooledDatabase {
                 DatabaseLocation::parse(&blocking(move || secret.read_address_blocking("sql.secret")).await?)?
             }
         };
+        check_dialect(&location)?;
+
         let (key, path) = pool_key(&location, default_pool_size(), false, &self.files)?;
         if let Some(pool) = self.pools.find(key) {
             return Ok(pool);
@@ -86,13 +108,22 @@ impl PooledDatabase {
     }
 }
 
+fn check_dialect(location: &DatabaseLocation) -> Result<()> {
+    if matches!(location, DatabaseLocation::MySql(_)) {
+        return Err(Error::invalid("sql.address", "MySQL and MariaDB cannot hold the tables of edge models")
+            .with_hint("use sqlite:PATH or postgres://USER@HOST:PORT/DATABASE"));
+    }
+    Ok(())
+}
+
 /// An open transaction. Dropping it closes its connection, which rolls it back.
 pub struct SqlTransaction(SqlLease);
 
 impl SqlTransaction {
     /// Returns the dialect of the database.
     pub fn dialect(&self) -> SqlDialect {
-        self.0.dialect()
+        // `PooledDatabase` has refused MySQL.
+        if self.0.dialect() == Dialect::Sqlite { SqlDialect::Sqlite } else { SqlDialect::Postgres }
     }
 
     /// Runs one statement with a value for each `?`, and returns its rows.
@@ -100,7 +131,7 @@ impl SqlTransaction {
     /// # Errors
     /// The errors of the database. The transaction must then be finished with an error.
     pub async fn run(&mut self, sql: &str, values: Vec<Value>) -> Result<Vec<Vec<Value>>> {
-        let statement = SqlStatement::new(sql.into(), values.into(), self.dialect())?;
+        let statement = SqlStatement::new(sql.into(), values.into(), self.0.dialect())?;
         let output = self.0.run(&statement, ResultFormat::List, MAX_RESULT_BYTES).await?;
         Ok(output.rows.into_iter().filter_map(|row| row.into_list().ok()).collect())
     }

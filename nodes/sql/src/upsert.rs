@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     error::{SqlFailure, SqlResult},
     statement::write,
-    tokens::SqlDialect,
+    tokens::Dialect,
     value_text::to_text,
 };
 
@@ -40,9 +40,10 @@ pub(crate) struct UpsertTable {
     name: String,
     /// The schema, if given, and the name.
     pub(crate) path: Vec<String>,
-    keys: Vec<String>,
+    /// The columns that identify a row.
+    pub(crate) keys: Vec<String>,
     update: Option<Vec<String>>,
-    on_conflict: OnConflict,
+    pub(crate) on_conflict: OnConflict,
 }
 
 /// Rows with the same columns.
@@ -88,7 +89,7 @@ impl UpsertTable {
     ///
     /// # Errors
     /// Kind `Invalid`, code `sql.rows`, with the row as its location.
-    pub(crate) fn groups(&self, rows: &[Value], first: u64, dialect: SqlDialect) -> Result<Vec<RowGroup>> {
+    pub(crate) fn groups(&self, rows: &[Value], first: u64, dialect: Dialect) -> Result<Vec<RowGroup>> {
         let mut groups: Vec<RowGroup> = Vec::new();
         let mut seen = HashSet::new();
         for (number, row) in (first..).zip(rows) {
@@ -106,9 +107,11 @@ impl UpsertTable {
                 let same = group.columns.len() == row.len()
                     && group.columns.iter().all(|name| row.contains_key(name));
                 let has_capacity = match dialect {
-                    SqlDialect::Sqlite => (group.rows.len() + 1) * row.len() <= dialect.max_parameters(),
+                    Dialect::Sqlite => (group.rows.len() + 1) * row.len() <= dialect.max_parameters(),
                     // A PostgreSQL statement has one parameter for each column.
-                    SqlDialect::Postgres => true,
+                    Dialect::Postgres => true,
+                    // The connection splits a group, because only it knows the server's limit on bytes.
+                    Dialect::MySql => true,
                 };
                 same && has_capacity && key.as_ref().is_none_or(|key| !seen.contains(key))
             };
@@ -137,7 +140,7 @@ impl UpsertTable {
     }
 
     /// Returns the key that must be unique within a statement: PostgreSQL rejects updating a row twice.
-    fn conflict_key(&self, row: &Map, dialect: SqlDialect) -> Result<Option<Vec<String>>> {
+    fn conflict_key(&self, row: &Map, dialect: Dialect) -> Result<Option<Vec<String>>> {
         let mut key = Vec::with_capacity(self.keys.len());
         for name in &self.keys {
             let value = row.get(name).ok_or_else(|| {
@@ -151,7 +154,7 @@ impl UpsertTable {
             }
             key.push(to_text(value)?);
         }
-        Ok((dialect == SqlDialect::Postgres && self.on_conflict == OnConflict::Update).then_some(key))
+        Ok((dialect == Dialect::Postgres && self.on_conflict == OnConflict::Update).then_some(key))
     }
 
     /// Sets the cells to null for which `is_missing` holds, given the index of their column.
@@ -181,7 +184,20 @@ impl UpsertTable {
         Ok(())
     }
 
-    /// Returns the statement that inserts `columns` from `source`.
+    /// Returns those of `columns` that change in a row whose key exists.
+    pub(crate) fn updated_columns<'a>(&self, columns: &'a [Text]) -> Vec<&'a str> {
+        if self.on_conflict != OnConflict::Update {
+            return Vec::new();
+        }
+
+        let should_update = |name: &&str| match &self.update {
+            Some(update) => update.iter().any(|update| update == name),
+            None => !self.keys.iter().any(|key| key == name),
+        };
+        columns.iter().map(Text::as_str).filter(should_update).collect()
+    }
+
+    /// Returns the statement of SQLite and PostgreSQL that inserts `columns` from `source`.
     pub(crate) fn insert_sql(&self, columns: &[Text], source: &str) -> Result<String> {
         let names = quoted_list(columns.iter().map(Text::as_str))?;
         let mut sql = format!("INSERT INTO {} ({names}) {source}", self.name);
@@ -193,16 +209,12 @@ impl UpsertTable {
             let keys = quoted_list(self.keys.iter().map(String::as_str))?;
             write(&mut sql, format_args!(" ({keys})"));
         }
-        let is_key = |name: &str| self.keys.iter().any(|key| key == name);
-        let should_update = |name: &str| match &self.update {
-            Some(update) => update.iter().any(|update| update == name),
-            None => !is_key(name),
-        };
-        let update = columns.iter().map(Text::as_str).filter(|name| should_update(name));
-        let update: Vec<String> = update
+        let update: Vec<String> = self
+            .updated_columns(columns)
+            .into_iter()
             .map(|name| quote(name).map(|name| format!("{name} = EXCLUDED.{name}")))
             .collect::<Result<_>>()?;
-        if update.is_empty() || self.on_conflict == OnConflict::Ignore {
+        if update.is_empty() {
             sql.push_str(" DO NOTHING");
         } else {
             write(&mut sql, format_args!(" DO UPDATE SET {}", update.join(", ")));
@@ -280,32 +292,32 @@ mod tests {
             let groups = table(OnConflict::Update, None).groups(rows.as_list().unwrap(), 1, dialect).unwrap();
             groups.iter().map(|group| group.rows.len()).collect()
         };
-        assert_eq!(sizes(SqlDialect::Sqlite), [2, 1, 3]);
-        assert_eq!(sizes(SqlDialect::Postgres), [2, 1, 1, 1, 1]);
+        assert_eq!(sizes(Dialect::Sqlite), [2, 1, 3]);
+        assert_eq!(sizes(Dialect::Postgres), [2, 1, 1, 1, 1]);
         let groups =
-            table(OnConflict::Update, None).groups(rows.as_list().unwrap(), 1, SqlDialect::Sqlite).unwrap();
+            table(OnConflict::Update, None).groups(rows.as_list().unwrap(), 1, Dialect::Sqlite).unwrap();
         assert_eq!(groups[0].rows[1], [value!(2), value!(2)]);
     }
 
     #[test]
     fn groups_respect_the_parameter_limit() {
         let rows: Vec<Value> = (0..20_000).map(|id| value!({"id": id, "a": 1})).collect();
-        let groups = table(OnConflict::Update, None).groups(&rows, 1, SqlDialect::Sqlite).unwrap();
+        let groups = table(OnConflict::Update, None).groups(&rows, 1, Dialect::Sqlite).unwrap();
         assert_eq!(groups.iter().map(|group| group.rows.len()).collect::<Vec<_>>(), [16_383, 3_617]);
     }
 
     #[test]
     fn invalid_rows_are_reported_with_their_number() {
         for row in [value!(1), value!({"a": 1}), value!({}), value!({"id": 1, "": 2})] {
-            let error = table(OnConflict::Update, None).groups(&[row], 7, SqlDialect::Sqlite).err().unwrap();
+            let error = table(OnConflict::Update, None).groups(&[row], 7, Dialect::Sqlite).err().unwrap();
             assert_eq!((error.code(), error.place()), ("sql.rows", Some("row 7")));
         }
         let null = [value!({"id": null, "a": 1})];
         for on_conflict in [OnConflict::Update, OnConflict::Ignore] {
-            let error = table(on_conflict, None).groups(&null, 7, SqlDialect::Sqlite).err().unwrap();
+            let error = table(on_conflict, None).groups(&null, 7, Dialect::Sqlite).err().unwrap();
             assert_eq!((error.code(), error.place()), ("sql.rows", Some("row 7")));
             assert!(error.hint().is_some(), "{error:?}");
         }
-        assert!(table(OnConflict::Error, None).groups(&null, 7, SqlDialect::Sqlite).is_ok());
+        assert!(table(OnConflict::Error, None).groups(&null, 7, Dialect::Sqlite).is_ok());
     }
 }

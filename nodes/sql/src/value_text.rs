@@ -1,4 +1,4 @@
-//! Values in the text form that PostgreSQL parses.
+//! Converts values to and from the text forms that database servers use.
 
 use kailash_core::{Error, Result, Value};
 
@@ -37,4 +37,9 @@ pub(crate) fn is_blank(value: &Value) -> bool {
 
 pub(crate) fn json(value: &Value) -> Result<String> {
     value.to_json().map_err(|error| Error::invalid("sql.parameters", error.message().to_owned()))
+}
+
+/// Returns the `f64` with the same shortest decimal form as `x`: 0.1 stays 0.1 instead of becoming 0.10000000149011612.
+pub(crate) fn widen_float(x: f32) -> f64 {
+    x.to_string().parse().unwrap_or_else(|_| x.into())
 }

@@ -6,6 +6,10 @@ use kailash_core::{Error, Result};
 
 use crate::tokens::SqlToken;
 
+/// The blocks of MySQL that close with `END` and their keyword. Their start is not counted, because `IF` and `REPEAT` are
+/// also functions.
+const UNCOUNTED_BLOCKS: [&str; 4] = ["if", "loop", "repeat", "while"];
+
 /// Rejects an empty query, transaction control, and more than one statement.
 pub(crate) fn check_single(text: &str, tokens: &[(SqlToken, Range<usize>)]) -> Result<()> {
     let words = || words(text, tokens);
@@ -26,7 +30,11 @@ pub(crate) fn check_single(text: &str, tokens: &[(SqlToken, Range<usize>)]) -> R
     let creates = starts_with("create");
     let mut depth = 0_usize;
     let mut ended = false;
-    for (token, span) in tokens {
+    let lower = |index: usize| match tokens.get(index) {
+        Some((_, span)) => text[span.clone()].to_ascii_lowercase(),
+        None => String::new(),
+    };
+    for (index, (token, span)) in tokens.iter().enumerate() {
         match token {
             SqlToken::Semicolon => ended |= depth == 0 && span.start > 0,
             _ if ended => {
@@ -34,8 +42,10 @@ pub(crate) fn check_single(text: &str, tokens: &[(SqlToken, Range<usize>)]) -> R
                     .at("query")
                     .with_hint("use a separate node for each statement"));
             }
-            SqlToken::Word if creates => match text[span.clone()].to_ascii_lowercase().as_str() {
+            SqlToken::Word if creates => match lower(index).as_str() {
+                "case" if lower(index - 1) == "end" => {}
                 "begin" | "case" => depth += 1,
+                "end" if UNCOUNTED_BLOCKS.contains(&lower(index + 1).as_str()) => {}
                 "end" => depth = depth.saturating_sub(1),
                 _ => {}
             },

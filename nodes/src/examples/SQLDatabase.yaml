@@ -1,4 +1,4 @@
-# Runs a query with a named parameter. For PostgreSQL, use `postgres://USER@HOST/DATABASE` or `env:NAME`.
+# Runs a query with a named parameter. For a server, use `postgres://USER@HOST/DATABASE`, `mysql://USER@HOST/DATABASE` or `env:NAME`.
 format: "2.0"
 nodes:
   due:

@@ -12,6 +12,7 @@ pub mod frames;
 pub mod host;
 #[cfg(feature = "http")]
 pub mod http_client;
+pub mod mariadb;
 pub mod object_store;
 pub mod otlp;
 pub mod pgbouncer;

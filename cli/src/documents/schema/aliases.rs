@@ -38,6 +38,7 @@ const KEYS: &[AliasRow] = &[
 /// Aliases of the values of enums.
 const VALUES: &[AliasRow] = &[
     (&["AsyncSQLDatabase"], "postgresql", &["postgres"]),
+    (&["AsyncSQLDatabase"], "mysql", &["mariadb"]),
     (&["CSVReader"], "text", &["string", "str"]),
     (&["CSVReader"], "integer", &["int"]),
     (&["CSVReader"], "number", &["float", "decimal"]),

@@ -18,11 +18,13 @@ pub struct ModelsSection {
 }
 
 impl ModelsSection {
-    /// Rejects a malformed address, and one with a password.
+    /// Rejects a malformed address, one with a password, and one of MySQL.
     #[cfg(feature = "sql")]
     pub(super) fn validate(&self) -> Result<()> {
         let address = self.database.as_deref().map(kailash_nodes_sql::Address::from);
-        address.map_or(Ok(()), |address| address.validate()).map_err(|error| error.at("models.database"))
+        address
+            .map_or(Ok(()), |address| kailash_nodes_sql::PooledDatabase::validate(&address))
+            .map_err(|error| error.at("models.database"))
     }
 
     /// Rejects any setting, because this build has no models.

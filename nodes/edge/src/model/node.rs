@@ -7,7 +7,7 @@ use kailash_core::{
 };
 use kailash_edge::data::DataService;
 use kailash_nodes_kit::operation;
-use kailash_nodes_sql::Address;
+use kailash_nodes_sql::{Address, PooledDatabase};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -86,7 +86,7 @@ impl NodeType for EdgeModelNode {
             setup.effect = Effect::Idempotent;
         }
         if let Some(address) = &self.connection_string {
-            address.validate().map_err(|error| error.at("connection_string"))?;
+            PooledDatabase::validate(address).map_err(|error| error.at("connection_string"))?;
         }
         self.model.validate().map_err(|error| error.at("model"))
     }

@@ -61,10 +61,10 @@ impl ModelService {
     /// Returns a service whose tables are in the database at `address`, under the node policy.
     ///
     /// # Errors
-    /// As [`Address::validate`].
+    /// As [`Address::validate`], and for an address of MySQL.
     pub fn with_database(&self, address: impl Into<Address>) -> Result<Self> {
         let address = address.into();
-        address.validate()?;
+        PooledDatabase::validate(&address)?;
         Ok(Self {
             database: PooledDatabase::new(self.pools.clone(), address, self.files.clone()),
             ..self.clone()

@@ -31,7 +31,7 @@ const SETTINGS: [&str; 2] = ["DateStyle", "TimeZone"];
 
 /// Logs in, and returns the statements that give another session the same settings.
 pub(super) async fn statements(options: &PgConnectOptions) -> Result<String> {
-    let socket = match kailash_nodes_kit::policy::database::socket(options) {
+    let socket = match kailash_nodes_kit::policy::database::postgres::socket(options) {
         Some(path) => net::connect_uds(path, TlsNegotiation(options)).await?,
         None => net::connect_tcp(options.get_host(), options.get_port(), TlsNegotiation(options)).await?,
     };

@@ -9,6 +9,7 @@ use sqlx::{
 };
 
 use super::{interval, numeric, time};
+use crate::value_text::widen_float;
 
 /// Why a value cannot be decoded.
 pub(super) enum DecodeFailure {
@@ -89,11 +90,6 @@ fn decode_value(type_info: &PgTypeInfo, bytes: &[u8]) -> Result<Value, DecodeFai
         }
         _ => return Err(DecodeFailure::UnsupportedType),
     })
-}
-
-/// Returns the `f64` with the same shortest decimal form as `x`: 0.1 stays 0.1 instead of becoming 0.10000000149011612.
-fn widen_float(x: f32) -> f64 {
-    x.to_string().parse().unwrap_or_else(|_| x.into())
 }
 
 fn fixed<const N: usize>(bytes: &[u8]) -> Result<[u8; N], DecodeFailure> {

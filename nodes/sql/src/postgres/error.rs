@@ -39,14 +39,6 @@ pub(super) fn to_failure(
     SqlFailure { error, usable, stale, sqlstate: Some(database.code().into()) }
 }
 
-/// Converts `failure` for a node with `read_only`, where a rejected write is the statement's fault, not the server's.
-pub(super) fn for_read_only_node(failure: SqlFailure) -> SqlFailure {
-    if !failure.is_from_read_only_server() {
-        return failure;
-    }
-    SqlFailure { error: error::denied("sql.read_only", failure.error.message().to_owned()), ..failure }
-}
-
 /// Converts the server's rejection of a connection.
 pub(super) fn translate_connect(error: &sqlx::Error) -> Option<Error> {
     server_error(error).map(translate)

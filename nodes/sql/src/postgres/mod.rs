@@ -114,7 +114,7 @@ impl PostgresConnection {
             }
             outcome => outcome,
         };
-        if read_only { outcome.map_err(error::for_read_only_node) } else { outcome }
+        if read_only { outcome.map_err(SqlFailure::for_read_only_node) } else { outcome }
     }
 
     /// Returns whether `failure` may come from parameter types cached before a schema change. A failed statement has

@@ -5,11 +5,12 @@ use kailash_core::{Error, Value, node::Context};
 
 use super::InterruptibleSqlite;
 use crate::{
-    ResultFormat, SqlDialect,
+    ResultFormat,
     assignments::ColumnRef,
     error::SqlResult,
     row_batcher::{RowBatcher, RowCollector},
     statement::SqlStatement,
+    tokens::Dialect,
     upsert::{RowGroup, UpsertTable},
     value_text::is_blank,
 };
@@ -125,7 +126,7 @@ impl InterruptibleSqlite {
             [schema, table] => vec![table.as_str().into(), schema.as_str().into()],
             _ => return Ok(Vec::new()),
         };
-        let statement = SqlStatement::internal(TABLE_COLUMNS.into(), names, SqlDialect::Sqlite)?;
+        let statement = SqlStatement::internal(TABLE_COLUMNS.into(), names, Dialect::Sqlite)?;
         let mut sink = RowCollector::new(usize::MAX, usize::MAX);
         let mut batcher = RowBatcher::new(ResultFormat::List, usize::MAX, &mut sink);
         self.run(&statement, &mut batcher).await?;

@@ -2,7 +2,7 @@
 
 use kailash_core::{ErrorKind, Value, value};
 
-use super::{TestDatabase, both_databases};
+use super::{TestDatabase, all_databases};
 
 async fn create_table(db: &TestDatabase) {
     db.execute_all(["CREATE TABLE t (id INTEGER PRIMARY KEY, name TEXT, n INTEGER DEFAULT 5)"]).await;
@@ -18,12 +18,12 @@ async fn empty_input_needs_no_connection() {
     assert_eq!(Value::from(outputs), value!({"rows_written": 0, "batches": 0}));
 }
 
-mod needs_postgres {
+mod needs_database_servers {
     use super::*;
 
     #[tokio::test]
     async fn existing_rows_are_updated_and_new_ones_inserted() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             create_table(&db).await;
             db.sql("INSERT INTO t VALUES (1, 'old', 1)", Value::Null).await.unwrap();
             let node = db.bulk(value!({"table": "t", "key_columns": ["id"]}));
@@ -37,7 +37,7 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn upsert_is_idempotent() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             create_table(&db).await;
             let node = db.bulk(value!({"table": "t", "key_columns": ["id"], "batch_size": 7}));
             let rows: Vec<Value> =
@@ -52,7 +52,7 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn last_row_with_a_duplicate_key_wins() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             create_table(&db).await;
             let node = db.bulk(value!({"table": "t", "key_columns": ["id"]}));
             let rows = value!([{"id": 1, "name": "a", "n": 1}, {"id": 2, "name": "x", "n": 2}, {"id": 1, "name": "b", "n": 3}]);
@@ -63,7 +63,7 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn conflict_is_ignored_or_fails_as_configured() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             create_table(&db).await;
             db.sql("INSERT INTO t VALUES (2, 'old', 1)", Value::Null).await.unwrap();
             let rows = value!([{"id": 1, "name": "a"}, {"id": 2, "name": "b"}, {"id": 3, "name": "c"}]);
@@ -87,7 +87,7 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn a_stream_is_written_in_one_transaction() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             create_table(&db).await;
             let node = db.bulk(value!({"table": "t", "key_columns": ["id"], "batch_size": 100}));
             let batch =
@@ -100,36 +100,37 @@ mod needs_postgres {
             assert_eq!(db.rows("SELECT count(*) FROM t", Value::Null).await, value!([[0]]));
             let streamed = node.stream(value!({}), good).await.unwrap();
             assert_eq!(Value::from(streamed.outputs), value!({"rows_written": 320, "batches": 4}));
-            assert_eq!(db.rows("SELECT count(*), sum(n) FROM t", Value::Null).await, value!([[320, 51_040]]));
+            assert_eq!(db.rows("SELECT count(*) FROM t WHERE n = id", Value::Null).await, value!([[320]]));
         }
     }
 
     #[tokio::test]
     async fn batch_may_exceed_the_parameter_limit() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             db.execute_all(["CREATE TABLE t (id INTEGER PRIMARY KEY, a INTEGER, b INTEGER)"]).await;
             let node = db.bulk(value!({"table": "t", "key_columns": ["id"], "batch_size": 50_000}));
             let rows: Vec<Value> = (0..40_000).map(|id| value!({"id": id, "a": 1, "b": 2})).collect();
             let outputs = node.run(value!({"rows": (Value::list(rows))})).await.unwrap();
             assert_eq!(Value::from(outputs), value!({"rows_written": 40_000, "batches": 1}));
-            assert_eq!(
-                db.rows("SELECT count(*), sum(b) FROM t", Value::Null).await,
-                value!([[40_000, 80_000]])
-            );
+            assert_eq!(db.rows("SELECT count(*) FROM t WHERE b = 2", Value::Null).await, value!([[40_000]]));
         }
     }
 
     #[tokio::test]
     async fn quotes_in_names_and_sql_in_values_are_not_interpreted() {
-        for db in both_databases().await {
-            db.execute_all(["CREATE TABLE \"My \"\"Table\" (\"the id\" INTEGER PRIMARY KEY, \"a;b\" TEXT)"])
-                .await;
-            let node = db.bulk(value!({"table": "My \"Table", "key_columns": ["the id"]}));
+        for db in all_databases().await {
+            let mark = db.choose("\"", "\"", "`");
+            let quoted = |sql: &str| sql.replace('"', mark);
+            db.execute_all([&quoted(
+                "CREATE TABLE \"My \"\"Table\" (\"the id\" INTEGER PRIMARY KEY, \"a;b\" TEXT)",
+            )])
+            .await;
+            let node = db.bulk(value!({"table": (quoted("My \"Table")), "key_columns": ["the id"]}));
             let rows = value!([{"the id": 1, "a;b": "'); DROP TABLE x; --"}]);
             node.run(value!({"rows": (rows.clone())})).await.unwrap();
-            let outputs = db.sql("SELECT * FROM \"My \"\"Table\"", Value::Null).await.unwrap();
+            let outputs = db.sql(&quoted("SELECT * FROM \"My \"\"Table\""), Value::Null).await.unwrap();
             assert_eq!(outputs.get("data"), Some(&rows));
-            let rows = value!([{"the id": 1, "a;b\") VALUES (2, 'x'); --": "x"}]);
+            let rows = value!([{"the id": 1, "a;b\"`) VALUES (2, 'x'); --": "x"}]);
             let error = node.run(value!({"rows": rows})).await.unwrap_err();
             assert_eq!(error.code(), "sql.missing", "{error:?}");
         }
@@ -137,7 +138,7 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn invalid_row_is_reported_with_its_number() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             create_table(&db).await;
             let node = db.bulk(value!({"table": "t", "key_columns": ["id"], "batch_size": 2}));
             for row in [value!(1), value!({"name": "x"}), value!({})] {

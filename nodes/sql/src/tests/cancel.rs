@@ -1,8 +1,9 @@
 //! Tests of statement timeouts and cancellation.
 
+use futures_util::future::join_all;
 use kailash_core::{ErrorKind, Retry, Value, value};
 
-use super::{TestDatabase, both_databases};
+use super::{TestDatabase, all_databases};
 
 /// A query that never ends.
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT 1 FROM n) SELECT count(*) FROM n";
@@ -32,7 +33,7 @@ async fn slow_statement_does_not_block_the_executor() {
     }
 }
 
-mod needs_postgres {
+mod needs_database_servers {
     use super::*;
 
     #[tokio::test]
@@ -41,7 +42,7 @@ mod needs_postgres {
             // Opens both connections, so that the short limit applies to the statement alone.
             let warm = db.node(value!({"read_only": read_only, "query": "SELECT 1"}));
             tokio::try_join!(warm.run(value!({})), warm.run(value!({}))).unwrap();
-            let query = if db.is_server { "SELECT pg_sleep(600)" } else { ENDLESS };
+            let query = db.choose(ENDLESS, "SELECT pg_sleep(600)", "SELECT sleep(600)");
             let node = db.node(value!({"timeout_s": 2, "read_only": read_only, "query": query}));
             let (collected, streamed) =
                 tokio::join!(node.run(value!({})), node.stream(value!({}), Vec::new()));
@@ -50,10 +51,10 @@ mod needs_postgres {
             assert_eq!(error.retry() == Retry::Never, !read_only, "a write in doubt is not repeated");
             assert_eq!(streamed.unwrap_err().code(), "sql.timeout");
         };
-        let [file, server] = both_databases().await;
+        let databases = all_databases().await;
         // A node with `read_only` does not create the file.
-        file.execute_all(["SELECT 1"]).await;
-        tokio::join!(check(&file, false), check(&file, true), check(&server, false), check(&server, true));
+        databases[0].execute_all(["SELECT 1"]).await;
+        join_all(databases.iter().flat_map(|db| [check(db, false), check(db, true)])).await;
     }
 
     #[tokio::test]

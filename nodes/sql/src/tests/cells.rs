@@ -2,7 +2,7 @@
 
 use kailash_core::{Value, value};
 
-use super::{TestDatabase, both_databases};
+use super::{TestDatabase, all_databases};
 
 const TABLE: &str = "CREATE TABLE t (id INTEGER PRIMARY KEY, price DECIMAL(9, 2), day DATE, note TEXT)";
 
@@ -25,12 +25,12 @@ async fn text_in_a_numeric_column_of_sqlite_gets_a_warning() {
     assert_eq!((warnings[0].0, warnings[0].1.place()), (2, Some("row 2")));
 }
 
-mod needs_postgres {
+mod needs_database_servers {
     use super::*;
 
     #[tokio::test]
     async fn empty_cell_is_null_unless_its_column_holds_text() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             db.execute_all([TABLE, "INSERT INTO t VALUES (1, 5, '2026-03-02', 'x')"]).await;
             for query in ["UPDATE t SET price = ?, day = ?, note = ?", "INSERT INTO t VALUES (2, ?, ?, ?)"] {
                 db.sql(query, value!(["", " ", ""])).await.unwrap();
@@ -47,7 +47,7 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn list_is_a_parameter_of_in() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             db.execute_all([TABLE, "INSERT INTO t (id, note) VALUES (1, '7'), (2, 'a,b'), (3, 'c')"]).await;
             for (condition, parameters, expected) in [
                 ("id IN (?)", value!([[1, "3"]]), value!([[1], [3]])),

@@ -3,7 +3,7 @@
 use kailash_core::{ErrorKind, Retry, Value, testing::NodeTest, value};
 use kailash_test_support::postgres::{PASSWORD, TestServer};
 
-use super::{TestDatabase, both_databases};
+use super::{TestDatabase, all_databases};
 use crate::SqlDatabase;
 
 #[tokio::test]
@@ -75,23 +75,23 @@ async fn driver_errors_are_not_retried() {
     assert_eq!(error.retry(), Retry::Never);
 }
 
-mod needs_postgres {
+mod needs_database_servers {
     use super::*;
 
     #[tokio::test]
     async fn syntax_error_is_reported_with_its_location() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             let error = db.sql("SELECT 1\n  FRM t WHERE a = ?", value!([1])).await.unwrap_err();
             assert_eq!((error.kind(), error.code()), (ErrorKind::Invalid, "sql.syntax"), "{error:?}");
             assert!(error.place().unwrap().starts_with("query line 2 column"), "{error:?}");
-            assert!(error.message().contains("syntax error"), "{error:?}");
+            assert!(error.message().contains("syntax"), "{error:?}");
             assert_eq!(error.retry(), Retry::Never);
         }
     }
 
     #[tokio::test]
     async fn an_unknown_table_is_missing() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             let error = db.sql("SELECT *\nFROM no_such_table", Value::Null).await.unwrap_err();
             assert_eq!((error.kind(), error.code()), (ErrorKind::Missing, "sql.missing"));
             assert_eq!(error.place(), Some("query line 2 column 6"));
@@ -100,7 +100,7 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn mismatched_parameters_are_rejected() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             for (query, parameters) in [
                 ("SELECT ?, ?", value!([1])),
                 ("SELECT ?", value!([1, 2])),
@@ -115,7 +115,7 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn constraint_violation_is_a_conflict_and_the_connection_survives() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             db.execute_all(["CREATE TABLE t (id INTEGER PRIMARY KEY, a INTEGER NOT NULL CHECK (a > 0))"])
                 .await;
             db.sql("INSERT INTO t VALUES (1, 1)", Value::Null).await.unwrap();
@@ -140,7 +140,7 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn read_only_node_cannot_write() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             db.execute_all(["CREATE TABLE t (id INTEGER)"]).await;
             let node = db.node(value!({"read_only": true}));
             for query in ["INSERT INTO t VALUES (1)", "DROP TABLE t", "CREATE TABLE u (id INTEGER)"] {

@@ -10,22 +10,25 @@ use kailash_core::{
     value,
 };
 use kailash_nodes_kit::{files::WorkDir, testing};
-use kailash_test_support::postgres::TestServer;
+use kailash_test_support::{
+    mariadb::{self, MariaDbServer},
+    postgres::TestServer,
+};
 
-use crate::{SqlBulkUpsert, SqlDatabase, SqlPools};
+use crate::{SqlBulkUpsert, SqlDatabase, SqlPools, tokens::Dialect};
 
 /// A database that only one test uses.
 pub(super) struct TestDatabase {
     dir: tempfile::TempDir,
     pub(super) services: Services,
     address: String,
-    pub(super) is_server: bool,
+    pub(super) dialect: Dialect,
 }
 
 impl TestDatabase {
     /// Creates a SQLite file database.
     pub(super) fn sqlite() -> Self {
-        Self::new("sqlite:test.db".into(), false)
+        Self::new("sqlite:test.db".into(), Dialect::Sqlite)
     }
 
     /// Creates a database on the shared server.
@@ -35,27 +38,58 @@ impl TestDatabase {
 
     /// Creates a database on `server`. Its address contains a password, so it is passed as a secret reference.
     pub(super) async fn on_server(server: &TestServer) -> Self {
+        let name = Self::with_secret(&server.address("postgres")).create_database().await;
+        Self::with_secret(&server.address(&name))
+    }
+
+    /// Creates a database on the shared MariaDB server.
+    pub(super) async fn mariadb() -> Self {
+        Self::mariadb_with("").await
+    }
+
+    /// Like [`Self::mariadb`], with `options` at the end of the address.
+    pub(super) async fn mariadb_with(options: &str) -> Self {
+        let server = MariaDbServer::shared();
+        let name = Self::with_secret(&server.address(mariadb::DATABASE)).create_database().await;
+        Self::with_secret(&format!("{}{options}", server.address(&name)))
+    }
+
+    /// Creates another database on this server, and returns its name.
+    async fn create_database(&self) -> String {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let name = format!("test_{}", COUNT.fetch_add(1, Ordering::Relaxed));
-        let root = Self::with_secret(&server.address("postgres"));
-        root.sql(&format!("CREATE DATABASE {name}"), Value::Null).await.unwrap();
-        Self::with_secret(&server.address(&name))
+        self.sql(&format!("CREATE DATABASE {name}"), Value::Null).await.unwrap();
+        name
     }
 
     /// Uses the database at `address`, which it stores in a secret file.
     pub(super) fn with_secret(address: &str) -> Self {
-        let mut db = Self::new(String::new(), true);
+        let dialect = match address.split(':').next() {
+            Some("sqlite") => Dialect::Sqlite,
+            Some("mysql") => Dialect::MySql,
+            _ => Dialect::Postgres,
+        };
+        let mut db = Self::new(String::new(), dialect);
         let file = db.dir.path().join("secret");
         std::fs::write(&file, address).unwrap();
         db.address = format!("file:{}", file.display());
         db
     }
 
-    fn new(address: String, is_server: bool) -> Self {
+    fn new(address: String, dialect: Dialect) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let services = Services::builder().with(WorkDir(dir.path().into())).unwrap();
         let services = services.with(SqlPools::default()).unwrap().build();
-        Self { dir, services, address, is_server }
+        Self { dir, services, address, dialect }
+    }
+
+    /// Returns the one of three texts that is meant for this database.
+    pub(super) fn choose<'a>(&self, sqlite: &'a str, postgres: &'a str, mysql: &'a str) -> &'a str {
+        match self.dialect {
+            Dialect::Sqlite => sqlite,
+            Dialect::Postgres => postgres,
+            Dialect::MySql => mysql,
+        }
     }
 
     /// Builds a `SQLDatabase` node with additional config.
@@ -118,9 +152,9 @@ impl TestDatabase {
     }
 }
 
-/// Returns a SQLite and a PostgreSQL database.
-pub(super) async fn both_databases() -> [TestDatabase; 2] {
-    [TestDatabase::sqlite(), TestDatabase::postgres().await]
+/// Returns a SQLite, a PostgreSQL and a MariaDB database.
+pub(super) async fn all_databases() -> [TestDatabase; 3] {
+    [TestDatabase::sqlite(), TestDatabase::postgres().await, TestDatabase::mariadb().await]
 }
 
 /// Counts the rows that a source emits, and records the largest batch.

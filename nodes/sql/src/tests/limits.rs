@@ -3,11 +3,13 @@
 use kailash_core::{ErrorKind, Retry, Value, node::Progress, value};
 
 use super::{
-    TestDatabase, both_databases,
+    TestDatabase, all_databases,
     fixture::{RowCounter, context},
 };
 
-const NUMBERS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 300000) SELECT i, 'abcdefghij' AS t FROM n";
+/// 300,000 rows. They come from a join, because MySQL ends a recursion after 1,000 steps.
+const NUMBERS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 600) \
+                       SELECT a.i, 'abcdefghij' AS t FROM n a, n b WHERE b.i <= 500";
 
 /// Returns the memory of this process without the pages of its program, in KiB.
 fn anonymous_memory_kib() -> u64 {
@@ -24,12 +26,12 @@ async fn max_bytes_applies_to_each_row_of_a_stream() {
     assert_eq!(streamed.items[0].len(), 300_000, "the limit applies to each row");
 }
 
-mod needs_postgres {
+mod needs_database_servers {
     use super::*;
 
     #[tokio::test]
     async fn max_rows_is_an_inclusive_limit() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             let query = "SELECT 1 AS a UNION ALL SELECT 2 UNION ALL SELECT 3";
             let node = db.node(value!({"max_rows": 2, "query": query}));
             let error = node.run(value!({})).await.unwrap_err();
@@ -45,14 +47,14 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn limit_error_reports_that_changes_may_have_been_applied() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             db.execute_all(["CREATE TABLE t (id INTEGER)"]).await;
             let query = "INSERT INTO t VALUES (1), (2), (3) RETURNING id";
             let error = db.node(value!({"max_rows": 2, "query": query})).run(value!({})).await.unwrap_err();
             assert_eq!((error.code(), error.retry()), ("sql.too_many_rows", Retry::Never));
             assert!(error.message().contains("may have been applied"), "{error}");
             assert_eq!(db.rows("SELECT count(*) FROM t", Value::Null).await, value!([[3]]));
-            let query = "UPDATE t SET id = 7 RETURNING id";
+            let query = "INSERT INTO t VALUES (7) RETURNING id";
             let error = db.node(value!({"max_bytes": 1, "query": query})).run(value!({})).await.unwrap_err();
             assert_eq!((error.code(), error.retry()), ("sql.too_large", Retry::Never));
             assert!(error.message().contains("may have been applied"), "{error}");
@@ -64,12 +66,9 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn oversized_results_and_rows_are_rejected() {
-        for db in both_databases().await {
-            let large = if db.is_server {
-                "SELECT repeat('x', 100000) AS x"
-            } else {
-                "SELECT hex(zeroblob(50000)) AS x"
-            };
+        for db in all_databases().await {
+            let repeated = "SELECT repeat('x', 100000) AS x";
+            let large = db.choose("SELECT hex(zeroblob(50000)) AS x", repeated, repeated);
             let node = db.node(value!({"max_bytes": 99_999, "query": large}));
             let error = node.run(value!({})).await.unwrap_err();
             assert_eq!((error.kind(), error.code()), (ErrorKind::Limit, "sql.too_large"));
@@ -88,7 +87,7 @@ mod needs_postgres {
     async fn large_results_stream_in_small_batches() {
         let before = anonymous_memory_kib();
         let mut peak = before;
-        for db in both_databases().await {
+        for db in [TestDatabase::sqlite(), TestDatabase::postgres().await] {
             let run = context();
             let inputs = [Some(value!(NUMBERS)), None].into_iter().collect();
             let mut source = db.source(value!({}), inputs);

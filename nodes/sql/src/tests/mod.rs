@@ -1,4 +1,4 @@
-//! Tests of the SQL nodes against SQLite and a private PostgreSQL server.
+//! Tests of the SQL nodes against SQLite and private servers of PostgreSQL and MariaDB.
 
 mod bulk;
 mod cancel;
@@ -8,10 +8,11 @@ mod failover;
 mod failures;
 mod fixture;
 mod limits;
+mod mysql;
 mod pooler;
 mod pools;
 mod queries;
 mod spec;
 mod types;
 
-use fixture::{TestDatabase, both_databases};
+use fixture::{TestDatabase, all_databases};

@@ -4,8 +4,8 @@ use futures_util::future::join_all;
 use kailash_core::{Services, Value, testing::NodeTest, value};
 use kailash_test_support::postgres::{PASSWORD, TestServer};
 
-use super::{TestDatabase, both_databases};
-use crate::{SqlDatabase, SqlPools};
+use super::{TestDatabase, all_databases};
+use crate::{SqlDatabase, SqlPools, tokens::Dialect};
 
 #[tokio::test]
 async fn idle_pools_are_evicted_for_new_ones() {
@@ -41,12 +41,12 @@ async fn warmup_opens_a_connection_before_the_first_statement() {
     assert_eq!(outputs.get("data"), Some(&value!([[7]])));
 }
 
-mod needs_postgres {
+mod needs_database_servers {
     use super::*;
 
     #[tokio::test]
     async fn many_nodes_share_few_connections() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             db.execute_all(["CREATE TABLE t (id INTEGER)"]).await;
             let node = db.node(value!({"pool_size": 3, "query": "INSERT INTO t VALUES (?)"}));
             let runs = (0..60).map(|id| node.run(value!({"parameters": [id]})));
@@ -54,7 +54,7 @@ mod needs_postgres {
                 outcome.unwrap();
             }
             assert_eq!(db.rows("SELECT count(*) FROM t", Value::Null).await, value!([[60]]));
-            if db.is_server {
+            if db.dialect == Dialect::Postgres {
                 let query = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'kailash' \
                              AND datname = current_database()";
                 let rows = db.rows(query, Value::Null).await;

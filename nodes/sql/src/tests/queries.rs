@@ -2,7 +2,7 @@
 
 use kailash_core::{Value, value};
 
-use super::{TestDatabase, both_databases};
+use super::{TestDatabase, all_databases};
 
 #[tokio::test]
 async fn in_memory_database_is_shared_by_the_nodes_of_a_host() {
@@ -31,12 +31,12 @@ async fn a_trigger_is_one_statement_and_its_changes_count_only_once() {
     assert_eq!(db.rows("SELECT id FROM log", Value::Null).await, value!([[1]]));
 }
 
-mod needs_postgres {
+mod needs_database_servers {
     use super::*;
 
     #[tokio::test]
     async fn rows_are_returned_as_maps_or_lists_with_metadata() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             db.execute_all(["CREATE TABLE t (id INTEGER PRIMARY KEY, name TEXT)"]).await;
             let outputs =
                 db.sql("INSERT INTO t VALUES (?, ?), (?, ?)", value!([1, "a", 2, null])).await.unwrap();
@@ -57,7 +57,7 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn empty_results_have_columns_and_returning_yields_rows() {
-        for db in both_databases().await {
+        for db in all_databases().await {
             db.execute_all(["CREATE TABLE t (id INTEGER PRIMARY KEY, name TEXT)"]).await;
             let outputs = db.sql("SELECT name, id FROM t WHERE id = ?", value!([1])).await.unwrap();
             assert_eq!(outputs.get("columns"), Some(&value!(["name", "id"])));
@@ -71,7 +71,7 @@ mod needs_postgres {
     #[tokio::test]
     async fn a_parameter_is_never_read_as_sql() {
         let attack = "'; DROP TABLE t; --";
-        for db in both_databases().await {
+        for db in all_databases().await {
             db.execute_all(["CREATE TABLE t (name TEXT)"]).await;
             db.sql("INSERT INTO t VALUES (?)", value!([attack])).await.unwrap();
             db.sql("INSERT INTO t VALUES (:n)", value!({"n": "x' OR '1'='1"})).await.unwrap();
@@ -86,8 +86,8 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn placeholders_in_strings_are_not_replaced() {
-        for db in both_databases().await {
-            let rows = db.rows("SELECT '? :a $1', CAST(? AS TEXT) -- ?", value!(["x"])).await;
+        for db in all_databases().await {
+            let rows = db.rows("SELECT '? :a $1', lower(?) -- ?", value!(["x"])).await;
             assert_eq!(rows, value!([["? :a $1", "x"]]));
         }
         let db = TestDatabase::postgres().await;
@@ -98,8 +98,9 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn streamed_rows_match_the_collected_list() {
-        for db in both_databases().await {
-            let query = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 3000) SELECT i FROM n";
+        for db in all_databases().await {
+            let query = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 100) \
+                         SELECT a.i FROM n a, n b WHERE b.i <= 30 ORDER BY a.i";
             let inputs = value!({"query": query});
             let collected = db.node(value!({})).run(inputs.clone()).await.unwrap();
             let streamed = db.node(value!({})).stream(inputs, Vec::new()).await.unwrap();

@@ -2,7 +2,7 @@
 
 use kailash_core::{Value, value};
 
-use super::{TestDatabase, both_databases};
+use super::{TestDatabase, all_databases};
 
 #[tokio::test]
 async fn sqlite_stores_lists_as_json_and_rejects_unrepresentable_numbers() {
@@ -19,13 +19,13 @@ async fn sqlite_stores_lists_as_json_and_rejects_unrepresentable_numbers() {
     assert_eq!(rows, value!([[(Value::bytes(vec![0xff_u8, 0x41])), "real", 1.0]]));
 }
 
-mod needs_postgres {
+mod needs_database_servers {
     use super::*;
 
     #[tokio::test]
     async fn common_values_round_trip() {
-        for db in both_databases().await {
-            let bytes = if db.is_server { "BYTEA" } else { "BLOB" };
+        for db in all_databases().await {
+            let bytes = db.choose("BLOB", "BYTEA", "LONGBLOB");
             let create = format!(
                 "CREATE TABLE t (i BIGINT, f DOUBLE PRECISION, s TEXT, b BOOLEAN, x {bytes}, n INTEGER)"
             );
@@ -44,8 +44,8 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn large_blob_round_trips() {
-        for db in both_databases().await {
-            let bytes = if db.is_server { "BYTEA" } else { "BLOB" };
+        for db in all_databases().await {
+            let bytes = db.choose("BLOB", "BYTEA", "LONGBLOB");
             db.execute_all([format!("CREATE TABLE t (x {bytes})").as_str()]).await;
             let blob: Vec<u8> = (0..3_000_000_u32).map(|n| (n % 251) as u8).collect();
             let blob = Value::bytes(blob);

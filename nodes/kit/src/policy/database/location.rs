@@ -2,7 +2,8 @@
 
 use kailash_core::{Error, Result};
 
-const FORMAT_HINT: &str = "use sqlite:PATH, sqlite::memory: or postgres://USER@HOST:PORT/DATABASE, or a reference env:NAME or file:PATH";
+const FORMAT_HINT: &str = "use sqlite:PATH, sqlite::memory:, postgres://USER@HOST:PORT/DATABASE or \
+                           mysql://USER@HOST:PORT/DATABASE, or a reference env:NAME or file:PATH";
 
 /// A parsed connection string.
 #[derive(PartialEq, Eq)]
@@ -12,7 +13,9 @@ pub enum DatabaseLocation {
     /// An in-memory SQLite database.
     Memory,
     /// A PostgreSQL server, with its URL in the form that the driver parses.
-    Server(String),
+    Postgres(String),
+    /// A MySQL or MariaDB server, with its URL in the form that the driver parses.
+    MySql(String),
 }
 
 impl DatabaseLocation {
@@ -41,10 +44,12 @@ impl DatabaseLocation {
                 }
             }
             "postgres" | "postgresql" if rest.starts_with("//") => {
-                Ok(Self::Server(format!("postgres:{rest}")))
+                Ok(Self::Postgres(format!("postgres:{rest}")))
             }
             "postgres" | "postgresql" => Err(invalid("the address of a server must start with postgres://")),
-            _ => Err(invalid("only SQLite and PostgreSQL are supported")),
+            "mysql" | "mariadb" if rest.starts_with("//") => Ok(Self::MySql(format!("mysql:{rest}"))),
+            "mysql" | "mariadb" => Err(invalid("the address of a server must start with mysql://")),
+            _ => Err(invalid("only SQLite, PostgreSQL, MySQL and MariaDB are supported")),
         }
     }
 }
@@ -53,7 +58,7 @@ impl DatabaseLocation {
 /// contain a password.
 pub fn invalid_address() -> Error {
     Error::invalid("sql.address", "cannot parse the database address").with_hint(
-        "use postgres://USER:PASSWORD@HOST:PORT/DATABASE, and percent-encode characters such as @ and / within a part",
+        "use SCHEME://USER:PASSWORD@HOST:PORT/DATABASE, and percent-encode characters such as @ and / within a part",
     )
 }
 
@@ -71,13 +76,24 @@ mod tests {
         for text in ["sqlite::memory:", "sqlite://", "sqlite:///:memory:"] {
             assert!(parse(text) == Some(DatabaseLocation::Memory), "{text}");
         }
-        let server = DatabaseLocation::Server("postgres://app@db/shop".into());
+        let server = DatabaseLocation::Postgres("postgres://app@db/shop".into());
         assert!(parse("postgresql+asyncpg://app@db/shop") == Some(server));
+        for text in ["mysql://app@db/shop", "mariadb://app@db/shop", "mysql+pymysql://app@db/shop"] {
+            assert!(parse(text) == Some(DatabaseLocation::MySql("mysql://app@db/shop".into())), "{text}");
+        }
     }
 
     #[test]
     fn unsupported_and_incomplete_addresses_are_rejected() {
-        for text in ["mysql://db/shop", "shop.db", "sqlite:", "sqlite:a.db?mode=ro", "postgres:shop", ""] {
+        for text in [
+            "oracle://db/shop",
+            "mysql:shop",
+            "shop.db",
+            "sqlite:",
+            "sqlite:a.db?mode=ro",
+            "postgres:shop",
+            "",
+        ] {
             let error = DatabaseLocation::parse(text).err().unwrap();
             assert_eq!(error.code(), "sql.address", "{text}");
         }

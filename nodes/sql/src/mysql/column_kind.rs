@@ -1,0 +1,149 @@
+//! Fits a value to the type of its column, where the server would misread it without an error.
+//!
+//! Even in its strict mode, MySQL rounds 1.5 into an integer, stores the text `1` in a `BIT` as 49, reads `02.03.26` as a
+//! day of 2002, and finds every word equal to 0. MariaDB compares times without their offsets.
+
+use jiff::{Timestamp, tz::TimeZone};
+use kailash_core::{Error, Result, Value};
+
+use crate::value_text::{is_blank, to_text};
+
+/// The most characters of a value that an error quotes.
+const MAX_QUOTED_CHARS: usize = 40;
+
+/// The length of `2026-03-02`.
+const DATE_LENGTH: usize = 10;
+
+/// The types of columns that treat values alike.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ColumnKind {
+    /// Integers, booleans, bits and years.
+    Integer,
+    /// Decimal and floating-point numbers.
+    Number,
+    Date,
+    /// `DATETIME` and `TIMESTAMP`.
+    DateTime,
+    /// `TIME` and `UUID`, which the server parses well but which have no empty value.
+    Parsed,
+    /// Also `ENUM` and `SET`, in which a number would select a member by its position.
+    Text,
+    Json,
+    Other,
+}
+
+impl ColumnKind {
+    /// Parses a type as `SHOW COLUMNS` prints it, such as `int(10) unsigned`.
+    pub(super) fn parse(declared: &str) -> Self {
+        match declared.split(['(', ' ']).next().unwrap_or_default() {
+            "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "bit" | "year" => Self::Integer,
+            "decimal" | "float" | "double" => Self::Number,
+            "date" => Self::Date,
+            "datetime" | "timestamp" => Self::DateTime,
+            "time" | "uuid" => Self::Parsed,
+            "char" | "varchar" | "tinytext" | "text" | "mediumtext" | "longtext" | "enum" | "set" => {
+                Self::Text
+            }
+            "json" => Self::Json,
+            _ => Self::Other,
+        }
+    }
+
+    /// Returns whether `value` is an empty cell for a type that has no empty value.
+    pub(super) fn is_missing(self, value: &Value) -> bool {
+        !matches!(self, Self::Text | Self::Json | Self::Other) && is_blank(value)
+    }
+
+    /// Returns `value` in the form in which it is stored. `zone` is that of the session.
+    ///
+    /// # Errors
+    /// Kind `Invalid`, code `sql.value`.
+    pub(super) fn stored(self, value: &Value, zone: &TimeZone) -> Result<Value> {
+        if self.is_missing(value) {
+            return Ok(Value::Null);
+        }
+
+        match (self, value) {
+            // As in PostgreSQL, the day of a time is the one that is written.
+            (Self::Date, Value::Str(text)) if parse_instant(text).is_some() => {
+                Ok(text.trim().get(..DATE_LENGTH).unwrap_or_default().into())
+            }
+            (Self::Json, _) => Self::Text.compared(value, zone),
+            _ => match (self, self.compared(value, zone)?) {
+                (Self::Integer, Value::Float(number)) if number.fract() != 0.0 => {
+                    Err(mismatch(value, "a whole number", "round it, or use a column of the type DOUBLE"))
+                }
+                (_, fitted) => Ok(fitted),
+            },
+        }
+    }
+
+    /// Returns `value` in the form in which it is compared with a column. `zone` is that of the session.
+    ///
+    /// # Errors
+    /// Kind `Invalid`, code `sql.value`.
+    pub(super) fn compared(self, value: &Value, zone: &TimeZone) -> Result<Value> {
+        let is_scalar = matches!(value, Value::Bool(_) | Value::Int(_) | Value::UInt(_) | Value::Float(_));
+        match (self, value) {
+            (Self::Text, _) if is_scalar => Ok(to_text(value)?.into()),
+            (Self::Integer, Value::Str(text)) => {
+                parse_integer(text.trim()).ok_or_else(|| not_a_number(value))
+            }
+            // It stays text, which keeps all digits of a decimal number.
+            (Self::Number, Value::Str(text)) if parse_float(text.trim()).is_none() => {
+                Err(not_a_number(value))
+            }
+            (Self::Date | Self::DateTime, Value::Str(text)) => match parse_instant(text) {
+                Some(instant) => Ok(session_time(instant, zone).into()),
+                None if starts_with_year(text.trim()) => Ok(value.clone()),
+                None => Err(mismatch(value, "a date", "write it as 2026-03-02 or 2026-03-02T14:30:00Z")),
+            },
+            (Self::Date | Self::DateTime, _) if is_scalar => {
+                Err(mismatch(value, "a date", "pass it as text, or write `FROM_UNIXTIME(?)` for seconds"))
+            }
+            _ => Ok(value.clone()),
+        }
+    }
+}
+
+fn parse_integer(text: &str) -> Option<Value> {
+    if let Ok(number) = text.parse::<i64>() {
+        return Some(number.into());
+    }
+    if let Ok(number) = text.parse::<u64>() {
+        return Some(number.into());
+    }
+    if let Ok(flag) = text.to_ascii_lowercase().parse::<bool>() {
+        return Some(flag.into());
+    }
+    parse_float(text).map(Value::from)
+}
+
+fn parse_float(text: &str) -> Option<f64> {
+    text.parse().ok().filter(|number: &f64| number.is_finite())
+}
+
+/// Parses a time that has an offset or `Z`, and the usual hyphens.
+fn parse_instant(text: &str) -> Option<Timestamp> {
+    let text = text.trim();
+    if text.as_bytes().get(4) == Some(&b'-') { text.parse().ok() } else { None }
+}
+
+fn starts_with_year(text: &str) -> bool {
+    text.bytes().take_while(u8::is_ascii_digit).count() >= 4
+}
+
+/// Formats `instant` as a local time with microseconds, which both servers parse.
+fn session_time(instant: Timestamp, zone: &TimeZone) -> String {
+    let local = zone.to_datetime(instant);
+    format!("{}.{:06}", local.strftime("%Y-%m-%d %H:%M:%S"), local.subsec_nanosecond() / 1000)
+}
+
+fn not_a_number(value: &Value) -> Error {
+    mismatch(value, "a number", "convert it to a number or to null first")
+}
+
+fn mismatch(value: &Value, expected: &str, hint: &str) -> Error {
+    let text: String = to_text(value).unwrap_or_default().chars().take(MAX_QUOTED_CHARS).collect();
+    Error::invalid("sql.value", format!("`{text}` is not {expected}, which its column needs")).with_hint(hint)
+}
