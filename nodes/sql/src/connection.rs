@@ -21,7 +21,7 @@ use sqlx::{
 
 use crate::{
     address::has_password,
-    error::SqlResult,
+    error::{SqlResult, login_fault},
     mysql, postgres,
     row_batcher::RowBatcher,
     sqlite,
@@ -178,7 +178,7 @@ async fn connect_postgres(
             break;
         }
     }
-    result
+    result.map_err(login_fault)
 }
 
 /// Connects to the first server address that the policy allows and that accepts the login.

@@ -64,6 +64,17 @@ pub(crate) fn from_connect(
     }
 }
 
+/// Makes a refused login temporary. It concerns every item, so a flow must keep them until the login is repaired.
+pub(crate) fn login_fault(error: Error) -> Error {
+    if !matches!(error.code(), "sql.denied" | "sql.missing" | "sql.tls") {
+        return error;
+    }
+
+    let hint =
+        error.hint().unwrap_or("check the user, the password and the database in the connection string");
+    Error::new(ErrorKind::Unavailable, error.code().to_owned(), error.message()).with_hint(hint)
+}
+
 /// Converts an I/O error or an error of the driver itself.
 pub(crate) fn from_driver(error: &sqlx::Error) -> Error {
     match error {

@@ -176,7 +176,8 @@ mod needs_database_servers {
         let server = TestServer::shared();
         let address = server.address("postgres").replace(PASSWORD, "wrong-hunter3");
         let error = TestDatabase::with_secret(&address).sql("SELECT 1", Value::Null).await.unwrap_err();
-        assert_eq!((error.kind(), error.code()), (ErrorKind::Denied, "sql.denied"), "{error:?}");
+        assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "sql.denied"), "{error:?}");
+        assert_ne!(error.retry(), Retry::Never, "a flow keeps its items");
         let mut output = format!("{error} {error:?}");
         let mut source = std::error::Error::source(&error);
         while let Some(cause) = source {
@@ -196,7 +197,7 @@ mod needs_database_servers {
             .sql("SELECT 1", Value::Null)
             .await
             .unwrap_err();
-        assert_eq!((error.kind(), error.code()), (ErrorKind::Missing, "sql.missing"), "{error:?}");
+        assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "sql.missing"), "{error:?}");
     }
 
     #[tokio::test]

@@ -114,7 +114,7 @@ mod needs_postgres {
     }
 
     #[tokio::test]
-    async fn pooler_rejections_are_not_retried() {
+    async fn pooler_rejections_are_retried_unless_the_address_is_invalid() {
         let (_, pooler, _server) = pooled("transaction", 1);
         for (address, code) in [
             (pooler.address("postgres").replace(PASSWORD, "wrong"), "sql.denied"),
@@ -122,7 +122,8 @@ mod needs_postgres {
             (pooler.address("postgres?options=-c%20geqo%3Doff"), "sql.address"),
         ] {
             let error = TestDatabase::with_secret(&address).sql("SELECT 1", Value::Null).await.unwrap_err();
-            assert_eq!((error.code(), error.retry()), (code, Retry::Never), "{error:?}");
+            assert_eq!(error.code(), code, "{error:?}");
+            assert_eq!(error.retry() == Retry::Never, code == "sql.address", "{error:?}");
         }
     }
 
