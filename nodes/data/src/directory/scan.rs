@@ -41,6 +41,7 @@ pub(crate) struct FileEntry {
     pub(super) modified: Option<Timestamp>,
     /// When the file was last written, renamed or otherwise changed, in nanoseconds.
     pub(super) changed: i64,
+    pub(super) inode: u64,
 }
 
 impl FileEntry {
@@ -194,7 +195,7 @@ fn describe(path: &Path, metadata: &Metadata) -> FileEntry {
         "modified_time": (modified.map(|time| time.to_string())),
     });
     let changed = metadata.ctime().saturating_mul(1_000_000_000).saturating_add(metadata.ctime_nsec());
-    FileEntry { path: path.to_owned(), info, kind, size, modified, changed }
+    FileEntry { path: path.to_owned(), info, kind, size, modified, changed, inode: metadata.ino() }
 }
 
 /// Returns the `modified_time` of a file's description.

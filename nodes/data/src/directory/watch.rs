@@ -1,6 +1,12 @@
 //! The source of a `DirectoryReader` with `watch: true`. It lists the folder, because network shares send no events.
 
-use std::{collections::HashMap, path::Path, time::Duration};
+use std::{
+    collections::HashMap,
+    fs::File,
+    io::{self, Read, Seek, SeekFrom},
+    path::Path,
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use kailash_core::{
@@ -24,6 +30,9 @@ const EMPTY_FILE_FACTOR: u32 = 10;
 /// Exceeds a nearly full link, because a listing for each file would take quadratic time.
 const MIN_FILES_PER_LISTING: usize = 1000;
 
+/// A checksum covers this many bytes at each end of a file.
+const CHECKED_BYTES: u64 = 512 << 10;
+
 /// The times of a watch.
 #[derive(Clone, Copy)]
 pub(super) struct WatchTimes {
@@ -35,9 +44,9 @@ pub(super) struct WatchSource {
     listing: Listing,
     times: WatchTimes,
     list_at: Instant,
-    /// The files that are not emitted yet, each with its version and since when it has that.
+    /// The files that are not emitted yet, each with its metadata and since when it has that.
     unsettled: HashMap<Text, (Value, Instant)>,
-    /// For each file: `version`, its size and time; `changed`; and `gone`, since when it is missing.
+    /// For each file: `version`, its size and time; `changed`; `inode`; `checksum`; and `gone`, since when it is missing.
     state: StageState,
     is_started: bool,
 }
@@ -46,13 +55,45 @@ fn version_of(file: &FileEntry) -> Value {
     value!([(file.size), (file.modified.map(|time| time.unix_millis()))])
 }
 
+/// Returns the checksum of the content of `file`. Blocks.
+fn checksum_of(file: &FileEntry) -> io::Result<u64> {
+    let mut content = File::open(&file.path)?;
+    let mut ends = Vec::new();
+    (&content).take(CHECKED_BYTES).read_to_end(&mut ends)?;
+    content.seek(SeekFrom::Start(file.size.saturating_sub(CHECKED_BYTES).max(CHECKED_BYTES)))?;
+    content.take(CHECKED_BYTES).read_to_end(&mut ends)?;
+
+    let mut checksum = flate2::Crc::new();
+    checksum.update(&ends);
+    Ok(checksum.sum().into())
+}
+
+/// Returns whether `file` differs from the one that was emitted under its name, and is described by `known`.
+fn is_new(file: &FileEntry, checksum: Option<u64>, known: &Value) -> bool {
+    if known.get("version") != Some(&version_of(file)) {
+        return true;
+    }
+    // A machine without a clock gives each file the same time.
+    let known_checksum = known.get("checksum").and_then(Value::as_u64);
+    if checksum.is_some() && known_checksum.is_some() && checksum != known_checksum {
+        return true;
+    }
+
+    // New permissions do not make a file new, nor do the new inodes of a share that is mounted again.
+    let is_touched = known.get("changed").and_then(Value::as_i64) != Some(file.changed);
+    let is_moved_back = known.get("gone").is_some();
+    let is_replaced = known.get("inode").and_then(Value::as_u64).is_some_and(|inode| inode != file.inode);
+    let has_unchecked_bytes = checksum.is_none() || file.size > 2 * CHECKED_BYTES;
+    is_touched && (is_moved_back || (is_replaced && has_unchecked_bytes))
+}
+
 impl WatchSource {
     pub(super) fn new(listing: Listing, times: WatchTimes) -> Self {
         let state = StageState::default();
         Self { listing, times, list_at: Instant::now(), unsettled: HashMap::new(), state, is_started: false }
     }
 
-    /// Returns the `files` that are new and complete, oldest first, and counts up to `limit` of them as emitted.
+    /// Returns the `files` that may be new and are complete, oldest first, up to `limit`.
     fn take_ready(
         &mut self,
         folder: &Path,
@@ -60,7 +101,7 @@ impl WatchSource {
         limit: usize,
         now: Instant,
         now_millis: i64,
-    ) -> Vec<Value> {
+    ) -> Vec<(Text, FileEntry)> {
         let key_of = |file: &FileEntry| {
             let name = file.path.strip_prefix(folder).unwrap_or(&file.path);
             Text::from(format!("{FILE_PREFIX}{}", path_text::encode(name)))
@@ -75,34 +116,63 @@ impl WatchSource {
             ready.truncate(limit);
             self.list_at = now;
         }
-        for (key, file) in &ready {
+        for (key, _) in &ready {
             self.unsettled.remove(key);
-            self.remember(key, file);
         }
-        ready.into_iter().map(|(_, file)| file.info).collect()
+        ready
     }
 
-    fn remember(&mut self, key: &Text, file: &FileEntry) {
-        self.state.set(key.clone(), value!({"version": (version_of(file)), "changed": (file.changed)}));
+    /// Counts the `ready` files as emitted, and returns the descriptions of those that are new.
+    async fn take_new(&mut self, ready: Vec<(Text, FileEntry)>, cx: &Context) -> Result<Vec<Value>> {
+        let task_cx = cx.clone();
+        let check = move || {
+            let mut checked = Vec::with_capacity(ready.len());
+            for (key, file) in ready {
+                task_cx.check()?;
+                // The node that reads the file reports why that fails.
+                checked.push((key, checksum_of(&file).ok(), file));
+            }
+            Ok(checked)
+        };
+
+        let mut new_files = Vec::new();
+        for (key, checksum, file) in cx.blocking(check).await? {
+            let is_new = self.state.get(&key).is_none_or(|known| is_new(&file, checksum, known));
+            self.remember(key, &file, checksum);
+            if is_new {
+                new_files.push(file.info);
+            }
+        }
+        Ok(new_files)
+    }
+
+    fn remember(&mut self, key: Text, file: &FileEntry, checksum: Option<u64>) {
+        let known = value!({
+            "version": (version_of(file)),
+            "changed": (file.changed),
+            "inode": (file.inode),
+            "checksum": checksum,
+        });
+        self.state.set(key, known);
     }
 
     fn is_ready(&mut self, key: &Text, file: &FileEntry, now: Instant) -> bool {
-        let version = version_of(file);
-        if let Some(known) = self.state.get(key).filter(|known| known.get("version") == Some(&version)) {
-            let is_untouched = known.get("changed").and_then(Value::as_i64) == Some(file.changed);
-            // New permissions do not make a file new. Moving it back into the folder does.
-            match (is_untouched, known.get("gone").is_some()) {
-                (false, true) => {}
-                (true, false) => return false,
-                _ => {
-                    self.remember(key, file);
-                    return false;
-                }
+        if let Some(known) = self.state.get(key)
+            && known.get("version") == Some(&version_of(file))
+            && known.get("changed").and_then(Value::as_i64) == Some(file.changed)
+            && known.get("inode").and_then(Value::as_u64) == Some(file.inode)
+        {
+            if known.get("gone").is_some() {
+                let checksum = known.get("checksum").and_then(Value::as_u64);
+                self.remember(key.clone(), file, checksum);
             }
+            return false;
         }
-        let unsettled = self.unsettled.entry(key.clone()).or_insert_with(|| (version.clone(), now));
-        if unsettled.0 != version {
-            *unsettled = (version, now);
+
+        let metadata = value!([(version_of(file)), (file.changed)]);
+        let unsettled = self.unsettled.entry(key.clone()).or_insert_with(|| (metadata.clone(), now));
+        if unsettled.0 != metadata {
+            *unsettled = (metadata, now);
         }
         let settle = self.times.settle * if file.size == 0 { EMPTY_FILE_FACTOR } else { 1 };
         now.duration_since(unsettled.1) >= settle
@@ -149,7 +219,8 @@ impl Source for WatchSource {
             Ok((folder, files)) => {
                 let limit = out.room().max(MIN_FILES_PER_LISTING);
                 let ready = self.take_ready(&folder, files, limit, now, cx.clock().now().unix_millis());
-                out.emit(MAIN_PORT, Item::all(ready)).await?;
+                let new_files = self.take_new(ready, cx).await?;
+                out.emit(MAIN_PORT, Item::all(new_files)).await?;
             }
             Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
             // The source stays open, because without a durable link it would forget what it has emitted.

@@ -80,3 +80,46 @@ async fn share_that_is_away_is_reported_and_repeats_no_file() {
     folder.rename("away", "in");
     assert_eq!(emitted(&mut folder, 5.0).await, ["b.csv 1"]);
 }
+
+/// Writes a file as a machine without a clock does.
+fn write_without_clock(folder: &SourceFixture, name: &str, content: &str) {
+    fs::write(folder.path(name), content).unwrap();
+    fs::File::open(folder.path(name)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_with_the_same_size_and_time_is_emitted_if_its_content_differs() {
+    let mut folder = watch();
+    for (content, count) in [("12.5", 1), ("13.1", 1), ("13.1", 0), ("12.5", 1)] {
+        write_without_clock(&folder, "part", content);
+        folder.rename("part", "in/a.csv");
+        assert_eq!(emitted(&mut folder, 4.0).await.len(), count, "{content}");
+        folder.stop();
+    }
+
+    // The kernel's clock for file times advances in steps of milliseconds.
+    let path = folder.path("in/a.csv");
+    let changed = || std::os::unix::fs::MetadataExt::ctime_nsec(&fs::metadata(&path).unwrap());
+    let before = changed();
+    while changed() == before {
+        write_without_clock(&folder, "in/a.csv", "14.0");
+    }
+    assert_eq!(emitted(&mut folder, 4.0).await, ["a.csv 4"], "overwritten in place");
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_that_is_remembered_without_a_checksum_gets_one_and_is_not_repeated() {
+    let mut folder = watch();
+    write_without_clock(&folder, "in/a.csv", "12.5");
+    emitted(&mut folder, 4.0).await;
+    folder.stop();
+    let mut known = folder.state.remove("file:a.csv").unwrap().into_map().unwrap();
+    known.retain(|key, _| ["version", "changed"].contains(&key.as_str()));
+    folder.state.set("file:a.csv", known);
+
+    assert!(emitted(&mut folder, 4.0).await.is_empty());
+
+    write_without_clock(&folder, "part", "13.1");
+    folder.rename("part", "in/a.csv");
+    assert_eq!(emitted(&mut folder, 4.0).await, ["a.csv 4"]);
+}
