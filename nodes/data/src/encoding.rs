@@ -60,12 +60,36 @@ impl Encoding {
         Some((Self { codec, has_bom: true, latin_1: false }, length))
     }
 
+    /// Returns the encoding of a text that starts with `head`, and the length of its byte order mark. The mark overrules
+    /// `declared`. So do the zero bytes of UTF-16 if that is UTF-8, which is the default of readers.
+    pub(crate) fn of_text(head: &[u8], declared: Self) -> (Self, usize) {
+        if let Some(marked) = Self::from_bom(head) {
+            return marked;
+        }
+        // A single character could also be one byte before a run of zeros.
+        match detect_utf_16(head, 2) {
+            Some(codec) if declared.is_utf_8() => (Self { codec, ..Self::UTF_8 }, 0),
+            _ => (declared, 0),
+        }
+    }
+
+    /// Returns the function that reads a code unit, if the encoding is UTF-16.
+    pub(crate) fn utf_16_unit(self) -> Option<fn([u8; 2]) -> u16> {
+        if self.codec == UTF_16LE {
+            Some(u16::from_le_bytes)
+        } else if self.codec == UTF_16BE {
+            Some(u16::from_be_bytes)
+        } else {
+            None
+        }
+    }
+
     /// Detects the encoding of `bytes`, which have no byte order mark. They may be a prefix of a longer text.
     ///
     /// # Errors
     /// Code `text.encoding` if the encoding is ambiguous. The message lists the candidates.
     pub(crate) fn detect(bytes: &[u8]) -> Result<Self> {
-        if let Some(codec) = detect_utf_16(bytes) {
+        if let Some(codec) = detect_utf_16(bytes, 1) {
             return Ok(Self { codec, has_bom: false, latin_1: false });
         }
         if is_utf_8(bytes) {
@@ -207,14 +231,14 @@ fn has_symbols_within_words(bytes: &[u8]) -> bool {
 }
 
 /// Detects UTF-16 without a byte order mark: nearly every second byte is zero, and no other text contains zeros.
-fn detect_utf_16(bytes: &[u8]) -> Option<&'static Codec> {
+fn detect_utf_16(bytes: &[u8], min_units: usize) -> Option<&'static Codec> {
     let head = bytes.get(..bytes.len().min(1024)).unwrap_or_default();
     // Two zero bytes are damage in either encoding.
     let units = || head.chunks_exact(2).filter(|unit| *unit != [0, 0]);
     let even = units().filter(|unit| unit[0] == 0).count();
     let odd = units().filter(|unit| unit[1] == 0).count();
     let pairs = units().count();
-    match pairs > 0 {
+    match pairs >= min_units {
         true if odd * 2 > pairs && even == 0 => Some(UTF_16LE),
         true if even * 2 > pairs && odd == 0 => Some(UTF_16BE),
         _ => None,

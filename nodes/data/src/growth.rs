@@ -4,43 +4,53 @@
 
 use std::{
     io::{self, Read},
+    path::Path,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
-/// The length of a file that no longer grows, and is read to its end.
-const FINAL: u64 = u64::MAX;
+use kailash_core::Result;
+use kailash_nodes_kit::files;
 
 /// The length up to which the readers of a file may read. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct Growth(Arc<AtomicU64>);
+pub(crate) struct Growth(Arc<ReadLimit>);
+
+#[derive(Debug)]
+struct ReadLimit {
+    length: AtomicU64,
+    /// Whether the file no longer grows.
+    is_final: AtomicBool,
+}
 
 impl Growth {
     pub(crate) fn new(length: u64) -> Self {
-        Self(Arc::new(AtomicU64::new(length)))
+        Self(Arc::new(ReadLimit { length: AtomicU64::new(length), is_final: AtomicBool::new(false) }))
     }
 
-    /// Returns the length, or `None` after [`Growth::end`].
+    /// Returns the length, or `None` after [`Growth::end_at`].
     pub(crate) fn length(&self) -> Option<u64> {
-        Some(self.0.load(Ordering::Relaxed)).filter(|length| *length != FINAL)
+        if self.0.is_final.load(Ordering::Relaxed) {
+            None
+        } else {
+            Some(self.0.length.load(Ordering::Relaxed))
+        }
     }
 
     pub(crate) fn extend_to(&self, length: u64) {
-        self.0.store(length, Ordering::Relaxed);
+        self.0.length.store(length, Ordering::Relaxed);
     }
 
-    pub(crate) fn end(&self) {
-        self.extend_to(FINAL);
+    pub(crate) fn end_at(&self, length: u64) {
+        self.extend_to(length);
+        self.0.is_final.store(true, Ordering::Relaxed);
     }
 
-    /// Limits `source`, which is at the first byte of the file, if there is a `growth`.
-    pub(crate) fn limit(growth: Option<&Self>, source: Box<dyn Read + Send>) -> Box<dyn Read + Send> {
-        match growth {
-            Some(growth) => Box::new(GrowingContent { source, offset: 0, growth: growth.clone() }),
-            None => source,
-        }
+    /// Opens the file at `path`. No byte beyond the length is read ahead, because its writer may still overwrite it.
+    pub(crate) fn open(&self, path: &Path) -> Result<Box<dyn Read + Send>> {
+        Ok(Box::new(GrowingContent { file: files::open(path)?, offset: 0, growth: self.clone() }))
     }
 }
 
@@ -50,16 +60,20 @@ pub(crate) fn is_pending(error: &io::Error) -> bool {
 }
 
 struct GrowingContent {
-    source: Box<dyn Read + Send>,
+    file: std::fs::File,
     offset: u64,
     growth: Growth,
 }
 
 impl Read for GrowingContent {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Some(length) = self.growth.length() else { return self.source.read(buffer) };
-        let count = (&mut self.source).take(length.saturating_sub(self.offset)).read(buffer)?;
+        let length = self.growth.0.length.load(Ordering::Relaxed);
+        let count = (&self.file).take(length.saturating_sub(self.offset)).read(buffer)?;
         self.offset += count as u64;
-        if count == 0 { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(count) }
+
+        if count == 0 && self.growth.length().is_some() {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        Ok(count)
     }
 }

@@ -78,7 +78,8 @@ impl SkipPolicy {
 }
 
 pub(crate) fn zero_bytes_error() -> Error {
-    Error::invalid("file.zero_bytes", "the line has zero bytes, which a power loss leaves in place of data")
+    let message = "the line has zero bytes, from a power loss or from UTF-16 without a byte order mark";
+    Error::invalid("file.zero_bytes", message)
 }
 
 pub(crate) fn no_line_break_error() -> Error {

@@ -5,6 +5,7 @@
 mod appending;
 mod blocking_rows;
 mod columns;
+mod cr_endings;
 mod csv;
 #[cfg(test)]
 mod damage_tests;

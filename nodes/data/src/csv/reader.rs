@@ -25,7 +25,7 @@ use crate::{
     invalid_line::SkipPolicy,
     rotation::{FileSegment, SourceSettings, whole_form},
     static_input,
-    table::{ColumnType, DateFormat, Inference, RepeatedHour, TableSettings},
+    table::{ColumnType, DateFormat, Inference, LaterHeaders, RepeatedHour, TableSettings},
 };
 
 /// Reads a table from CSV or other delimited text, optionally compressed (`.gz`, `.zst`), or from a sheet of an
@@ -199,12 +199,14 @@ impl NodeType for CsvReader {
             }
             settings.is_stream = true;
             settings.max_bytes = u64::MAX;
+            let encoding = settings.encoding.as_deref().map(str::parse).transpose()?;
             let reader_cx = cx.clone();
             let open = move |file: &FileSegment| {
                 let settings = TableSettings {
                     skip_incomplete: skip.incomplete && file.may_end_early(),
                     has_position: file.inode.is_some(),
                     growth: file.growth.clone(),
+                    has_cr_endings: file.has_cr_endings,
                     ..settings.clone()
                 };
                 let rows = TableRowReader::open(&file.path, settings, &reader_cx)?;
@@ -213,7 +215,7 @@ impl NodeType for CsvReader {
                 }
                 Ok(rows)
             };
-            source_settings.open(&file_path, path.display().to_string(), cx, open)
+            source_settings.open(&file_path, path.display().to_string(), encoding, cx, open)
         };
         Ok(whole_form(self.follow, read_all).with_source(source))
     }
@@ -237,6 +239,7 @@ impl CsvReader {
             skip_invalid: true,
             skip_incomplete: self.skip_incomplete,
             accepts_empty: true,
+            later_headers: if self.follow { LaterHeaders::Anywhere } else { LaterHeaders::AmongValues },
             max_bytes: self.max_bytes.unwrap_or(DEFAULT_MAX_DECOMPRESSED_BYTES),
             ..TableSettings::default()
         }
@@ -321,14 +324,15 @@ fn read_indexed(
     skip: SkipPolicy,
     cx: &Context,
 ) -> Result<(Vec<Value>, Map)> {
-    let column = rows.column(index)?;
+    rows.column(index)?;
     let mut data = Vec::new();
     let mut indexed = Map::new();
     let mut bytes = 0;
     while let Some(row) = rows.next_valid_row(skip, cx)? {
         bytes += min_bytes(&row);
         cx.check_value_bytes("the rows", bytes)?;
-        let key = rows.cell(column);
+        // A later header may move the column.
+        let key = rows.cell(rows.column(index)?);
         if indexed.insert(&key, row.clone()).is_some() {
             let message = format!("duplicate key `{key}` in index column `{index}`");
             return Err(rows.locate(Error::invalid("csv.index", message)));

@@ -34,13 +34,23 @@ pub(super) struct TableRowReader {
     last_line: u64,
     /// The remaining memory budget in bytes, or `None` if rows are not retained.
     memory_left: Option<u64>,
+    /// Whether the rows were read before, and so their headers were reported.
+    is_skipping: bool,
 }
 
 impl TableRowReader {
     /// Opens the file at `path`. Blocks.
     pub(super) fn open(path: &Path, settings: TableSettings, cx: &Context) -> Result<Self> {
         let table = Table::open(path, settings)?;
-        Ok(Self { table, cx: cx.clone(), batch: None, next: 0, last_line: 0, memory_left: None })
+        Ok(Self {
+            table,
+            cx: cx.clone(),
+            batch: None,
+            next: 0,
+            last_line: 0,
+            memory_left: None,
+            is_skipping: false,
+        })
     }
 
     /// Logs what was detected about the file at `path`, and warns of what is doubtful.
@@ -97,6 +107,18 @@ impl TableRowReader {
             }
             self.next = 0;
             self.batch = self.table.next_into(self.batch.take())?;
+            while self.batch.is_none() && self.table.adopt_next_header()? {
+                self.batch = self.table.next_into(None)?;
+            }
+        }
+
+        // A header is reported with the first row below it, which happens once.
+        let Some(batch) = &self.batch else { return Ok(()) };
+        let line = batch.line(batch.len() - 1);
+        while !self.is_skipping
+            && let Some(warning) = self.table.take_header_warning(line)
+        {
+            self.cx.warn("table.header", 1, || warning);
         }
         Ok(())
     }
@@ -162,6 +184,7 @@ impl RowReader for TableRowReader {
     }
 
     fn skip_rows(&mut self, count: u64, cx: &Context) -> Result<bool> {
+        self.is_skipping = true;
         let mut position = 0_u64;
         while position < count {
             cx.check()?;
@@ -169,9 +192,15 @@ impl RowReader for TableRowReader {
             self.last_line = self.next_line()?.saturating_sub(1);
             position = position.saturating_add_signed(self.take_position_offset());
             if position < count {
-                let Some(chunk) = self.read_chunk(false, 1)? else { return Ok(false) };
+                let Some(chunk) = self.read_chunk(false, 1)? else { break };
                 position = (position + chunk.rows()).saturating_add_signed(self.take_position_offset());
             }
+        }
+        self.is_skipping = false;
+        while self.table.take_header_warning(self.last_line).is_some() {}
+
+        if position < count {
+            return Ok(false);
         }
         if let Some(offsets) = self.table.position_offsets() {
             offsets.put_back(position - count);

@@ -18,6 +18,7 @@ use serde::Deserialize;
 use super::columns::parse_columns;
 use crate::{
     blocking_rows::RowReader,
+    cr_endings::{has_cr_endings, with_line_feeds},
     encoding::Encoding,
     growth::is_pending,
     invalid_line::SkipPolicy,
@@ -106,8 +107,13 @@ impl NodeType for JsonLinesReader {
                 let path = path?;
                 let task_cx = cx.clone();
                 let rows = cx.blocking(move || {
-                    open_lines(open_decompressed(&path, max_bytes)?, &path, skip.incomplete)?
-                        .read_all(skip, &task_cx)
+                    open_lines(
+                        open_decompressed(&path, max_bytes)?,
+                        &path,
+                        skip.incomplete,
+                        has_cr_endings(&path),
+                    )?
+                    .read_all(skip, &task_cx)
                 });
                 Ok(Outcome::Done(Outputs::one(rows.await?)))
             }
@@ -115,16 +121,26 @@ impl NodeType for JsonLinesReader {
         let source = move |mut inputs: Inputs, cx: &Context| {
             let name = inputs.text(In::FILE_PATH)?;
             let open = move |file: &FileSegment| {
-                open_lines(file.open()?, &file.path, skip.incomplete && file.may_end_early())
+                open_lines(
+                    file.open()?,
+                    &file.path,
+                    skip.incomplete && file.may_end_early(),
+                    file.has_cr_endings,
+                )
             };
-            settings.open(&name, name.clone(), cx, open)
+            settings.open(&name, name.clone(), None, cx, open)
         };
         Ok(whole_form(self.follow, read_all).with_source(source))
     }
 }
 
 /// Reads the `content` of the file at `path` as UTF-8, unless it starts with a byte order mark or with the zero bytes of UTF-16. Blocks.
-fn open_lines(content: Box<dyn Read + Send>, path: &Path, needs_line_break: bool) -> Result<LineReader> {
+fn open_lines(
+    content: Box<dyn Read + Send>,
+    path: &Path,
+    needs_line_break: bool,
+    has_cr_endings: bool,
+) -> Result<LineReader> {
     let mut file = BufReader::new(content);
     let head = match file.fill_buf() {
         Err(error) if is_pending(&error) => &[],
@@ -132,6 +148,7 @@ fn open_lines(content: Box<dyn Read + Send>, path: &Path, needs_line_break: bool
     };
     let is_utf_16 = matches!(head, [0, 1..=255, ..] | [1..=255, 0, ..]);
     let text = Transcoder::new(Box::new(file), (!is_utf_16).then_some(Encoding::UTF_8), Arc::default());
+    let text = with_line_feeds(text, has_cr_endings);
     Ok(LineReader::new(text, path, parse_line, needs_line_break).with_columns(parse_columns))
 }
 
@@ -208,7 +225,8 @@ mod tests {
     #[test]
     fn line_across_two_buffers_is_no_batch_of_its_own() {
         let text = format!("{{\"n\": 1, \"rating\": \"{:200}\"}}\n", "Average").repeat(10_000);
-        let mut reader = open_lines(Box::new(std::io::Cursor::new(text)), Path::new("in"), false).unwrap();
+        let mut reader =
+            open_lines(Box::new(std::io::Cursor::new(text)), Path::new("in"), false, false).unwrap();
         let chunks = std::iter::from_fn(|| reader.read_chunk(true, usize::MAX).unwrap());
         let sizes: Vec<_> = chunks.map(|chunk| chunk.rows()).collect();
         assert!(sizes.len() > 2 && !sizes.contains(&1) && sizes.iter().sum::<u64>() == 10_000, "{sizes:?}");
@@ -226,7 +244,7 @@ mod tests {
         let text: String = (1..50_000).map(line).collect();
         let read = |wants_columns| {
             let content = Box::new(std::io::Cursor::new(text.clone()));
-            let mut reader = open_lines(content, Path::new("in"), false).unwrap();
+            let mut reader = open_lines(content, Path::new("in"), false, false).unwrap();
             let mut rows = Vec::new();
             let mut in_columns = 0;
             while let Some(chunk) = reader.read_chunk(wants_columns, usize::MAX).unwrap() {

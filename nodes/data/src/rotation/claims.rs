@@ -9,7 +9,7 @@ use std::{
 use kailash_core::locks::MutexExt;
 use kailash_nodes_kit::fingerprint::Fingerprint;
 
-use super::{cursor::ReadPosition, segments::FileSegment};
+use super::{position::ReadPosition, segments::FileSegment};
 
 /// A name that gets a finished file takes it up at the next listing, so few need to be remembered.
 const MAX_FINISHED_FILES: usize = 64;

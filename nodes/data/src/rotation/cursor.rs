@@ -3,7 +3,7 @@
 //! A batch is valid only if the file still matches the fingerprint after the read. Otherwise the file was truncated
 //! during the read, and the cursor searches for its position again, as after a restart.
 
-use std::{fs::File, os::unix::fs::MetadataExt, sync::Arc};
+use std::{fs::File, io, os::unix::fs::MetadataExt, sync::Arc, time::Duration};
 
 use kailash_core::{Error, Result, node::Context};
 use kailash_nodes_kit::{
@@ -11,32 +11,47 @@ use kailash_nodes_kit::{
     fingerprint::{Fingerprint, PART_BYTES},
 };
 
-use super::segments::{FileSegment, SegmentFinder};
+use super::{
+    file_text::FileText,
+    position::ReadPosition,
+    replacement::{LINGER_TIME, Replacement},
+    segments::{FileSegment, SegmentFinder},
+};
 use crate::{
     blocking_rows::{RowChunk, RowReader},
+    cr_endings::has_cr_endings,
+    encoding::Encoding,
     growth::Growth,
     invalid_line::LinePart,
 };
 
-/// Opens a file at its first row.
-pub(super) type SegmentOpener<R> = Arc<dyn Fn(&FileSegment) -> Result<R> + Send + Sync>;
+type OpenRows<R> = dyn Fn(&FileSegment) -> Result<R> + Send + Sync;
 
-/// A file, identified by its fingerprint, and the number of rows read from it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct ReadPosition {
-    pub(super) rows: u64,
-    /// `None` before the first row, for a pipe, and in a position stored by release 0.1.0.
-    pub(super) fingerprint: Option<Fingerprint>,
+/// Opens a file at its first row.
+pub(super) struct SegmentOpener<R> {
+    pub(super) open: Arc<OpenRows<R>>,
+    /// The declared encoding, which decides what a line break looks like.
+    pub(super) encoding: Option<Encoding>,
+}
+
+impl<R> Clone for SegmentOpener<R> {
+    fn clone(&self) -> Self {
+        Self { open: Arc::clone(&self.open), encoding: self.encoding }
+    }
 }
 
 /// Reads a file and its rotated copies.
 pub(super) struct RotationCursor<R> {
     pub(super) segments: SegmentFinder,
-    open: SegmentOpener<R>,
+    opener: SegmentOpener<R>,
     pub(super) position: ReadPosition,
     pub(super) current: Option<OpenSegment<R>>,
     /// Whether a cursor without a position begins at the oldest rotated file.
     pub(super) includes_rotated: bool,
+    /// Set while the cursor waits for the content of its position to return: how long the file may stay unchanged.
+    pub(super) patience: Option<Duration>,
+    /// Whether that time has passed.
+    pub(super) is_overdue: bool,
 }
 
 /// The file that is being read.
@@ -45,6 +60,8 @@ pub(super) struct OpenSegment<R> {
     pub(super) segment: FileSegment,
     /// Used for fingerprints; `None` for a pipe or a device.
     pub(super) file: Option<File>,
+    /// Whether the file had all rows of the position. Otherwise its next rows would be counted twice.
+    pub(super) has_all_rows: bool,
 }
 
 impl<R> OpenSegment<R> {
@@ -63,12 +80,25 @@ enum SegmentRead {
 }
 
 impl<R: RowReader> RotationCursor<R> {
-    pub(super) fn new(segments: SegmentFinder, open: SegmentOpener<R>, position: ReadPosition) -> Self {
-        Self { segments, open, position, current: None, includes_rotated: false }
+    pub(super) fn new(segments: SegmentFinder, opener: SegmentOpener<R>, position: ReadPosition) -> Self {
+        Self {
+            segments,
+            opener,
+            position,
+            current: None,
+            includes_rotated: false,
+            patience: None,
+            is_overdue: false,
+        }
     }
 
     fn follows(&self) -> bool {
         self.segments.claims.is_some()
+    }
+
+    /// Returns the text of `file`, which is followed.
+    pub(super) fn text_of<'a>(&self, file: &'a File) -> io::Result<FileText<'a>> {
+        FileText::new(file, self.opener.encoding, self.position.end_mark)
     }
 
     /// Reads up to `limit` rows and returns them with the new position. Returns `None` at the end of the newest file,
@@ -81,7 +111,7 @@ impl<R: RowReader> RotationCursor<R> {
         loop {
             cx.check()?;
             let next = match self.current.take() {
-                None => self.resume()?,
+                None => self.resume(cx)?,
                 Some(mut current) => match self.read(&mut current, limit)? {
                     SegmentRead::Moved => continue,
                     SegmentRead::End if current.followed_length().is_some() => {
@@ -109,15 +139,28 @@ impl<R: RowReader> RotationCursor<R> {
     /// Reads the next rows of `current`.
     fn read(&mut self, current: &mut OpenSegment<R>, limit: usize) -> Result<SegmentRead> {
         let chunk = current.rows.read_chunk(false, limit);
-        let mut fingerprint = self.position.fingerprint;
+        let mut position = self.position;
         // A compressed file does not change, so it keeps the fingerprint that located it.
-        if let (Some(file), Some(previous)) = (&current.file, fingerprint)
+        if let (Some(file), Some(previous)) = (&current.file, position.fingerprint)
             && !current.segment.is_compressed
         {
             let io_error = |error| Error::io(&current.segment.path, error);
-            let length = current.rows.bytes_read().max(previous.length);
-            // Compute this before the check, so that it never describes new content.
-            fingerprint = Some(Fingerprint::from_file(file, length).map_err(io_error)?);
+            let mut length = current.rows.bytes_read().max(previous.length);
+            if let Some(complete @ 1..) = current.followed_length()
+                && current.has_all_rows
+            {
+                // A reader counts decoded bytes, so the offset in the file is known only at the end.
+                length = if matches!(chunk, Ok(None)) { complete } else { length.min(complete) };
+            }
+
+            // Compute these before the check, so that they never describe new content.
+            position.fingerprint = Some(Fingerprint::from_file(file, length).map_err(io_error)?);
+            let lacks_lines = position.first_lines.as_slice().is_empty()
+                || (length != previous.length && position.first_lines.cover(previous.length));
+            if self.follows() && lacks_lines {
+                position.first_lines =
+                    self.text_of(file).and_then(|text| text.first_lines(length)).map_err(io_error)?;
+            }
             if !previous.matches(file).map_err(io_error)? {
                 return Ok(SegmentRead::Moved);
             }
@@ -132,12 +175,13 @@ impl<R: RowReader> RotationCursor<R> {
         let chunk = chunk?;
         let rows = self.position.rows + chunk.as_ref().map_or(0, RowChunk::rows);
         let rows = rows.saturating_add_signed(current.rows.take_position_offset());
-        self.position = ReadPosition { rows, fingerprint };
+        self.position = ReadPosition { rows, ..position };
         Ok(chunk.map_or(SegmentRead::End, SegmentRead::Chunk))
     }
 
     /// Returns the file and position at which reading resumes.
-    fn resume(&mut self) -> Result<Option<(FileSegment, ReadPosition)>> {
+    fn resume(&mut self, cx: &Context) -> Result<Option<(FileSegment, ReadPosition)>> {
+        self.patience = None;
         let Some(fingerprint) = &self.position.fingerprint else {
             if !self.follows() || self.position.rows > 0 {
                 return Ok(Some((self.segments.live()?, self.position)));
@@ -148,19 +192,84 @@ impl<R: RowReader> RotationCursor<R> {
         if let Some(segment) = self.segments.find(fingerprint)? {
             return Ok(Some((segment, self.position)));
         }
+        // Before the first line, a fingerprint can cover only padding, which that line overwrites.
+        if self.follows()
+            && self.position.rows == 0
+            && let Some(segment) = self.segments.renamed(fingerprint.inode)
+        {
+            return Ok(Some(self.with_start(segment)));
+        }
+
         let live = match self.follows() {
             true => self.segments.after(None)?,
             false => Some(self.segments.live()?).filter(|live| !live.is_empty()),
         };
-        tracing::warn!(
-            target: "kailash_nodes::data::rotation::cursor",
-            path = %self.segments.path.display(),
-            rows_read = self.position.rows,
-            "file was replaced or truncated and no rotated copy was found; reading from the start, \
-             and unread rows of the old content are lost"
-        );
+        match (self.replacement(live.as_ref())?, &live) {
+            (Replacement::Beginning, _) => return Ok(None),
+            (Replacement::Undecided(patience), _) if !self.is_overdue => {
+                self.patience = Some(patience);
+                return Ok(None);
+            }
+            (Replacement::MovedEndMark { length, end_mark }, Some(live)) => {
+                // The position has counted the mark if that was read as a row.
+                let rows = self.count_rows(live, length, cx)?.min(self.position.rows);
+                let position = ReadPosition { rows, end_mark, ..self.position_up_to(live, length)? };
+                return Ok(Some((live.clone(), position)));
+            }
+            (Replacement::FilledPadding { length }, Some(live)) => {
+                return Ok(Some((live.clone(), self.position_up_to(live, length)?)));
+            }
+            _ => {}
+        }
+
+        if self.position.rows > 0 || !self.follows() {
+            tracing::warn!(
+                target: "kailash_nodes::data::rotation::cursor",
+                path = %self.segments.path.display(),
+                rows_read = self.position.rows,
+                "file was replaced or truncated and no rotated copy was found; reading from the start, \
+                 and unread rows of the old content are lost"
+            );
+        }
         self.position = ReadPosition::default();
         Ok(live.map(|live| self.with_start(live)))
+    }
+
+    /// Compares `live`, the content under the configured name, with the file of the position, which is gone.
+    pub(super) fn replacement(&self, live: Option<&FileSegment>) -> Result<Replacement> {
+        match live {
+            _ if !self.follows() => Ok(Replacement::Unrelated),
+            None if self.segments.path.exists() => Ok(Replacement::Beginning),
+            None => Ok(Replacement::Undecided(LINGER_TIME)),
+            Some(live) if live.inode.is_none() => Ok(Replacement::Unrelated),
+            Some(live) => Replacement::of(&files::open(&live.path)?, self.opener.encoding, &self.position)
+                .map_err(|error| Error::io(&live.path, error)),
+        }
+    }
+
+    /// Returns the position with the fingerprint of the first `length` bytes of `segment`.
+    fn position_up_to(&self, segment: &FileSegment, length: u64) -> Result<ReadPosition> {
+        let file = files::open(&segment.path)?;
+        let io_error = |error| Error::io(&segment.path, error);
+        let fingerprint = Fingerprint::from_file(&file, length).map_err(io_error)?;
+        let first_lines = self.text_of(&file).and_then(|text| text.first_lines(length)).map_err(io_error)?;
+        Ok(ReadPosition { fingerprint: Some(fingerprint), first_lines, ..self.position })
+    }
+
+    /// Returns the number of rows that a position counts in the first `length` bytes of `segment`.
+    fn count_rows(&self, segment: &FileSegment, length: u64, cx: &Context) -> Result<u64> {
+        let growth = Growth::new(length);
+        growth.end_at(length);
+        let has_cr_endings = self.position.has_cr_endings;
+        let part = FileSegment { growth: Some(growth), is_reopened: true, has_cr_endings, ..segment.clone() };
+        let mut rows = (self.opener.open)(&part)?;
+
+        let mut count = 0_u64;
+        while let Some(chunk) = rows.read_chunk(false, usize::MAX)? {
+            cx.check()?;
+            count = (count + chunk.rows()).saturating_add_signed(rows.take_position_offset());
+        }
+        Ok(count)
     }
 
     /// Adds the position at which the cursor enters a file that is new to it.
@@ -218,20 +327,24 @@ impl<R: RowReader> RotationCursor<R> {
                 file.as_ref().map(|file| initial_fingerprint(segment, file, position)).transpose()?;
             let mut segment = segment.clone();
             if self.follows() && !segment.is_compressed {
-                segment.growth = Some(growth_of(&segment, file.as_ref())?);
+                segment.growth = Some(growth_of(&segment, file.as_ref(), self.opener.encoding, position)?);
                 segment.is_reopened = position.rows > 0;
             }
-            let mut rows = (self.open)(&segment)?;
+            // After the length is fixed, so that the sample has every line break that the reader gets.
+            segment.has_cr_endings = (position.has_cr_endings && position.rows > 0)
+                || (file.is_some() && has_cr_endings(&segment.path));
+
+            let mut rows = (self.opener.open)(&segment)?;
             let has_all_rows = rows.skip_rows(position.rows, cx)?;
-            Ok((OpenSegment { rows, segment, file }, fingerprint, has_all_rows))
+            Ok((OpenSegment { rows, segment, file, has_all_rows }, fingerprint))
         };
         let opened = open();
         if segment.has_moved() {
             return Ok(());
         }
-        let (current, fingerprint, has_all_rows) = opened?;
+        let (current, fingerprint) = opened?;
         let path = segment.path.display();
-        if !has_all_rows && position.fingerprint.is_none() && fingerprint.is_some() {
+        if !current.has_all_rows && position.fingerprint.is_none() && fingerprint.is_some() {
             tracing::warn!(
                 target: "kailash_nodes::data::rotation::cursor",
                 %path,
@@ -249,15 +362,21 @@ impl<R: RowReader> RotationCursor<R> {
                 "reading a rotated file"
             );
         }
+        self.position =
+            ReadPosition { fingerprint, has_cr_endings: current.segment.has_cr_endings, ..position };
         self.current = Some(current);
-        self.position = ReadPosition { rows: position.rows, fingerprint };
         self.includes_rotated = false;
         Ok(())
     }
 }
 
-/// Starts to follow the `file` of `segment` at its present length.
-fn growth_of(segment: &FileSegment, file: Option<&File>) -> Result<Growth> {
+/// Starts to follow the `file` of `segment` with the lines that are complete now.
+fn growth_of(
+    segment: &FileSegment,
+    file: Option<&File>,
+    encoding: Option<Encoding>,
+    position: ReadPosition,
+) -> Result<Growth> {
     let path = &segment.path;
     let refuse = |reason: &str| {
         let message = format!("{} cannot be followed: it is {reason}", path.display());
@@ -266,7 +385,10 @@ fn growth_of(segment: &FileSegment, file: Option<&File>) -> Result<Growth> {
     match file {
         None => refuse("a pipe or a device"),
         Some(_) if files::is_compressed(path)? => refuse("compressed, or a workbook"),
-        Some(file) => Ok(Growth::new(file.metadata().map_err(|error| Error::io(path, error))?.len())),
+        Some(file) => {
+            let end = FileText::new(file, encoding, position.end_mark).and_then(|text| text.end(0));
+            Ok(Growth::new(end.map_err(|error| Error::io(path, error))?.complete))
+        }
     }
 }
 

@@ -162,7 +162,7 @@ async fn glob_finds_new_files_in_order_and_forgets_deleted_ones() {
     }
     log.stop();
     fs::remove_dir_all(log.path("logs/a")).unwrap();
-    assert_eq!(log.run(1.0).await, []);
+    assert_eq!(log.run(62.0).await, []);
     assert!(log.state.iter().all(|(key, _)| !key.starts_with("follow:")), "{:?}", log.state);
 }
 
@@ -262,6 +262,7 @@ enum Step {
     Rename { late_rows: u64 },
     CopyAndTruncate,
     Compress,
+    Upload { restarts: bool },
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -272,6 +273,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => (0..3_u64).prop_map(|late_rows| Step::Rename { late_rows }),
         1 => Just(Step::CopyAndTruncate),
         1 => Just(Step::Compress),
+        1 => any::<bool>().prop_map(|restarts| Step::Upload { restarts }),
     ];
     prop::collection::vec(step, 1..20)
 }
@@ -293,6 +295,18 @@ async fn rotate(mut writer: NumberedLog, rotated: &str, steps: &[Step]) -> (u64,
             Step::Write(count) => writer.write("app.log", count),
             Step::Run(seconds) => writer.run(seconds).await,
             Step::Stop => writer.log.stop(),
+            Step::Upload { restarts } => {
+                writer.run(3.0).await;
+                let content = fs::read(writer.log.path("app.log")).unwrap();
+                for length in [0, content.len() / 2] {
+                    fs::write(writer.log.path("app.log"), &content[..length]).unwrap();
+                    writer.run(3.0).await;
+                    if restarts {
+                        writer.log.stop();
+                    }
+                }
+                fs::write(writer.log.path("app.log"), content).unwrap();
+            }
             Step::Rename { late_rows } => {
                 shift(&writer.log);
                 writer.log.rename("app.log", &name(1));

@@ -1,22 +1,24 @@
 //! All files that one node follows, and their stored positions. All functions block.
 
-use std::{collections::BTreeMap, ops::Bound, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::Bound, time::Duration};
 
 use kailash_core::{
     Error, Result, Value,
     node::{Context, StageState},
-    value,
 };
-use kailash_nodes_kit::fingerprint::{self, Fingerprint};
+use kailash_nodes_kit::fingerprint;
 use tokio::time::Instant;
 
 use super::{
-    FILE_KEY, ROWS_KEY,
+    FILE_KEY,
     claims::FileClaims,
-    cursor::{ReadPosition, RotationCursor, SegmentOpener},
+    clear_position,
+    cursor::{RotationCursor, SegmentOpener},
     file_pattern::FilePattern,
     followed_file::{FileStamp, FollowedFile, FollowedRead},
+    position::ReadPosition,
     segments::SegmentFinder,
+    stored_position,
 };
 use crate::blocking_rows::{RowChunk, RowReader};
 
@@ -70,20 +72,17 @@ impl<R: RowReader> FollowedSet<R> {
         state: &mut StageState,
     ) -> Result<Self> {
         fingerprint::adopt_state(state)?;
-        let plain = ReadPosition {
-            rows: state.remove(ROWS_KEY).and_then(|rows| rows.as_u64()).unwrap_or(0),
-            fingerprint: Fingerprint::load(state)?,
-        };
-        Fingerprint::clear(state);
+        let plain = stored_position(state)?;
+        clear_position(state);
         if let Some(file) = state.remove(FILE_KEY)
             && file
                 .as_str()
                 .is_some_and(|file| file == pattern.text || pattern.path_of(&pattern.text) == *file)
         {
-            state.set(format!("{NAME_PREFIX}{}", pattern.text), encode(plain, None));
+            state.set(format!("{NAME_PREFIX}{}", pattern.text), plain.encode(None));
         }
         let finished = state.get(FINISHED_KEY).and_then(Value::as_list).unwrap_or_default();
-        let claims = FileClaims::new(finished.iter().map(decode).collect());
+        let claims = FileClaims::new(finished.iter().map(ReadPosition::decode).collect());
         let now = Instant::now();
         let mut set = Self {
             pattern,
@@ -107,11 +106,11 @@ impl<R: RowReader> FollowedSet<R> {
 
     fn add(&mut self, name: &str, stored: Option<Value>, now: Instant) -> &mut SetMember<R> {
         let path = self.pattern.path_of(name);
-        let position = stored.as_ref().map(decode).unwrap_or_default();
+        let position = stored.as_ref().map(ReadPosition::decode).unwrap_or_default();
         self.claims.hold(&path, position.fingerprint);
         let segments =
             SegmentFinder::new(path, self.pattern.access.policy.clone(), Some(self.claims.clone()));
-        let cursor = RotationCursor::new(segments, Arc::clone(&self.open), position);
+        let cursor = RotationCursor::new(segments, self.open.clone(), position);
         let stamp = stored.as_ref().and_then(|stored| stored.get("stamp")?.as_str());
         let stamp = stamp.map(|named| FileStamp { named: named.to_owned(), rotated_length: None });
         let member = SetMember { file: FollowedFile::new(cursor, stamp, now), stored, retry_at: now };
@@ -135,7 +134,7 @@ impl<R: RowReader> FollowedSet<R> {
             }
         }
         if let Some(finished) = self.claims.take_changed() {
-            let ends = finished.into_iter().map(|end| encode(end, None));
+            let ends = finished.into_iter().map(|end| end.encode(None));
             poll.changes.push((FINISHED_KEY.to_owned(), Some(ends.collect())));
         }
         poll
@@ -169,8 +168,13 @@ impl<R: RowReader> FollowedSet<R> {
         let file = &mut member.file;
         let was_open = file.cursor.current.is_some();
         let stamp_before = file.resting_at.clone();
+        let position_before = file.cursor.position;
         let chunk = match file.read(limit, now, cx) {
-            Ok(FollowedRead::CaughtUp) if stamp_before.is_some() && file.resting_at == stamp_before => {
+            Ok(FollowedRead::CaughtUp)
+                if stamp_before.is_some()
+                    && file.resting_at == stamp_before
+                    && file.cursor.position == position_before =>
+            {
                 return false;
             }
             Ok(FollowedRead::CaughtUp) => None,
@@ -186,8 +190,7 @@ impl<R: RowReader> FollowedSet<R> {
         };
         let position = file.cursor.position;
         self.claims.hold(&file.cursor.segments.path, position.fingerprint);
-        let stored =
-            (position != ReadPosition::default()).then(|| encode(position, file.resting_at.as_ref()));
+        let stored = (position != ReadPosition::default()).then(|| position.encode(file.lasting_stamp()));
         if stored != member.stored {
             poll.changes.push((format!("{NAME_PREFIX}{name}"), stored.clone()));
             member.stored = stored;
@@ -209,19 +212,5 @@ impl<R: RowReader> FollowedSet<R> {
             let closable = open.into_iter().filter(|file| file.can_close());
             closable.min_by_key(|file| file.grown_at).into_iter().for_each(FollowedFile::close);
         }
-    }
-}
-
-/// With the `stamp`, a restart opens only the files that have changed.
-fn encode(position: ReadPosition, stamp: Option<&FileStamp>) -> Value {
-    let stamp = stamp.filter(|stamp| stamp.rotated_length.is_none()).map(|stamp| stamp.named.as_str());
-    let fingerprint = position.fingerprint.map(Fingerprint::to_text);
-    value!({"rows": (position.rows), "fingerprint": fingerprint, "stamp": stamp})
-}
-
-fn decode(stored: &Value) -> ReadPosition {
-    ReadPosition {
-        rows: stored.get("rows").and_then(Value::as_u64).unwrap_or(0),
-        fingerprint: stored.get("fingerprint").and_then(Value::as_str).and_then(Fingerprint::parse),
     }
 }

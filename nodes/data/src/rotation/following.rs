@@ -1,6 +1,6 @@
 //! The source of a reader with `follow: true`. It polls, because network shares send no events.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use kailash_core::{
@@ -71,11 +71,8 @@ impl<R: RowReader> Source for FollowingSource<R> {
         // A checkpoint has the last changes by now, and a flow without checkpoints would collect them for ever.
         self.state.forget_changes();
         if let Some(pattern) = self.pattern.take() {
-            self.files = BlockingHandle::Ready(FollowedSet::restore(
-                pattern,
-                Arc::clone(&self.open),
-                &mut self.state,
-            )?);
+            self.files =
+                BlockingHandle::Ready(FollowedSet::restore(pattern, self.open.clone(), &mut self.state)?);
         }
         let limit = out.room();
         let now = Instant::now();

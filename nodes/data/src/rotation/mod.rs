@@ -9,11 +9,16 @@
 mod claims;
 mod cursor;
 mod file_pattern;
+mod file_text;
 #[cfg(test)]
 mod follow_tests;
 mod followed_file;
 mod followed_set;
 mod following;
+#[cfg(test)]
+mod overwrite_tests;
+mod position;
+mod replacement;
 mod segments;
 #[cfg(test)]
 mod tests;
@@ -32,19 +37,24 @@ use kailash_nodes_kit::{
 
 pub(super) use self::segments::FileSegment;
 use self::{
-    cursor::{ReadPosition, RotationCursor, SegmentOpener},
+    cursor::{RotationCursor, SegmentOpener},
     file_pattern::FilePattern,
     following::FollowingSource,
+    position::ReadPosition,
     segments::SegmentFinder,
 };
 use super::{
     blocking_rows::{BlockingHandle, FileSource, RowReader, into_permanent_error, needs_flow_error},
+    cr_endings::has_cr_endings,
+    encoding::Encoding,
     invalid_line::SkipPolicy,
 };
 
 /// State keys: the configured file, and the number of rows emitted from the fingerprinted file.
 const FILE_KEY: &str = "file";
 const ROWS_KEY: &str = "rows";
+/// The state key that is present if the rows were counted with CR as a line ending.
+const CR_KEY: &str = "cr";
 
 /// What the readers of text, CSV and JSON Lines have in common as sources.
 #[derive(Clone)]
@@ -68,10 +78,11 @@ impl SourceSettings {
         &self,
         file_path: &str,
         name: impl Into<Text>,
+        encoding: Option<Encoding>,
         cx: &Context,
         open: impl Fn(&FileSegment) -> Result<R> + Send + Sync + 'static,
     ) -> Result<Box<dyn Source>> {
-        let open: SegmentOpener<R> = Arc::new(open);
+        let open = SegmentOpener { open: Arc::new(open), encoding };
         if !self.follow {
             return Ok(Box::new(RotatingSource::new(
                 self.access.readable(file_path)?,
@@ -118,9 +129,13 @@ impl<R: RowReader> RotatingSource<R> {
     /// Creates a source for the file at `path`, stored as `name` in the state.
     fn new(path: PathBuf, name: Text, settings: &SourceSettings, open: SegmentOpener<R>) -> Self {
         let port = settings.port;
-        let open_untracked = Arc::clone(&open);
-        let segment = FileSegment::untracked(&path);
-        let mut untracked = FileSource::new(BlockingHandle::lazy(move || open_untracked(&segment)), port);
+        let open_untracked = Arc::clone(&open.open);
+        let mut segment = FileSegment::untracked(&path);
+        let rows = BlockingHandle::lazy(move || {
+            segment.has_cr_endings = has_cr_endings(&segment.path);
+            open_untracked(&segment)
+        });
+        let mut untracked = FileSource::new(rows, port);
         untracked.skip = settings.skip;
         Self {
             path,
@@ -138,11 +153,25 @@ impl<R: RowReader> RotatingSource<R> {
 fn load_position(state: &mut StageState, name: &Text) -> Result<ReadPosition> {
     if state.get(FILE_KEY).and_then(Value::as_str) != Some(name.as_str()) {
         state.set(FILE_KEY, name.clone());
-        state.remove(ROWS_KEY);
-        Fingerprint::clear(state);
+        clear_position(state);
     }
-    let rows = state.get(ROWS_KEY).and_then(Value::as_u64).unwrap_or(0);
-    Ok(ReadPosition { rows, fingerprint: Fingerprint::load(state)? })
+    stored_position(state)
+}
+
+/// Returns the position that a reader without `follow` has stored.
+fn stored_position(state: &StageState) -> Result<ReadPosition> {
+    Ok(ReadPosition {
+        rows: state.get(ROWS_KEY).and_then(Value::as_u64).unwrap_or(0),
+        fingerprint: Fingerprint::load(state)?,
+        has_cr_endings: state.get(CR_KEY).is_some(),
+        ..ReadPosition::default()
+    })
+}
+
+fn clear_position(state: &mut StageState) {
+    state.remove(ROWS_KEY);
+    state.remove(CR_KEY);
+    Fingerprint::clear(state);
 }
 
 #[async_trait]
@@ -154,7 +183,7 @@ impl<R: RowReader> Source for RotatingSource<R> {
             unopened => {
                 let position = load_position(state, &self.name)?;
                 let segments = SegmentFinder::new(self.path.clone(), self.policy.clone(), None);
-                let open = Arc::clone(&self.open);
+                let open = self.open.clone();
                 unopened.insert(BlockingHandle::Ready(RotationCursor::new(segments, open, position)))
             }
         };
@@ -166,6 +195,11 @@ impl<R: RowReader> Source for RotatingSource<R> {
         chunk.emit(self.port, self.untracked.skip, cx, out).await.map_err(into_permanent_error)?;
         if has_advanced {
             state.set(ROWS_KEY, position.rows);
+            if position.has_cr_endings {
+                state.set(CR_KEY, true);
+            } else {
+                state.remove(CR_KEY);
+            }
             match position.fingerprint {
                 Some(fingerprint) => fingerprint.store(state),
                 None => Fingerprint::clear(state),

@@ -32,17 +32,30 @@ pub(crate) struct FileSegment {
     pub(crate) growth: Option<Growth>,
     /// Whether a followed file is opened after its first rows were read.
     pub(crate) is_reopened: bool,
+    /// Whether a CR alone ends a line.
+    pub(crate) has_cr_endings: bool,
 }
 
 impl FileSegment {
     pub(super) fn untracked(path: &Path) -> Self {
         let path = path.to_owned();
-        Self { path, is_rotated: false, is_compressed: false, inode: None, growth: None, is_reopened: false }
+        Self {
+            path,
+            is_rotated: false,
+            is_compressed: false,
+            inode: None,
+            growth: None,
+            is_reopened: false,
+            has_cr_endings: false,
+        }
     }
 
     /// Opens the file for a reader of lines.
     pub(crate) fn open(&self) -> Result<Box<dyn Read + Send>> {
-        Ok(Growth::limit(self.growth.as_ref(), table::open_decompressed(&self.path, u64::MAX)?))
+        match &self.growth {
+            Some(growth) => growth.open(&self.path),
+            None => table::open_decompressed(&self.path, u64::MAX),
+        }
     }
 
     /// Returns whether a last line without a line break may be all that its writer has written so far.
@@ -163,6 +176,11 @@ impl SegmentFinder {
         Ok(renamed.or(live).or_else(|| newest_first().find_map(matching)))
     }
 
+    /// Returns the rotated file that has `inode`, whatever its content is.
+    pub(super) fn renamed(&self, inode: u64) -> Option<FileSegment> {
+        self.rotated().find(|segment| segment.inode == Some(inode) && !segment.is_compressed)
+    }
+
     /// Returns the oldest non-empty file that is newer than `rotated`. Without `rotated`, only the configured file is
     /// considered.
     pub(super) fn after(&self, rotated: Option<&FileSegment>) -> Result<Option<FileSegment>> {
@@ -178,14 +196,18 @@ impl SegmentFinder {
         Ok(later.map(|sibling| sibling.segment.clone()).chain(live).find(|segment| !segment.is_empty()))
     }
 
-    /// Returns the oldest non-empty file whose name is the configured one with the number or date of a rotation.
+    /// Returns the oldest rotated file that is not empty.
     pub(super) fn oldest(&self) -> Option<FileSegment> {
+        self.rotated().find(|segment| !segment.is_empty())
+    }
+
+    /// Lists the files whose name is the configured one with the number or date of a rotation, oldest first.
+    fn rotated(&self) -> impl Iterator<Item = FileSegment> {
         let name = |path: &Path| path_text::encode(path.file_name().unwrap_or_default()).into_owned();
         let live_name = name(&self.path);
-        let mut segments = self.siblings(None).into_iter().map(|sibling| sibling.segment);
-        segments.find(|segment| {
+        let segments = self.siblings(None).into_iter().map(|sibling| sibling.segment);
+        segments.filter(move |segment| {
             name(&segment.path).strip_prefix(&live_name).is_some_and(is_rotation_suffix)
-                && !segment.is_empty()
         })
     }
 

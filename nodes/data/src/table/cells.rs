@@ -99,6 +99,11 @@ impl CellBuffer {
         }
     }
 
+    /// Removes the rows from `row` on, and returns them.
+    pub(super) fn split_off(&mut self, row: usize) -> Self {
+        Self { text: self.text.clone(), cells: self.cells.clone(), rows: self.rows.split_off(row) }
+    }
+
     /// Starts a row on `line`.
     pub(super) fn start_row(&mut self, line: u64) {
         let first = self.cells.len() as u32;

@@ -15,6 +15,7 @@ mod column_warnings;
 pub mod edited;
 mod format;
 mod header;
+mod header_change;
 #[cfg(test)]
 mod header_tests;
 mod holidays;
@@ -44,6 +45,7 @@ mod units;
 mod workbook;
 mod zstd;
 
+pub(super) use header_change::LaterHeaders;
 pub(super) use input::{is_cut_off, open_decompressed, read_decompressed, read_error};
 pub(super) use transcoder::Transcoder;
 

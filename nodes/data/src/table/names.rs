@@ -46,6 +46,8 @@ pub(super) fn read(
                 .with_hint("set `encoding` to the encoding of the file, such as `windows-1252`")
         })?;
         let is_quoted = cells.row(0).get(column).is_some_and(|cell| cell.is_quoted);
+        // A header within a file may have a byte order mark of its own.
+        let text = if cells.line(0) > 1 { text.trim_start_matches('\u{feff}') } else { text };
         Ok(String::from(if is_quoted || settings.is_plain { text } else { text.trim() }))
     };
     let names: Vec<String> = match name_rows {

@@ -24,6 +24,8 @@ use crate::growth::Growth;
 
 /// Number of rows used to infer the column types of a stream.
 const STREAM_INFERENCE_ROWS: usize = 10_000;
+/// With fewer rows, a later header of a growing file may still get its row of units.
+const MIN_HEADER_SAMPLE_ROWS: usize = 8;
 
 /// An open table.
 pub struct Table {
@@ -94,6 +96,11 @@ impl Table {
         let is_provisional = length.is_some_and(|length| length < SAMPLE_BYTES as u64);
         let mut table =
             Self { input, settings, rows, schema: Arc::default(), profiles, format, path, is_provisional };
+        if !names.is_empty() {
+            for (name, _) in &table.settings.types {
+                schema.position(name).map_err(|error| error.at(table.path.display().to_string()))?;
+            }
+        }
         table.infer(schema)?;
         table.check_columns();
         (0..names.len()).try_for_each(|column| table.find_hour_passes(column))?;
@@ -177,6 +184,30 @@ impl Table {
         Ok(None)
     }
 
+    /// Continues below the header at which the batches have ended, with its columns. Returns `false` if they have ended
+    /// with the text. Blocks.
+    pub(crate) fn adopt_next_header(&mut self) -> Result<bool> {
+        let Some(cells) = self.rows.next_header.take() else { return Ok(false) };
+        self.is_provisional = cells.len() < MIN_HEADER_SAMPLE_ROWS;
+        // The format describes the start of the table.
+        let names =
+            self.rows.start_at_header(cells, &self.path, &self.settings, &mut TableFormat::default())?;
+
+        // Any other inference would read the file again from its start.
+        self.settings.is_stream = true;
+        self.profiles = vec![ColumnProfile::default(); names.len()];
+        self.infer(TableSchema::new(&names, self.settings.headers, self.settings.inference))?;
+        Ok(true)
+    }
+
+    /// Takes the next warning about a later header, unless that is below `line`.
+    pub(crate) fn take_header_warning(&mut self, line: u64) -> Option<Error> {
+        if self.rows.warnings.front()?.0 > line {
+            return None;
+        }
+        self.rows.warnings.pop_front().map(|(_, warning)| warning)
+    }
+
     /// Returns the errors of the rows that [`TableSettings::skip_invalid`] has skipped since the last call.
     pub fn take_skipped(&mut self) -> Vec<Error> {
         std::iter::from_fn(|| self.invalid_rows().take_up_to(u64::MAX)).map(|row| row.error).collect()
@@ -240,9 +271,6 @@ impl Table {
         self.schema = Arc::new(schema.clone());
         if schema.columns.is_empty() {
             return Ok(());
-        }
-        for (name, _) in &self.settings.types {
-            self.position(name)?;
         }
         if !needs_inference(&self.settings) {
             return Ok(());

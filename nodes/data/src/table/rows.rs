@@ -12,6 +12,7 @@ use kailash_core::{Error, Result, Text};
 use super::{
     cells::CellBuffer,
     format::{DeclaredSettings, TableFormat},
+    header_change::{HeaderDetector, LaterHeaders, RowRole},
     input::{self, CompressionFormat, TableInput},
     last_row::LastRowCheck,
     layout::{LayoutSettings, TextLayout, is_annotation},
@@ -22,7 +23,6 @@ use super::{
     transcoder::Transcoder,
     workbook,
 };
-use crate::growth::Growth;
 
 /// Number of bytes sampled to detect the layout.
 pub(super) const SAMPLE_BYTES: usize = 64 << 10;
@@ -42,6 +42,11 @@ pub(super) struct BodyReader {
     is_sheet: bool,
     last_row: Option<LastRowCheck>,
     pub(super) offsets: Option<PositionOffsets>,
+    detector: Option<HeaderDetector>,
+    /// Rows that begin with another header. No further rows are read until it is adopted.
+    pub(super) next_header: Option<CellBuffer>,
+    /// The warnings about later headers, with their lines.
+    pub(super) warnings: VecDeque<(u64, Error)>,
 }
 
 /// A raw row of the header, used to recognize repeated headers in concatenated files.
@@ -62,6 +67,7 @@ impl BodyReader {
         let OpenedText { mut scanner, is_fenced, offsets } = open_scanner(input, settings, &mut format)?;
         scanner.invalid.skip.invalid = settings.skip_invalid;
         scanner.invalid.skip.incomplete = settings.skip_incomplete && !settings.is_sheet;
+        scanner.has_cr_endings = settings.has_cr_endings;
         let is_sheet = settings.is_sheet;
         let last_row = (!is_fenced && !is_sheet && !settings.is_plain).then(LastRowCheck::default);
         let mut rows = Self {
@@ -74,6 +80,9 @@ impl BodyReader {
             is_sheet,
             last_row,
             offsets: None,
+            detector: None,
+            next_header: None,
+            warnings: VecDeque::new(),
         };
         let first = rows.next(CellBuffer::default(), input.path())?;
         if first.is_none() && settings.accepts_empty {
@@ -114,21 +123,51 @@ impl BodyReader {
             let error = error.at(format!("{} line 1", path.display()));
             return Err(error.with_hint("set `headers` to false to accept an empty file"));
         };
-        let (names, rows) = names::read(&cells, settings, format, path)?;
+        self.start_at_header(cells, path, settings, format)
+    }
+
+    /// Continues with `cells`, which begin with the header if there is one. Returns the column names.
+    pub(super) fn start_at_header(
+        &mut self,
+        cells: CellBuffer,
+        path: &Path,
+        settings: &TableSettings,
+        format: &mut TableFormat,
+    ) -> Result<Vec<Text>> {
+        let detects_headers =
+            settings.headers && !settings.is_plain && settings.later_headers != LaterHeaders::Never;
+        let (names, rows) = if detects_headers
+            && settings.header_rows.is_none()
+            && HeaderDetector::is_replaced_at_once(settings.later_headers, &cells)
+        {
+            // Otherwise the two would be joined, like the names of groups and of their columns.
+            let mut first_row = cells.clone();
+            first_row.retain(|_, row| row == 0);
+            names::read(&first_row, settings, format, path)?
+        } else {
+            names::read(&cells, settings, format, path)?
+        };
+
+        self.header.clear();
         if rows > 0 && !settings.is_plain && HeaderRow::new(&cells, 0).is_detectable() {
             self.header = (0..rows.min(cells.len())).map(|row| HeaderRow::new(&cells, row)).collect();
             self.is_annotated = is_influx_header(&cells, 0);
         }
+        if detects_headers && !self.is_annotated {
+            self.detector = Some(HeaderDetector::new(settings.later_headers, &names, &cells));
+        }
+
         self.header_rows_left = rows;
         self.pending.push_front(cells);
         Ok(names)
     }
 
-    /// Reads the next rows, skipping repeated headers. Returns `None` at the end.
+    /// Reads the next rows, skipping repeated headers. Returns `None` at the end, and before another header.
     pub(super) fn next(&mut self, mut buffer: CellBuffer, path: &Path) -> Result<Option<CellBuffer>> {
         loop {
             let mut cells = match self.pending.pop_front() {
                 Some(cells) => cells,
+                None if self.next_header.is_some() => return Ok(None),
                 None => {
                     let mut cells = std::mem::take(&mut buffer);
                     self.scanner.read(&mut cells, path)?;
@@ -149,9 +188,40 @@ impl BodyReader {
                     !(cells.row(row).len() == 1 && cells.cell_bytes(row, 0).starts_with(b"```"))
                 });
             }
+            self.split_at_next_header(&mut cells, path);
             self.remove_headers(&mut cells, path)?;
             if cells.len() > 0 {
                 return Ok(Some(cells));
+            }
+        }
+    }
+
+    /// Holds back the rows from another header on.
+    fn split_at_next_header(&mut self, cells: &mut CellBuffer, path: &Path) {
+        let Some(detector) = &mut self.detector else { return };
+        for row in 0..cells.len() {
+            let role = detector.role_of(cells, row);
+            let is_within_header = row < self.header_rows_left;
+            let is_repeated =
+                || !is_within_header && self.header.iter().any(|header| header.is_repeated(cells, row));
+            let (message, hint) = match role {
+                RowRole::Header if !is_repeated() => (
+                    "another header starts here, and names the columns of the rows below",
+                    "if the row is data, set `plain`",
+                ),
+                RowRole::Doubtful if !is_within_header && !is_repeated() => (
+                    "the row is read as data, but looks like another header",
+                    "if the columns have changed, let the writer begin a new file",
+                ),
+                _ => continue,
+            };
+
+            let line = cells.line(row);
+            let warning = Error::invalid("table.header", message).with_hint(hint);
+            self.warnings.push_back((line, warning.at(format!("{} line {line}", path.display()))));
+            if role == RowRole::Header {
+                self.next_header = Some(cells.split_off(row));
+                return;
             }
         }
     }
@@ -221,8 +291,10 @@ fn open_scanner(
 ) -> Result<OpenedText> {
     let (compression, source) = input.open()?;
     let io_error = |error| input::read_error(input.path(), error);
-    let source = input::decompress(compression, source, settings.max_bytes);
-    let source = Growth::limit(settings.growth.as_ref(), source);
+    let source = match &settings.growth {
+        Some(growth) => growth.open(input.path())?,
+        None => input::decompress(compression, source, settings.max_bytes),
+    };
     let mut text = Transcoder::new(source, settings.declared_encoding()?, Arc::clone(&format.encoding));
     let mut sample = Vec::new();
     let mut chunk = vec![0; SAMPLE_BYTES];

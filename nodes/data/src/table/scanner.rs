@@ -52,6 +52,8 @@ pub(super) struct RowScanner {
     /// Why the source has ended early, until that is reported.
     cut: Option<Error>,
     pub(super) invalid: InvalidRows,
+    /// Whether a CR at the present end of the source completes its row.
+    pub(super) has_cr_endings: bool,
 }
 
 /// The result of scanning a row.
@@ -85,6 +87,7 @@ impl RowScanner {
             has_odd_quotes: false,
             cut: None,
             invalid: InvalidRows::default(),
+            has_cr_endings: false,
         }
     }
 
@@ -286,6 +289,7 @@ impl RowScanner {
             match (cells.text.get(offset), cells.text.get(offset + 1)) {
                 (Some(byte), _) if *byte == self.dialect.delimiter => offset += 1,
                 (Some(b'\r'), Some(b'\n')) => break offset + 2,
+                (Some(b'\r'), None) if self.has_cr_endings => break offset + 1,
                 (Some(b'\r'), None) | (None, _) if !self.is_at_end => return RowScan::Incomplete,
                 (Some(_), _) => break offset + 1,
                 (None, _) => break offset,

@@ -7,7 +7,9 @@ use kailash_core::{Error, Result, time_text::parse_zone};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{number::NumberFormat, repeated_hour::RepeatedHour, time::DateFormat};
+use super::{
+    header_change::LaterHeaders, number::NumberFormat, repeated_hour::RepeatedHour, time::DateFormat,
+};
 use crate::{encoding::Encoding, growth::Growth};
 
 /// The type of a column.
@@ -100,6 +102,10 @@ pub struct TableSettings {
     pub(crate) has_position: bool,
     /// Set if the file is followed while it grows.
     pub(crate) growth: Option<Growth>,
+    /// Whether a CR ends a row of a growing file at once, because no LF is expected after it.
+    pub(crate) has_cr_endings: bool,
+    /// Where a row is taken for another header. Batches end there, until `Table::adopt_next_header` is called.
+    pub(crate) later_headers: LaterHeaders,
 }
 
 impl Default for TableSettings {
@@ -128,6 +134,8 @@ impl Default for TableSettings {
             accepts_empty: false,
             has_position: false,
             growth: None,
+            has_cr_endings: false,
+            later_headers: LaterHeaders::Never,
         }
     }
 }

@@ -13,6 +13,8 @@ use crate::encoding::Encoding;
 
 /// Number of bytes sampled to detect the encoding.
 const SAMPLE_BYTES: usize = 64 << 10;
+/// Number of bytes sampled to tell UTF-16 from damaged UTF-8.
+const UTF_16_SAMPLE_BYTES: usize = 1024;
 
 /// A reader that converts text in any encoding to UTF-8.
 ///
@@ -70,7 +72,10 @@ impl Transcoder {
             self.raw.drain(..bom_len);
             self.set_encoding(encoding);
         } else if let Some(declared) = self.declared {
-            self.set_encoding(declared);
+            if declared.is_utf_8() && self.raw.contains(&0) {
+                self.fill(UTF_16_SAMPLE_BYTES)?;
+            }
+            self.set_encoding(Encoding::of_text(&self.raw, declared).0);
         } else if self.raw.contains(&0) {
             self.fill(SAMPLE_BYTES)?;
             let encoding = Encoding::detect(&self.raw).map_err(io::Error::other)?;

@@ -15,6 +15,7 @@ use serde::Deserialize;
 
 use super::entries::{EntryReader, EntryStart};
 use crate::{
+    cr_endings::with_line_feeds,
     encoding::Encoding,
     invalid_line::{SkipPolicy, zero_bytes_error},
     lines::LineReader,
@@ -65,7 +66,7 @@ ports! {
         ENCODING as Data: with_default(
             Kind::Text,
             "utf-8",
-            "The text encoding, such as utf-8, utf-16 or windows-1252.",
+            "The text encoding, such as utf-8, utf-16 or windows-1252. In place of utf-8, UTF-16 is detected.",
         ),
     }
     outputs Out {
@@ -133,12 +134,14 @@ impl NodeType for TextReader {
             let encoding = inputs.text(In::ENCODING)?.parse()?;
             let open = move |file: &FileSegment| {
                 let text = Transcoder::new(file.open()?, Some(encoding), Arc::default());
+                let text = with_line_feeds(text, file.has_cr_endings);
                 Ok(LineReader::new(text, &file.path, parse_line, skip.incomplete && file.may_end_early()))
             };
             match entry_start.clone() {
-                None => settings.open(&file_path, name, cx, open),
-                Some(start) => settings
-                    .open(&file_path, name, cx, move |file| Ok(EntryReader::new(open(file)?, start.clone()))),
+                None => settings.open(&file_path, name, Some(encoding), cx, open),
+                Some(start) => settings.open(&file_path, name, Some(encoding), cx, move |file| {
+                    Ok(EntryReader::new(open(file)?, start.clone()))
+                }),
             }
         };
         Ok(whole_form(self.follow, read_all).with_source(source))
@@ -147,7 +150,7 @@ impl NodeType for TextReader {
 
 fn read(path: &Path, encoding: Encoding, max_bytes: u64, cx: &Context) -> Result<Text> {
     let content = read_decompressed(path, max_bytes)?;
-    let (encoding, bom_len) = Encoding::from_bom(&content).unwrap_or((encoding, 0));
+    let (encoding, bom_len) = Encoding::of_text(&content, encoding);
     let content = content.get(bom_len..).unwrap_or_default();
     let text = encoding.decode(content).map_err(|valid| {
         let line = content[..valid].split(|byte| *byte == b'\n').count();

@@ -1,0 +1,46 @@
+//! The position of a reader in a file, and its stored form.
+
+use kailash_core::{Value, value};
+use kailash_nodes_kit::fingerprint::Fingerprint;
+
+use super::file_text::LineHashes;
+
+/// A file, identified by its fingerprint, and the number of rows read from it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct ReadPosition {
+    pub(super) rows: u64,
+    /// `None` before the first row, for a pipe, and in a position stored by release 0.1.0.
+    pub(super) fingerprint: Option<Fingerprint>,
+    /// Whether `rows` counts a CR as a line ending. That must not change if the file gets an LF later.
+    pub(super) has_cr_endings: bool,
+    /// The first lines of a followed file, which identify it while it is shorter than its fingerprint.
+    pub(super) first_lines: LineHashes,
+    /// The hash of a last line that the writer of a followed file is known to overwrite with its next row.
+    pub(super) end_mark: Option<u32>,
+}
+
+impl ReadPosition {
+    /// Returns the stored form for a followed file. With the `stamp`, a restart opens only the files that have changed.
+    pub(super) fn encode(self, stamp: Option<&str>) -> Value {
+        value!({
+            "rows": (self.rows),
+            "fingerprint": (self.fingerprint.map(Fingerprint::to_text)),
+            "stamp": stamp,
+            "cr": (self.has_cr_endings),
+            "lines": (self.first_lines.to_text()),
+            "end_mark": (self.end_mark.map(u64::from)),
+        })
+    }
+
+    pub(super) fn decode(stored: &Value) -> Self {
+        let text = |key: &str| stored.get(key).and_then(Value::as_str);
+        let number = |key: &str| stored.get(key).and_then(Value::as_u64);
+        Self {
+            rows: number("rows").unwrap_or(0),
+            fingerprint: text("fingerprint").and_then(Fingerprint::parse),
+            has_cr_endings: stored.get("cr") == Some(&Value::Bool(true)),
+            first_lines: text("lines").and_then(LineHashes::parse).unwrap_or_default(),
+            end_mark: number("end_mark").and_then(|hash| hash.try_into().ok()),
+        }
+    }
+}
