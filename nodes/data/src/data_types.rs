@@ -2,7 +2,7 @@
 
 use kailash_core::{Registry, Result};
 
-use crate::{csv, directory, json, list, text, transfer};
+use crate::{csv, directory, json, list, text, transfer, xml};
 
 /// Registers all data node types.
 ///
@@ -19,6 +19,7 @@ pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<text::TextWriter>()?;
     registry.register::<text::FileReader>()?;
     registry.register::<text::FileWriter>()?;
+    registry.register_replaceable::<xml::XmlParser>()?;
     registry.register::<directory::DirectoryReader>()?;
     registry.register::<directory::FileDiscovery>()?;
     registry.register::<directory::FileSearch>()?;
@@ -52,6 +53,7 @@ mod tests {
         }
         for node_type in registry.types() {
             assert_eq!(node_type.spec().category, "data");
+            assert!(node_type.undeclared_fields().is_empty(), "{}", node_type.spec().name);
             for (name, property) in node_type.schema()["properties"].as_object().unwrap() {
                 let doc = property["description"].as_str().unwrap_or_default();
                 assert!(!doc.is_empty(), "{}.{name} has no description", node_type.spec().name);

@@ -29,6 +29,7 @@ pub mod stream;
 pub mod table;
 mod text;
 mod transfer;
+mod xml;
 
 pub use data_types::register as register_data_types;
 use kailash_core::{Registry, Result};

@@ -21,7 +21,7 @@ const EXAMPLES: &[&[(&str, &str)]] = &[
         MetricsCollector MoveFile MultiCriteriaConvergence Program Python PythonCode Reject Rules SDKAuditLog
         SDKBatchProcessor SDKCache
         SDKHealthCheck SDKMetricsCollector SDKSagaCoordinator SagaCoordinator SignalWait Sort Split StartRun State
-        Switch Template TextReader TextSplitter TextWriter Throttle Timer Window Workflow
+        Switch Template TextReader TextSplitter TextWriter Throttle Timer Window Workflow XMLParser
     },
     #[cfg(feature = "edge")]
     embed! {
