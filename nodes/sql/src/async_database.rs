@@ -199,7 +199,13 @@ impl NodeType for AsyncSqlDatabase {
             let message = "`fetch_mode` many needs `fetch_size` above 0";
             return Err(Error::invalid("sql.fetch_size", message).at("fetch_size"));
         }
-        self.address()?.validate().map_err(|error| error.at("connection_string"))?;
+
+        let address = self.address()?;
+        address.validate().map_err(|error| error.at("connection_string"))?;
+        if let (None, Address::Plain(built)) = (&self.connection_string, &address) {
+            setup.check_access("database", Role::Database, built);
+        }
+
         match setup.config.get("query").and_then(Value::as_str) {
             Some(query) => self.check_admin(query, self.configured_dialect()),
             None => Ok(()),
