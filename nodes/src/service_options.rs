@@ -74,6 +74,8 @@ pub fn services(options: ServiceOptions) -> Result<Services> {
     let services = kailash_nodes_net::add_services(services)?;
     #[cfg(feature = "site")]
     let services = kailash_nodes_site::add_services(services)?;
+    #[cfg(feature = "opcua")]
+    let services = kailash_nodes_opcua::add_services(services)?;
     #[cfg(feature = "sql")]
     let services = kailash_nodes_sql::add_services(services)?;
     #[cfg(feature = "http")]

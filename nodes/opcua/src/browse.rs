@@ -14,9 +14,10 @@ use opcua_types::{
 };
 
 use crate::{
-    config::{Server, opcua_config},
-    session::ServerSession,
-    values::decode,
+    config::opcua_config,
+    faults::FaultScope,
+    lease::SessionLease,
+    sharing::{OpcUaSessions, ServerLink},
     variable::PortableId,
 };
 
@@ -39,14 +40,9 @@ opcua_config! {
 }
 
 impl OpcUaBrowse {
-    fn browser(&self, access: &FileAccess) -> Result<Browser> {
-        let start =
-            PortableId::parse(self.start.as_deref().unwrap_or("ns=0;i=85"), self.namespace.as_deref());
-        Ok(Browser {
-            server: self.server(access)?,
-            start: start.map_err(|error| error.at("start"))?,
-            max_variables: self.max_variables,
-        })
+    fn start(&self) -> Result<PortableId> {
+        let start = self.start.as_deref().unwrap_or("ns=0;i=85");
+        PortableId::parse(start, self.namespace.as_deref()).map_err(|error| error.at("start"))
     }
 }
 
@@ -63,12 +59,14 @@ impl NodeType for OpcUaBrowse {
     fn spec() -> Spec {
         Spec::new("OPCUABrowse", "machines", "Lists the variables of an OPC UA server.")
             .ports(Out)
+            .requires::<OpcUaSessions>(OpcUaSessions::NAME)
             .effect(Effect::Idempotent)
             .host_local()
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
-        self.browser(&FileAccess::default()).map(drop)
+        self.server(&FileAccess::default())?;
+        self.start().map(drop)
     }
 
     fn always_emits(&self, _: &str) -> bool {
@@ -76,14 +74,17 @@ impl NodeType for OpcUaBrowse {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let browser = Arc::new(self.browser(&FileAccess::of(cx))?);
-        browser.server.policy.check_machine(&browser.server.address.machine())?;
+        let server = self.server(&FileAccess::of(cx))?;
+        server.policy.check_machine(&server.address.machine())?;
+        let link = ServerLink::new(server, cx)?;
+        let browser = Arc::new(Browser { link, start: self.start()?, max_variables: self.max_variables });
+
         Ok(Body::future(move |_: Inputs, cx: Context| {
             let browser = Arc::clone(&browser);
             async move {
-                let session = ServerSession::open(&browser.server, &cx).await?;
-                let variables = browser.list(&session, &cx).await;
-                session.close().await;
+                let mut lease = SessionLease::take(&browser.link, &cx).await?;
+                let variables = browser.list(&mut lease, &cx).await;
+                lease.release().await;
                 Ok(Outputs::one(variables?).into())
             }
         }))
@@ -91,7 +92,7 @@ impl NodeType for OpcUaBrowse {
 }
 
 struct Browser {
-    server: Server,
+    link: ServerLink,
     start: PortableId,
     max_variables: Option<usize>,
 }
@@ -103,30 +104,39 @@ struct FoundNode {
 }
 
 impl Browser {
-    async fn list(&self, session: &ServerSession, cx: &Context) -> Result<Vec<Value>> {
-        let namespaces = session.namespaces().await?;
-        let variables = self.walk(session, namespaces.resolve(&self.start)?, cx).await?;
+    async fn list(&self, lease: &mut SessionLease, cx: &Context) -> Result<Vec<Value>> {
+        let variables = self.walk(lease, lease.namespaces.resolve(&self.start)?, cx).await?;
         let attributes = variables.iter().flat_map(|variable| {
             [AttributeId::Value, AttributeId::UserAccessLevel]
                 .map(|attribute| ReadValueId::new(variable.id.clone(), attribute))
         });
         let attributes: Vec<_> = attributes.collect();
-        let known = session.read(&attributes).await?;
-        let entries = variables.into_iter().zip(known.as_chunks::<2>().0).map(|(variable, [current, access])| {
-            let variant = current.value.as_ref().filter(|_| !current.status().is_bad());
-            value!({
+        let known = lease.read(&attributes).await?;
+
+        let mut entries = Vec::with_capacity(variables.len());
+        for (variable, [current, access]) in variables.into_iter().zip(known.as_chunks::<2>().0) {
+            let node = lease.namespaces.portable_text(&variable.id);
+            let value = match &current.data.value {
+                Some(variant) if current.flaw.is_none() && !current.data.status().is_bad() => {
+                    lease.decode(&variable.id.into(), variant).await?.ok()
+                }
+                _ => None,
+            };
+            let is_writable =
+                matches!(access.data.value, Some(Variant::Byte(level)) if level & CURRENT_WRITE != 0);
+            entries.push(value!({
                 "name": (variable.path),
-                "node": (namespaces.portable_text(&variable.id)),
-                "type": (type_name(current)),
-                "value": (variant.and_then(decode)),
-                "writable": (matches!(access.value, Some(Variant::Byte(level)) if level & CURRENT_WRITE != 0)),
-            })
-        });
-        Ok(entries.collect())
+                "node": node,
+                "type": (type_name(&current.data)),
+                "value": value,
+                "writable": is_writable,
+            }));
+        }
+        Ok(entries)
     }
 
     /// Returns the variables depth first, each under its first path.
-    async fn walk(&self, session: &ServerSession, start: NodeId, cx: &Context) -> Result<Vec<FoundNode>> {
+    async fn walk(&self, lease: &SessionLease, start: NodeId, cx: &Context) -> Result<Vec<FoundNode>> {
         let mut seen = HashSet::from([ObjectId::Server.into(), start.clone()]);
         let mut pending = vec![FoundNode { id: start, path: String::new(), is_variable: false }];
         let mut variables = Vec::new();
@@ -140,7 +150,7 @@ impl Browser {
                 }
                 break;
             }
-            match children(session, &node, &mut bytes).await {
+            match children(lease, &node, &mut bytes).await {
                 Ok(children) => {
                     pending.extend(children.into_iter().rev().filter(|child| seen.insert(child.id.clone())));
                 }
@@ -156,7 +166,7 @@ impl Browser {
 }
 
 /// Returns the objects and variables directly below `parent`, from all pages of the answer. Adds their size to `bytes`.
-async fn children(session: &ServerSession, parent: &FoundNode, bytes: &mut usize) -> Result<Vec<FoundNode>> {
+async fn children(lease: &SessionLease, parent: &FoundNode, bytes: &mut usize) -> Result<Vec<FoundNode>> {
     let request = BrowseDescription {
         node_id: parent.id.clone(),
         browse_direction: BrowseDirection::Forward,
@@ -171,13 +181,26 @@ async fn children(session: &ServerSession, parent: &FoundNode, bytes: &mut usize
     };
     let separator = if parent.path.is_empty() { "" } else { "." };
     let mut children = Vec::new();
-    let mut answer = session.client.browse(&[request], 0, None).await;
-    while let Some(page) = answer.map_err(|error| session.failure(error.status()))?.pop() {
-        if page.status_code.is_bad() {
-            let message =
-                format!("cannot browse `{}`: {}", parent.id.to_string().escape_debug(), page.status_code);
-            return Err(Error::invalid("opcua.variable", message));
-        }
+    let unbrowsable = |cause: String| {
+        Error::invalid(
+            "opcua.variable",
+            format!("cannot browse `{}`: {cause}", parent.id.to_string().escape_debug()),
+        )
+    };
+    let session = &lease.session;
+    let wait = lease.link.server.timeout;
+    let mut answer = session.browse(request, wait).await;
+    loop {
+        let page = match answer {
+            Ok(page) if page.status_code.is_bad() => return Err(unbrowsable(page.status_code.to_string())),
+            Ok(page) => page,
+            Err(error)
+                if FaultScope::of(error.status()).is_limited_to_request() && !parent.path.is_empty() =>
+            {
+                return Err(unbrowsable(format!("the server {}", session.describe(&error))));
+            }
+            Err(error) => return Err(session.fail(&error)),
+        };
         for reference in page.references.into_iter().flatten() {
             if reference.node_id.server_index == 0
                 && reference.reference_type_id != ReferenceTypeId::HasProperty
@@ -196,7 +219,7 @@ async fn children(session: &ServerSession, parent: &FoundNode, bytes: &mut usize
             break;
         }
         spend(0)?;
-        answer = session.client.browse_next(false, &[page.continuation_point]).await;
+        answer = session.browse_next(page.continuation_point, wait).await;
     }
     Ok(children)
 }

@@ -6,22 +6,20 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Result, exec::Timestamp};
 use kailash_nodes_kit::atomic::AtomicFile;
 use opcua_crypto::{CertificateStore, PrivateKey, X509, X509Data};
-use opcua_types::{ByteString, constants::MAX_CERTIFICATE_LENGTH};
+use opcua_types::constants::MAX_CERTIFICATE_LENGTH;
 use tempfile::TempDir;
-use x509_cert::{
-    Certificate,
-    der::Decode,
-    ext::pkix::{SubjectAltName, name::GeneralName},
-};
 
-use crate::config::Server;
+use crate::{
+    chain::server_certificate,
+    config::Server,
+    trust::{TrustList, application_uri, der_elements},
+};
 
 pub(crate) const OWN_CERTIFICATE: &str = "own.der";
 const OWN_KEY: &str = "own.key";
-const PEM_BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const MAX_REJECTED: usize = 100;
 const KEY_BITS: u32 = 2048;
 /// A gateway runs unattended, and a new certificate must be trusted again on each machine.
@@ -30,22 +28,38 @@ const VALID_DAYS: u32 = 20 * 365;
 /// What async-opcua needs to open a secure session with a server that is known to be trusted.
 pub(crate) struct Credentials {
     pub(crate) store: CertificateStore,
+    pub(crate) key: PrivateKey,
     /// A server compares it with the certificate.
     pub(crate) application_uri: String,
     /// The store knows a trusted certificate only under a name of its own, and so gets an empty list to fill.
     pub(crate) scratch: TempDir,
 }
 
-/// Returns the credentials in `folder`, which it creates, if `presented` is a trusted certificate.
-pub(crate) fn credentials(server: &Server, folder: &Path, presented: &X509) -> Result<Credentials> {
+/// Returns the credentials in `folder`, which it creates, if the server's `chain` of certificates is trusted.
+pub(crate) fn credentials(
+    server: &Server,
+    folder: &Path,
+    chain: &[u8],
+    now: Timestamp,
+) -> Result<Credentials> {
+    let presented = server_certificate(chain).ok_or_else(|| {
+        server
+            .unavailable("opcua.security", "has a certificate that is not valid X.509")
+            .with_hint("create a new certificate on the machine")
+    })?;
     let trusted = created_folder(folder, "trusted")?;
     let folder = std::path::absolute(folder).map_err(|error| Error::io(folder, error))?;
-    let certificate_file = folder.join(OWN_CERTIFICATE);
     let key_file = folder.join(OWN_KEY);
-    let application_uri = own_uri(&certificate_file, &key_file)?;
-    check_trust(server, &trusted, presented)?;
+    let OwnIdentity { certificate, key, application_uri } =
+        own_identity(&folder.join(OWN_CERTIFICATE), &key_file)?;
+    if let Err(reason) = TrustList::read(&trusted)?.check(chain, &server.address.host, now) {
+        return Err(reject(server, &trusted, &presented, reason));
+    }
 
+    // The store reads no chain, so it gets a file without the issuers.
     let scratch = TempDir::new().map_err(|error| Error::io(&std::env::temp_dir(), error))?;
+    let certificate_file = scratch.path().join(OWN_CERTIFICATE);
+    fs::write(&certificate_file, certificate).map_err(|error| Error::io(&certificate_file, error))?;
     let (mut store, ..) = CertificateStore::new_with_x509_data(
         scratch.path(),
         false,
@@ -54,18 +68,14 @@ pub(crate) fn credentials(server: &Server, folder: &Path, presented: &X509) -> R
         None::<X509Data>,
     );
     store.set_trust_unknown_certs(true);
-    // The certificate itself is trusted. Those of machines rarely name their address, and clocks are often wrong.
+    // The trust list has decided.
     store.set_skip_verify_certs(true);
-    Ok(Credentials { store, application_uri, scratch })
+    Ok(Credentials { store, key, application_uri, scratch })
 }
 
-fn check_trust(server: &Server, trusted: &Path, presented: &X509) -> Result<()> {
+/// Saves a certificate that is not trusted, and returns its error.
+fn reject(server: &Server, trusted: &Path, presented: &X509, reason: Option<String>) -> Error {
     let content = presented.as_byte_string();
-    let files = fs::read_dir(trusted).map_err(|error| Error::io(trusted, error))?;
-    let mut listed = files.filter_map(|file| parse(&fs::read(file.ok()?.path()).ok()?));
-    if listed.any(|certificate| certificate.as_byte_string() == content) {
-        return Ok(());
-    }
     let thumbprint = presented.thumbprint().as_hex_string();
     let rejected = created_folder(trusted.parent().unwrap_or(trusted), "rejected");
     // An untrusted peer must not fill the disk.
@@ -81,21 +91,23 @@ fn check_trust(server: &Server, trusted: &Path, presented: &X509) -> Result<()> 
         }
         None => format!("export it from the machine, and put it into {}", trusted.display()),
     };
-    let problem = format!("has a certificate that is not trusted, with the SHA-1 thumbprint {thumbprint}");
-    Err(server.unavailable("opcua.untrusted", problem).with_hint(hint))
+    let mut problem =
+        format!("has a certificate that is not trusted, with the SHA-1 thumbprint {thumbprint}");
+    if let Some(reason) = reason {
+        problem += &format!(": {reason}");
+    }
+    server.unavailable("opcua.untrusted", problem).with_hint(hint)
 }
 
-/// Reads DER, or the first certificate of PEM with any text around it.
-fn parse(content: &[u8]) -> Option<X509> {
-    X509::from_der(content).ok().or_else(|| {
-        let text = String::from_utf8_lossy(content);
-        let base64 = text.split_once(PEM_BEGIN)?.1.split('-').next()?;
-        X509::from_byte_string(&ByteString::from_base64_ignore_whitespace(base64.to_owned())?).ok()
-    })
+struct OwnIdentity {
+    /// In DER, without its issuers.
+    certificate: Vec<u8>,
+    key: PrivateKey,
+    application_uri: String,
 }
 
-/// Returns the application URI of the own certificate. Creates what is missing; of two nodes that do so, one wins.
-fn own_uri(certificate_file: &Path, key_file: &Path) -> Result<String> {
+/// Creates what is missing; of two nodes that do so, one wins.
+fn own_identity(certificate_file: &Path, key_file: &Path) -> Result<OwnIdentity> {
     let invalid = |file: &Path, problem: &str| {
         Error::invalid("opcua.certificate", format!("{} {problem}", file.display()))
             .with_hint(format!("to get new ones, remove {OWN_CERTIFICATE} and {OWN_KEY}"))
@@ -111,8 +123,12 @@ fn own_uri(certificate_file: &Path, key_file: &Path) -> Result<String> {
         let certificate = X509::from_pkey(&key, &own_subject()).map_err(Error::internal)?;
         write_new(AtomicFile::create, certificate_file, certificate.as_byte_string().as_ref())?;
     }
-    application_uri(&read(certificate_file)?)
-        .ok_or_else(|| invalid(certificate_file, "is not a certificate in DER with a URI among its names"))
+
+    let certificate =
+        der_elements(&read(certificate_file)?, "CERTIFICATE").into_iter().next().unwrap_or_default();
+    let application_uri = application_uri(&certificate)
+        .ok_or_else(|| invalid(certificate_file, "is not a certificate with a URI among its names"))?;
+    Ok(OwnIdentity { certificate, key, application_uri })
 }
 
 fn new_key() -> Option<String> {
@@ -141,15 +157,6 @@ fn own_subject() -> X509Data {
     }
 }
 
-fn application_uri(content: &[u8]) -> Option<String> {
-    let certificate = Certificate::from_der(content).ok()?;
-    let (_, SubjectAltName(names)) = certificate.tbs_certificate().get_extension().ok()??;
-    names.into_iter().find_map(|name| match name {
-        GeneralName::UniformResourceIdentifier(uri) => Some(uri.to_string()),
-        _ => None,
-    })
-}
-
 fn created_folder(parent: &Path, name: &str) -> Result<PathBuf> {
     let folder = parent.join(name);
     fs::create_dir_all(&folder).map_err(|error| Error::io(&folder, error))?;
@@ -167,24 +174,26 @@ fn write_new(create: fn(&Path) -> Result<AtomicFile>, path: &Path, content: &[u8
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
+    use opcua_types::ByteString;
+
     use super::*;
 
     #[test]
     fn own_certificate_is_kept_and_can_be_trusted_as_windows_exports_it() {
         let folder = tempfile::tempdir().unwrap();
         let [certificate_file, key_file] = [OWN_CERTIFICATE, OWN_KEY].map(|name| folder.path().join(name));
-        let uri = own_uri(&certificate_file, &key_file).unwrap();
+        let uri = own_identity(&certificate_file, &key_file).unwrap().application_uri;
         let der = fs::read(&certificate_file).unwrap();
-        assert_eq!(own_uri(&certificate_file, &key_file).unwrap(), uri);
+        assert_eq!(own_identity(&certificate_file, &key_file).unwrap().application_uri, uri);
         assert_eq!(fs::read(&certificate_file).unwrap(), der);
         assert_eq!(fs::metadata(&key_file).unwrap().permissions().mode() & 0o777, 0o600);
 
         let text = ByteString::from(&der).as_base64();
         let lines: Vec<_> = text.as_bytes().chunks(76).map(String::from_utf8_lossy).collect();
         let exported = format!(
-            "\u{feff}subject=oven\r\n{PEM_BEGIN}\r\n{}\r\n-----END CERTIFICATE-----\r\n",
+            "\u{feff}subject=oven\r\n-----BEGIN CERTIFICATE-----\r\n{}\r\n-----END CERTIFICATE-----\r\n",
             lines.join("\r\n")
         );
-        assert_eq!(parse(exported.as_bytes()).unwrap().as_byte_string().as_ref(), der);
+        assert_eq!(der_elements(exported.as_bytes(), "CERTIFICATE"), [der]);
     }
 }

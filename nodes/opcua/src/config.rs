@@ -14,7 +14,7 @@ const SCHEME: &str = "opc.tcp://";
 const DEFAULT_PORT: u16 = 4840;
 
 /// The protection of the messages.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Security {
     /// Signed and encrypted.
@@ -40,8 +40,11 @@ macro_rules! opcua_config {
             /// The protection of the messages.
             #[serde(default)]
             security: $crate::config::Security,
-            /// The folder with the node's own certificate, which it creates, and with the servers that it trusts
-            /// [default: certificates].
+            /// Whether the deprecated policy Basic256, which depends on SHA-1, is used if the server has no better one.
+            #[serde(default)]
+            allow_basic256: bool,
+            /// The folder with the node's own certificate, which it creates, and with the servers and CAs that it
+            /// trusts [default: certificates].
             #[schemars(transform = kailash_core::node::Role::WriteFile)]
             certificates: Option<String>,
             /// The user. Without one, the session is anonymous.
@@ -72,6 +75,7 @@ macro_rules! opcua_config {
                 Ok(Server {
                     address: ServerAddress::parse(&self.address).map_err(|error| error.at("address"))?,
                     security: self.security,
+                    allows_basic256: self.allow_basic256,
                     certificates: (self.security != Security::None).then(|| access.writable(folder)).transpose()?,
                     login: self.username.clone().zip(self.password.clone()),
                     timeout: timeout.duration(),
@@ -89,6 +93,7 @@ pub(crate) use opcua_config;
 pub(crate) struct Server {
     pub(crate) address: ServerAddress,
     pub(crate) security: Security,
+    pub(crate) allows_basic256: bool,
     /// The folder, unless the security is `None`.
     pub(crate) certificates: Option<PathBuf>,
     pub(crate) login: Option<(String, SecretRef)>,

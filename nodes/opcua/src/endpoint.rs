@@ -13,13 +13,20 @@ use opcua_types::{
 };
 
 use crate::{
+    chain::server_certificate,
     config::{Security, Server},
+    faults,
     transport::OpenConnection,
 };
 
-/// The best first. The others depend on SHA-1, and anyone on the network could make them the only offer.
-const POLICIES: [SecurityPolicy; 3] =
-    [SecurityPolicy::Aes256Sha256RsaPss, SecurityPolicy::Aes128Sha256RsaOaep, SecurityPolicy::Basic256Sha256];
+/// The best first. The last depends on SHA-1, and anyone on the network could make it the only offer, so a config must
+/// allow it. Basic128Rsa15 also has a broken encryption.
+const POLICIES: [SecurityPolicy; 4] = [
+    SecurityPolicy::Aes256Sha256RsaPss,
+    SecurityPolicy::Aes128Sha256RsaOaep,
+    SecurityPolicy::Basic256Sha256,
+    SecurityPolicy::Basic256,
+];
 
 /// Returns a store without certificates.
 pub(crate) fn empty_store() -> CertificateStore {
@@ -27,10 +34,11 @@ pub(crate) fn empty_store() -> CertificateStore {
 }
 
 pub(crate) async fn discover(server: &Server, client: &ClientConfig) -> Result<EndpointDescription> {
-    let connection = OpenConnection::to(server).await?;
+    let connection = OpenConnection::to(server, None).await?;
     let offered = request_endpoints(server, client, &connection).await.map_err(|error| {
+        let problem = faults::describe(&error, connection.closure.get());
         server
-            .unavailable("opcua.failed", format!("does not list its endpoints: {}", error.status()))
+            .unavailable("opcua.failed", format!("does not list its endpoints, and {problem}"))
             .with_hint("check that `address` is that of an OPC UA server")
     })?;
     choose(server, &offered)
@@ -60,6 +68,9 @@ async fn request_endpoints(
         async { while !matches!(transport.poll().boxed().await, TransportPollResult::Closed(_)) {} };
     match tokio::join!(exchange, until_closed).0? {
         ResponseMessage::GetEndpoints(response) => Ok(response.endpoints.unwrap_or_default()),
+        ResponseMessage::ServiceFault(fault) => {
+            Err(UaError::new(fault.response_header.service_result, "a fault"))
+        }
         _ => Err(UaError::new(StatusCode::BadUnknownResponse, "no endpoints")),
     }
 }
@@ -75,14 +86,22 @@ pub(crate) fn choose(server: &Server, offered: &[EndpointDescription]) -> Result
             endpoint.security_mode == mode && endpoint.security_policy_uri.as_ref() == policy.to_uri()
         })
     };
-    let secure: Vec<_> = policies.iter().copied().flat_map(with_policy).collect();
+    let mut secure: Vec<_> = policies.iter().copied().flat_map(with_policy).collect();
+    let has_mode = !secure.is_empty();
+    if !server.allows_basic256 {
+        secure.retain(|endpoint| endpoint.security_policy_uri.as_ref() != SecurityPolicy::Basic256.to_uri());
+    }
     if secure.is_empty() {
         let offers: BTreeSet<String> = offered.iter().map(describe).collect();
         let problem = format!("lacks that security, and offers: {}", Vec::from_iter(offers).join(", "));
-        return Err(server
-            .unavailable("opcua.security", problem)
-            .with_hint("choose one with `security`, or with `--security` of the probe"));
+        let hint = if has_mode {
+            "enable a newer policy on the machine, or set `allow_basic256: true`, or `--allow-basic256` of the probe"
+        } else {
+            "choose one with `security`, or with `--security` of the probe"
+        };
+        return Err(server.unavailable("opcua.security", problem).with_hint(hint));
     }
+
     let token = if server.login.is_some() { UserTokenType::UserName } else { UserTokenType::Anonymous };
     let logins = secure.into_iter().flat_map(|endpoint| {
         let logins = endpoint.user_identity_tokens.iter().flatten();
@@ -121,7 +140,8 @@ fn hides_password(endpoint: &EndpointDescription, login: &UserTokenPolicy) -> bo
         (_, SecurityPolicy::Unknown) => false,
         (MessageSecurityMode::SignAndEncrypt, _) => true,
         (_, SecurityPolicy::None) | (MessageSecurityMode::Sign, SecurityPolicy::Basic128Rsa15) => false,
-        _ => !endpoint.server_certificate.is_null_or_empty(),
+        (MessageSecurityMode::Sign, _) => true,
+        _ => server_certificate(endpoint.server_certificate.as_ref()).is_some(),
     }
 }
 
@@ -129,6 +149,7 @@ fn describe(endpoint: &EndpointDescription) -> String {
     let policy = SecurityPolicy::from_uri(endpoint.security_policy_uri.as_ref());
     match endpoint.security_mode {
         MessageSecurityMode::None => "`none`".to_owned(),
+        _ if policy == SecurityPolicy::Basic256 => "the deprecated policy Basic256".to_owned(),
         MessageSecurityMode::Sign if POLICIES.contains(&policy) => "`sign`".to_owned(),
         MessageSecurityMode::SignAndEncrypt if POLICIES.contains(&policy) => "`encrypt`".to_owned(),
         _ => {

@@ -24,9 +24,10 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
-    config::{Server, opcua_config},
-    readings::{ReadingBatch, ReadingLog},
-    session::ServerSession,
+    config::opcua_config,
+    lease::SessionLease,
+    readings::{ReadingBatch, ReadingLog, ReadingTime},
+    sharing::{OpcUaSessions, ServerLink},
     subscription::{Sampling, Subscription},
     variable::{Variable, parse_variables},
 };
@@ -50,19 +51,21 @@ opcua_config! {
         /// Whether a flow reads all variables each time, changed or not, instead of subscribing.
         #[serde(default)]
         poll: bool,
+        /// The clock that gives a reading its time.
+        #[serde(default)]
+        time: ReadingTime,
     }
 }
 
 impl OpcUaRead {
-    fn reader(&self, access: &FileAccess) -> Result<VariableReader> {
+    fn sampling(&self) -> Result<Sampling> {
         let every = self.every.unwrap_or(Seconds(SECOND));
         every.positive("every")?;
-        Ok(VariableReader {
-            server: self.server(access)?,
-            variables: parse_variables(&self.variables, self.namespace.as_deref())?,
-            sampling: Sampling { every: every.duration(), queue_size: self.queue_size.unwrap_or(100) },
-            is_polling: self.poll,
-        })
+        Ok(Sampling { every: every.duration(), queue_size: self.queue_size.unwrap_or(100) })
+    }
+
+    fn variables(&self) -> Result<Arc<[Variable]>> {
+        parse_variables(&self.variables, self.namespace.as_deref())
     }
 }
 
@@ -70,7 +73,7 @@ ports! {
     outputs Out {
         READINGS: new(
             Kind::List,
-            "Maps of name, value, time (RFC 3339, by the source's clock) and quality: `good`, `uncertain`, or \
+            "Maps of name, value, time (RFC 3339, by the clock of `time`) and quality: `good`, `uncertain`, or \
              `bad` with the value null.",
         ).streaming(),
     }
@@ -80,13 +83,16 @@ impl NodeType for OpcUaRead {
     fn spec() -> Spec {
         Spec::new("OPCUARead", "machines", "Reads or subscribes to the variables of an OPC UA server.")
             .ports(Out)
+            .requires::<OpcUaSessions>(OpcUaSessions::NAME)
             .effect(Effect::Idempotent)
             .host_local()
             .with_peer()
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
-        self.reader(&FileAccess::default()).map(drop)
+        self.sampling()?;
+        self.server(&FileAccess::default())?;
+        self.variables().map(drop)
     }
 
     fn always_emits(&self, _: &str) -> bool {
@@ -98,8 +104,16 @@ impl NodeType for OpcUaRead {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let reader = Arc::new(self.reader(&FileAccess::of(cx))?);
-        reader.server.policy.check_machine(&reader.server.address.machine())?;
+        let server = self.server(&FileAccess::of(cx))?;
+        server.policy.check_machine(&server.address.machine())?;
+        let reader = Arc::new(VariableReader {
+            link: ServerLink::new(server, cx)?,
+            variables: self.variables()?,
+            sampling: self.sampling()?,
+            is_polling: self.poll,
+            time: self.time,
+        });
+
         let source_reader = Arc::clone(&reader);
         let source = move |_: Inputs, _: &Context| {
             Ok(Box::new(ReadingSource { reader: Arc::clone(&source_reader), watch: None }) as Box<dyn Source>)
@@ -113,20 +127,22 @@ impl NodeType for OpcUaRead {
 }
 
 struct VariableReader {
-    server: Server,
+    link: ServerLink,
     variables: Arc<[Variable]>,
     sampling: Sampling,
     is_polling: bool,
+    time: ReadingTime,
 }
 
 impl VariableReader {
     /// Fails if no variable can be read, and warns if some cannot.
     async fn read_once(&self, cx: &Context) -> Result<Vec<Value>> {
-        let mut log = ReadingLog::new(Arc::clone(&self.variables), cx.clone());
-        let session = ServerSession::open(&self.server, cx).await?;
-        let read = log.read_all(&session).await;
-        session.close().await;
+        let mut log = ReadingLog::new(Arc::clone(&self.variables), self.time, cx.clone());
+        let mut lease = SessionLease::take(&self.link, cx).await?;
+        let read = log.read_all(&mut lease).await;
+        lease.release().await;
         read?;
+
         let mut batch = log.take_batch();
         match batch.failures.pop() {
             Some(error) if log.fault_count() == self.variables.len() => return Err(error),
@@ -138,7 +154,7 @@ impl VariableReader {
 
     /// Sends readings, through one session after another, until the source is dropped.
     async fn watch(self: Arc<Self>, batches: Sender<ReadingBatch>, cx: Context) {
-        let mut log = ReadingLog::new(Arc::clone(&self.variables), cx.clone());
+        let mut log = ReadingLog::new(Arc::clone(&self.variables), self.time, cx.clone());
         let mut pauses = RetryDelays::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let started = Instant::now();
@@ -161,24 +177,25 @@ impl VariableReader {
         batches: &Sender<ReadingBatch>,
         cx: &Context,
     ) -> Result<Infallible> {
-        let session = ServerSession::open(&self.server, cx).await?;
+        let mut lease = SessionLease::take(&self.link, cx).await?;
         cx.report_connection(Ok(()));
+        let dropped = |_| Error::internal("the source was dropped");
 
-        let mut subscription = match self.is_polling {
-            true => None,
-            false => Some(Subscription::create(&session, self.sampling).await?),
-        };
+        if !self.is_polling {
+            let mut subscription = Subscription::create(lease, self.sampling).await?;
+            loop {
+                subscription.receive(log).await?;
+                batches.send(log.take_batch()).await.map_err(dropped)?;
+            }
+        }
+
         let mut polls = interval(self.sampling.every);
         polls.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
-            match &mut subscription {
-                Some(subscription) => subscription.receive(log).await?,
-                None => {
-                    polls.tick().await;
-                    log.read_all(&session).await?;
-                }
-            }
-            batches.send(log.take_batch()).await.map_err(|_| Error::internal("the source was dropped"))?;
+            polls.tick().await;
+            lease.refresh_namespaces().await?;
+            log.read_all(&mut lease).await?;
+            batches.send(log.take_batch()).await.map_err(dropped)?;
         }
     }
 }

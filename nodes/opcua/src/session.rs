@@ -1,39 +1,52 @@
 //! A session with a server. It ends with its connection, or when it is dropped.
 
-use std::{future::Future, pin::pin, sync::Arc, time::Duration};
+use std::{
+    pin::pin,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use futures_util::StreamExt;
 use kailash_core::{Error, Result, node::Context};
-use opcua_client::{ClientBuilder, IdentityToken, Session, SessionBuilder, SessionEventLoop};
-use opcua_crypto::X509;
-use opcua_types::{
-    DataValue, Error as UaError, NodeId, ReadValueId, StatusCode, TimestampsToReturn, VariableId, Variant,
+use opcua_client::{
+    ClientBuilder, IdentityToken, Session, SessionBuilder, SessionEventLoop, UARequest,
+    services::{Browse, BrowseNext, Read},
 };
-use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
+use opcua_types::{
+    BrowseDescription, BrowseResult, ByteString, Error as UaError, NodeId, ReadValueId, StatusCode,
+    TimestampsToReturn, VariableId, Variant,
+};
+use tokio::time::timeout;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     certificates::{OWN_CERTIFICATE, credentials},
+    chain::server_certificate,
     config::Server,
     endpoint::{discover, empty_store},
-    frame_check::{MAX_FRAMES, MAX_MESSAGE_BYTES},
-    transport::OpenConnection,
+    faults::{FaultScope, describe},
+    publisher::Publisher,
+    responses::samples,
+    transport::{Closure, MAX_FRAMES, MAX_MESSAGE_BYTES, OpenConnection},
     variable::Namespaces,
+    wire::{MAX_ARRAY_LENGTH, Sample},
 };
 
-const MAX_ARRAY_LENGTH: usize = 1_000_000;
-/// The most operations in one request, until a server refuses that many.
-const FIRST_BATCH: usize = 1000;
 /// How long a server keeps the session of a process that has died. A PLC has room for only a few.
 const SESSION_TIMEOUT_MS: u32 = 30_000;
 const CHANNEL_LIFETIME_MS: u32 = 3_600_000;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Nodes with different timeouts share a session, so each request takes its own.
 pub(crate) struct ServerSession {
-    pub(crate) server: Server,
+    server: Server,
     pub(crate) client: Arc<Session>,
-    /// Dropping it closes the session.
-    keep_open: oneshot::Sender<()>,
-    task: JoinHandle<StatusCode>,
+    pub(crate) publisher: Arc<Publisher>,
+    /// Cancelled when the connection has ended.
+    pub(crate) ended: CancellationToken,
+    closure: Arc<OnceLock<Closure>>,
+    closing: CancellationToken,
+    _close_on_drop: DropGuard,
 }
 
 impl ServerSession {
@@ -47,17 +60,21 @@ impl ServerSession {
         let mut endpoint =
             timeout(server.timeout, discover(server, client.config())).await.map_err(silence)??;
         endpoint.endpoint_url = server.address.url.as_str().into();
-        let (store, _scratch) = match server.certificates.clone() {
+
+        // async-opcua takes no chain, and no certificate that it cannot parse.
+        let chain = std::mem::take(&mut endpoint.server_certificate);
+        if let Some(certificate) = server_certificate(chain.as_ref()) {
+            endpoint.server_certificate = certificate.as_byte_string();
+        }
+        let (store, own_key, _scratch) = match server.certificates.clone() {
             Some(folder) => {
-                let presented = X509::from_byte_string(&endpoint.server_certificate).map_err(|_| {
-                    server.unavailable("opcua.security", "has a certificate that cannot be read")
-                })?;
                 let server = server.clone();
-                let own = cx.blocking(move || credentials(&server, &folder, &presented)).await?;
+                let now = cx.clock().now();
+                let own = cx.blocking(move || credentials(&server, &folder, chain.as_ref(), now)).await?;
                 client = client.application_uri(own.application_uri);
-                (own.store, Some(own.scratch))
+                (own.store, Some(own.key), Some(own.scratch))
             }
-            None => (empty_store(), None),
+            None => (empty_store(), None, None),
         };
         let identity = match &server.login {
             Some((user, password)) => {
@@ -65,100 +82,159 @@ impl ServerSession {
             }
             None => IdentityToken::Anonymous,
         };
-        let connection = OpenConnection::to(server).await?;
+
+        let connection = OpenConnection::to(server, own_key).await?;
+        let closure = Arc::clone(&connection.closure);
         let builder =
             SessionBuilder::new(client.config()).with_connector(connection).user_identity_token(identity);
         let (client, events) = builder
             .connect_to_endpoint_directly(endpoint)
             .and_then(|builder| builder.build(Arc::new(store.into())))
-            .map_err(|error| refusal(server, error.status()))?;
+            .map_err(|error| refusal(server, error.status(), None))?;
         client.disable_reconnects();
-        let (keep_open, dropped) = oneshot::channel();
-        let mut task = tokio::spawn(drive(Arc::clone(&client), events, dropped));
+
+        let closing = CancellationToken::new();
+        let session = Self {
+            server: server.clone(),
+            client,
+            publisher: Arc::default(),
+            ended: CancellationToken::new(),
+            closure,
+            _close_on_drop: closing.clone().drop_guard(),
+            closing,
+        };
+        let task = tokio::spawn(session.drive(events));
         let activation = async {
             tokio::select! {
-                _ = client.wait_for_connection() => Ok(()),
-                ended = &mut task => Err(refusal(server, ended.unwrap_or(StatusCode::BadUnknownResponse))),
+                _ = session.client.wait_for_connection() => Ok(()),
+                ended = task => {
+                    Err(refusal(server, ended.unwrap_or(StatusCode::BadUnknownResponse), session.closure.get()))
+                }
             }
         };
         timeout(server.timeout, activation).await.map_err(silence)??;
-        Ok(Self { server: server.clone(), client, keep_open, task })
+        Ok(session)
+    }
+
+    /// Returns a future that carries the messages of the session, and returns why it has ended.
+    fn drive(&self, events: SessionEventLoop<OpenConnection>) -> impl Future<Output = StatusCode> + use<> {
+        let client = Arc::clone(&self.client);
+        let publisher = Arc::clone(&self.publisher);
+        let closing = self.closing.clone();
+        let report_end = self.ended.clone().drop_guard();
+        async move {
+            let _report_end = report_end;
+            let carry = async {
+                let mut events = pin!(events.enter());
+                while let Some(event) = events.next().await {
+                    if let Err(status) = event {
+                        return status;
+                    }
+                }
+                StatusCode::BadConnectionClosed
+            };
+            let serve = async {
+                closing.run_until_cancelled(publisher.run(&client)).await;
+                drop(timeout(CLOSE_TIMEOUT, client.disconnect()).await);
+                StatusCode::Good
+            };
+            tokio::select! {
+                status = carry => status,
+                status = serve => status,
+            }
+        }
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        !self.task.is_finished()
+        !self.closing.is_cancelled() && !self.ended.is_cancelled()
     }
 
-    /// Waits until the server knows, because the process may end next.
-    pub(crate) async fn close(self) {
-        drop(self.keep_open);
-        drop(self.task.await);
+    /// Begins to close the session for all of its nodes.
+    pub(crate) fn abandon(&self) {
+        self.closing.cancel();
     }
 
-    /// Returns the error of a whole request.
-    pub(crate) fn failure(&self, status: StatusCode) -> Error {
-        let problem = match status {
-            StatusCode::BadTimeout => "does not answer".to_owned(),
-            StatusCode::BadCommunicationError
-            | StatusCode::BadConnectionClosed
-            | StatusCode::BadNotConnected => "has closed the connection".to_owned(),
-            _ => format!("has failed a request with {status}"),
-        };
-        self.server.unavailable("opcua.failed", problem)
+    /// Returns what the server has done, as a phrase that follows its address.
+    pub(crate) fn describe(&self, error: &UaError) -> String {
+        describe(error, self.closure.get())
     }
 
-    /// Returns a result for each of `operations`. Sends them in requests that are small enough for the server.
-    pub(crate) async fn in_batches<T: Clone, R, F: Future<Output = Result<Vec<R>, UaError>>>(
-        &self,
-        mut operations: &[T],
-        send: impl Fn(Vec<T>) -> F,
-    ) -> Result<Vec<R>> {
-        const TOO_LARGE: [StatusCode; 3] = [
-            StatusCode::BadTooManyOperations,
-            StatusCode::BadRequestTooLarge,
-            StatusCode::BadResponseTooLarge,
-        ];
-        let mut results = Vec::with_capacity(operations.len());
-        let mut limit = FIRST_BATCH;
-        while !operations.is_empty() {
-            let (batch, rest) = operations.split_at(limit.min(operations.len()));
-            match send(batch.to_vec()).await.map_err(|error| error.status()) {
-                Ok(answers) if answers.len() == batch.len() => {
-                    results.extend(answers);
-                    operations = rest;
-                }
-                Ok(_) => return Err(self.failure(StatusCode::BadUnknownResponse)),
-                Err(status) if TOO_LARGE.contains(&status) && batch.len() > 1 => limit = batch.len() / 2,
-                Err(status) => return Err(self.failure(status)),
-            }
+    /// Returns the error of a whole request, and abandons a session that can no longer be relied on.
+    pub(crate) fn fail(&self, error: &UaError) -> Error {
+        let failure = self.server.unavailable("opcua.failed", self.describe(error));
+        if matches!(FaultScope::of(error.status()), FaultScope::Connection | FaultScope::Session) {
+            self.abandon();
         }
-        Ok(results)
+        failure
     }
 
-    /// Returns each of `attributes`, never from a cache of the server.
-    pub(crate) async fn read(&self, attributes: &[ReadValueId]) -> Result<Vec<DataValue>> {
-        let send =
-            |batch: Vec<_>| async move { self.client.read(&batch, TimestampsToReturn::Both, 0.0).await };
-        self.in_batches(attributes, send).await
+    /// Returns each of `attributes` from one request, never from a cache of the server.
+    pub(crate) async fn read(
+        &self,
+        attributes: Vec<ReadValueId>,
+        wait: Duration,
+    ) -> Result<Vec<Sample>, UaError> {
+        let count = attributes.len();
+        let request = Read::new(&self.client).nodes_to_read(attributes).max_age(0.0).timeout(wait);
+        let response =
+            request.timestamps_to_return(TimestampsToReturn::Both).send(self.client.channel()).await?;
+
+        let samples = samples(response);
+        if samples.len() != count {
+            return Err(missing_result());
+        }
+        Ok(samples)
     }
 
-    /// Checks that the server answers, by reading its state. A server that has frozen leaves its sessions open.
-    pub(crate) async fn ping(&self) -> Result<()> {
-        self.read(&[NodeId::from(VariableId::Server_ServerStatus_State).into()]).await.map(drop)
+    pub(crate) async fn read_one(&self, attribute: ReadValueId, wait: Duration) -> Result<Sample, UaError> {
+        self.read(vec![attribute], wait).await?.pop().ok_or_else(missing_result)
     }
 
-    /// Reads the namespaces, which a new program of a PLC may renumber.
-    pub(crate) async fn namespaces(&self) -> Result<Namespaces> {
-        let table = self.read(&[NodeId::from(VariableId::Server_NamespaceArray).into()]).await?;
-        let uris = table[0].value.as_ref().and_then(Variant::as_array).ok_or_else(|| {
-            self.server
-                .unavailable("opcua.failed", format!("does not list its namespaces: {}", table[0].status()))
-        })?;
-        let uris = uris
-            .iter()
-            .map(|uri| if let Variant::String(uri) = uri { uri.as_ref().to_owned() } else { String::new() });
-        Ok(Namespaces(uris.collect()))
+    /// Returns the first page of references.
+    pub(crate) async fn browse(
+        &self,
+        node: BrowseDescription,
+        wait: Duration,
+    ) -> Result<BrowseResult, UaError> {
+        let request = Browse::new(&self.client).nodes_to_browse(vec![node]).timeout(wait);
+        let response = request.send(self.client.channel()).await?;
+        response.results.into_iter().flatten().next().ok_or_else(missing_result)
     }
+
+    pub(crate) async fn browse_next(
+        &self,
+        point: ByteString,
+        wait: Duration,
+    ) -> Result<BrowseResult, UaError> {
+        let request = BrowseNext::new(&self.client).continuation_point(point).timeout(wait);
+        let response = request.send(self.client.channel()).await?;
+        response.results.into_iter().flatten().next().ok_or_else(missing_result)
+    }
+
+    /// Reads the namespaces, which a new program of a PLC may renumber. A session that cannot is abandoned.
+    pub(crate) async fn namespaces(&self, wait: Duration) -> Result<Namespaces> {
+        let table = self.read_one(NodeId::from(VariableId::Server_NamespaceArray).into(), wait).await;
+        let failure = match table {
+            Ok(Sample { data, .. }) => match data.value.as_ref().and_then(Variant::as_array) {
+                Some(uris) => return Ok(Namespaces(uris.iter().map(namespace_uri).collect())),
+                None => {
+                    let problem = format!("does not list its namespaces: {}", data.status());
+                    self.server.unavailable("opcua.failed", problem)
+                }
+            },
+            Err(error) => self.fail(&error),
+        };
+        self.abandon();
+        Err(failure)
+    }
+}
+
+fn namespace_uri(entry: &Variant) -> String {
+    if let Variant::String(uri) = entry { uri.as_ref().to_owned() } else { String::new() }
+}
+
+pub(crate) fn missing_result() -> UaError {
+    UaError::new(StatusCode::BadUnknownResponse, "the results do not fit the request")
 }
 
 fn client_settings(server: &Server) -> ClientBuilder {
@@ -171,8 +247,6 @@ fn client_settings(server: &Server) -> ClientBuilder {
         .session_timeout(SESSION_TIMEOUT_MS)
         .channel_lifetime(CHANNEL_LIFETIME_MS)
         .request_timeout(server.timeout)
-        // Otherwise the keys of the channel would be renewed by the machine's clock.
-        .ignore_clock_skew(true)
         .max_message_size(MAX_MESSAGE_BYTES)
         .max_chunk_count(MAX_FRAMES)
         .max_string_length(MAX_MESSAGE_BYTES)
@@ -180,39 +254,15 @@ fn client_settings(server: &Server) -> ClientBuilder {
         .max_array_length(MAX_ARRAY_LENGTH)
 }
 
-/// Carries the messages of a session, and returns why it has ended.
-async fn drive(
-    client: Arc<Session>,
-    events: SessionEventLoop<OpenConnection>,
-    dropped: oneshot::Receiver<()>,
-) -> StatusCode {
-    let carry = async {
-        let mut events = pin!(events.enter());
-        loop {
-            match events.next().await {
-                // `ignore_clock_skew` would also shift the values that are times.
-                Some(Ok(_)) => {
-                    client.encoding_context().write().options_mut().client_offset = Default::default();
-                }
-                Some(Err(status)) => break status,
-                None => break StatusCode::BadConnectionClosed,
-            }
-        }
-    };
-    let close = async {
-        drop(dropped.await);
-        drop(timeout(CLOSE_TIMEOUT, client.disconnect()).await);
-        StatusCode::Good
-    };
-    tokio::select! {
-        status = carry => status,
-        status = close => status,
-    }
-}
-
 /// Returns the error of a server that has refused a session.
-fn refusal(server: &Server, status: StatusCode) -> Error {
-    let problem = format!("refuses the session with {status}");
+fn refusal(server: &Server, status: StatusCode, closure: Option<&Closure>) -> Error {
+    let problem = match closure {
+        Some(closure) if closure.status == status => format!("gives no session, and {}", closure.problem),
+        _ if status == StatusCode::BadDecodingError => {
+            "gives no session, because one side cannot decode a message of the other".to_owned()
+        }
+        _ => format!("refuses the session with {status}"),
+    };
     match (status, &server.certificates) {
         (
             StatusCode::BadUserAccessDenied

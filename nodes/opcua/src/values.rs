@@ -1,11 +1,13 @@
 //! Converts between the values of OPC UA and those of a workflow.
 
+use std::fmt::Display;
+
 use kailash_core::{Value, exec::Timestamp};
 use kailash_nodes_site::reading::widened;
-use opcua_types::{Array, DateTime, Variant, VariantScalarTypeId as ScalarType};
+use opcua_types::{DateTime, Variant, VariantScalarTypeId as ScalarType};
 
-/// More dimensions would nest lists deeper than other nodes accept.
 const MAX_DIMENSIONS: usize = 8;
+const SHOWN_CHARS: usize = 40;
 
 /// Returns `None` for the earliest time, which stands for none.
 pub(crate) fn timestamp(time: DateTime) -> Option<Timestamp> {
@@ -13,8 +15,8 @@ pub(crate) fn timestamp(time: DateTime) -> Option<Timestamp> {
     (time > DateTime::epoch()).then(|| Timestamp::from_unix_micros(time.as_chrono().timestamp_micros()))
 }
 
-/// Returns `None` for a structure. A number that is not finite becomes null.
-pub(crate) fn decode(variant: &Variant) -> Option<Value> {
+/// Returns `None` for a value that has parts. A number that is not finite becomes null.
+pub(crate) fn decode_scalar(variant: &Variant) -> Option<Value> {
     let finite = |number: f64| if number.is_finite() { Value::Float(number) } else { Value::Null };
     Some(match variant {
         Variant::Empty => Value::Null,
@@ -39,34 +41,51 @@ pub(crate) fn decode(variant: &Variant) -> Option<Value> {
         Variant::ExpandedNodeId(id) => id.to_string().into(),
         Variant::StatusCode(status) => status.to_string().into(),
         Variant::XmlElement(xml) => xml.to_string().into(),
-        Variant::Variant(inner) => decode(inner)?,
-        Variant::Array(array) => decode_array(array)?,
-        Variant::ExtensionObject(_) | Variant::DataValue(_) | Variant::DiagnosticInfo(_) => return None,
+        Variant::Variant(_)
+        | Variant::Array(_)
+        | Variant::ExtensionObject(_)
+        | Variant::DataValue(_)
+        | Variant::DiagnosticInfo(_) => return None,
     })
 }
 
-/// Returns a list, or lists of lists.
-fn decode_array(array: &Array) -> Option<Value> {
-    let mut values = array.values.iter().map(decode).collect::<Option<Vec<_>>>()?;
-    let dimensions = array.dimensions.as_deref().unwrap_or_default();
-    if dimensions.len() > MAX_DIMENSIONS {
-        return None;
-    }
+/// Returns the `elements` of an array as a list, or lists of lists.
+pub(crate) fn nest(mut elements: Vec<Value>, dimensions: &[u32]) -> Value {
     for &length in dimensions.iter().skip(1).rev() {
-        values = values.chunks(length.max(1) as usize).map(|row| row.iter().cloned().collect()).collect();
+        elements = elements.chunks(length.max(1) as usize).map(|row| row.iter().cloned().collect()).collect();
     }
-    Some(values.into())
+    elements.into()
 }
 
-/// Returns `value` as a `scalar_type`, or as an array of them. Only a float may be rounded.
-pub(crate) fn encode(value: &Value, scalar_type: ScalarType) -> Option<Variant> {
-    let Some(list) = value.as_list() else { return encode_scalar(value, scalar_type) };
-    let elements =
-        list.iter().map(|element| encode_scalar(element, scalar_type)).collect::<Option<Vec<_>>>()?;
-    Some(Array::new(scalar_type, elements).ok()?.into())
+/// Returns the dimensions and the elements of `value`, which must have `rank` levels of lists.
+pub(crate) fn flatten(value: &Value, rank: usize) -> Result<(Vec<u32>, Vec<&Value>), String> {
+    if rank > MAX_DIMENSIONS {
+        return Err(format!("an array of {rank} dimensions is not supported"));
+    }
+
+    let mut dimensions = Vec::with_capacity(rank);
+    let mut elements = vec![value];
+    for _ in 0..rank {
+        let rows = elements.iter().map(|element| element.as_list()).collect::<Option<Vec<_>>>();
+        let rows = rows.ok_or_else(|| misfit(value, format!("Array{}", "[]".repeat(rank))))?;
+        let length = rows.first().map_or(0, |row| row.len());
+        if rows.iter().any(|row| row.len() != length) {
+            return Err("its rows differ in length".to_owned());
+        }
+        dimensions.push(length as u32);
+        elements = rows.into_iter().flatten().collect();
+    }
+    Ok((dimensions, elements))
 }
 
-fn encode_scalar(value: &Value, scalar_type: ScalarType) -> Option<Variant> {
+/// Says that `value` cannot be written as a `type_name`.
+pub(crate) fn misfit(value: &Value, type_name: impl Display) -> String {
+    let shown: String = value.to_json().unwrap_or_default().chars().take(SHOWN_CHARS).collect();
+    format!("{shown} does not fit the type {type_name}")
+}
+
+/// Returns `value` as a `scalar_type`. Only a float may be rounded.
+pub(crate) fn encode_scalar(value: &Value, scalar_type: ScalarType) -> Option<Variant> {
     let whole = match *value {
         Value::Int(number) => Some(i128::from(number)),
         Value::UInt(number) => Some(i128::from(number)),

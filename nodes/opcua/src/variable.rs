@@ -29,6 +29,12 @@ impl PortableId {
     }
 }
 
+impl From<NodeId> for PortableId {
+    fn from(id: NodeId) -> Self {
+        Self { uri: None, id }
+    }
+}
+
 impl fmt::Display for PortableId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.uri {
@@ -39,6 +45,7 @@ impl fmt::Display for PortableId {
 }
 
 /// The URIs of a server's namespaces, by their index.
+#[derive(Clone, PartialEq)]
 pub(crate) struct Namespaces(pub(crate) Vec<String>);
 
 impl Namespaces {

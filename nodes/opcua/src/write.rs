@@ -1,35 +1,75 @@
 //! `OPCUAWrite`: writes values to the variables of a server.
 
-use std::{collections::HashMap, sync::Arc, time::Instant};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+    time::Instant,
+};
 
 use kailash_core::{
-    Error, ErrorKind, Kind, Map, Result, Text, Value, nearest,
+    Error, ErrorKind, Kind, Map, Result, Text,
+    locks::MutexExt,
+    nearest,
     node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Role, Setup, Spec},
     ports,
 };
 use kailash_nodes_kit::{policy::FileAccess, seconds::Seconds};
 use kailash_nodes_site::machine_write::{WritePolicy, default_max_age, named_values};
-use opcua_types::{AttributeId, DataValue, ReadValueId, StatusCode, Variant, WriteValue};
-use tokio::sync::Mutex;
+use opcua_client::{UARequest, services::Write};
+use opcua_types::{AttributeId, DataValue, Error as UaError, ReadValueId, StatusCode, WriteValue};
 
 use crate::{
-    config::{Server, opcua_config},
-    session::ServerSession,
-    values::encode,
+    config::opcua_config,
+    faults::FaultScope,
+    lease::SessionLease,
+    session::{ServerSession, missing_result},
+    sharing::{OpcUaSessions, ServerLink},
     variable::{PortableId, parse_variables},
+    write_target::WriteTarget,
 };
 
 /// The answers after which nothing is written, and another attempt would not help.
-const REFUSALS: [StatusCode; 9] = [
+const REFUSALS: &[StatusCode] = &[
     StatusCode::BadAttributeIdInvalid,
+    StatusCode::BadDataEncodingInvalid,
+    StatusCode::BadDataEncodingUnsupported,
+    StatusCode::BadDataTypeIdUnknown,
+    StatusCode::BadIndexRangeDataMismatch,
+    StatusCode::BadIndexRangeInvalid,
+    StatusCode::BadIndexRangeNoData,
+    StatusCode::BadInvalidArgument,
+    StatusCode::BadLocaleNotSupported,
     StatusCode::BadNodeIdInvalid,
     StatusCode::BadNodeIdUnknown,
+    StatusCode::BadNotImplemented,
+    StatusCode::BadNotSupported,
     StatusCode::BadNotWritable,
     StatusCode::BadOutOfRange,
+    StatusCode::BadRequestNotAllowed,
+    StatusCode::BadRequestTooLarge,
     StatusCode::BadSecurityModeInsufficient,
+    StatusCode::BadSyntaxError,
     StatusCode::BadTypeMismatch,
     StatusCode::BadUserAccessDenied,
     StatusCode::BadWriteNotSupported,
+];
+
+/// The answers after which nothing is written, because of a state of the machine that may pass.
+const POSTPONEMENTS: &[StatusCode] = &[
+    StatusCode::BadInvalidState,
+    StatusCode::BadLicenseExpired,
+    StatusCode::BadLicenseLimitsExceeded,
+    StatusCode::BadLicenseNotAvailable,
+    StatusCode::BadLocked,
+    StatusCode::BadOutOfService,
+    StatusCode::BadRequiresLock,
+    StatusCode::BadServerHalted,
+    StatusCode::BadServerNotConnected,
+    StatusCode::BadServerTooBusy,
+    StatusCode::BadServiceUnsupported,
+    StatusCode::BadStateNotActive,
+    StatusCode::BadTcpServerTooBusy,
+    StatusCode::BadTooManyOperations,
 ];
 
 opcua_config! {
@@ -48,14 +88,13 @@ opcua_config! {
 }
 
 impl OpcUaWrite {
-    fn writer(&self, access: &FileAccess) -> Result<VariableWriter> {
+    fn ids(&self) -> Result<HashMap<Text, PortableId>> {
         let variables = parse_variables(&self.variables, self.namespace.as_deref())?;
-        Ok(VariableWriter {
-            server: self.server(access)?,
-            ids: variables.iter().map(|variable| (variable.name.clone(), variable.id.clone())).collect(),
-            policy: WritePolicy { is_idempotent: self.idempotent, max_age: self.max_age },
-            idle_session: Mutex::default(),
-        })
+        Ok(variables.iter().map(|variable| (variable.name.clone(), variable.id.clone())).collect())
+    }
+
+    fn write_policy(&self) -> WritePolicy {
+        WritePolicy { is_idempotent: self.idempotent, max_age: self.max_age }
     }
 }
 
@@ -78,13 +117,16 @@ impl NodeType for OpcUaWrite {
             .ports(In)
             .role("address", Role::ControlledMachine { default_port: Some(4840) })
             .ports(Out)
+            .requires::<OpcUaSessions>(OpcUaSessions::NAME)
             .effect(Effect::Effectful)
             .host_local()
             .with_peer()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        self.writer(&FileAccess::default())?.policy.configure(setup)
+        self.ids()?;
+        self.server(&FileAccess::default())?;
+        self.write_policy().configure(setup)
     }
 
     fn always_emits(&self, _: &str) -> bool {
@@ -92,44 +134,42 @@ impl NodeType for OpcUaWrite {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let writer = Arc::new(self.writer(&FileAccess::of(cx))?);
-        writer.server.policy.check_machine_write(&writer.server.address.machine())?;
+        let server = self.server(&FileAccess::of(cx))?;
+        server.policy.check_machine_write(&server.address.machine())?;
+        let writer = Arc::new(VariableWriter {
+            link: ServerLink::new(server, cx)?,
+            ids: self.ids()?,
+            policy: self.write_policy(),
+            kept_session: Mutex::default(),
+        });
+
         let checked = Arc::clone(&writer);
         let body = writer.policy.body(move |mut inputs: Inputs, cx: Context| {
             let writer = Arc::clone(&writer);
             async move { Ok(Outputs::one(writer.write(inputs.map(In::VALUES)?, &cx).await?).into()) }
         });
-        Ok(body.with_peer_check(move |cx| {
-            let writer = Arc::clone(&checked);
-            async move { writer.check(&cx).await }
-        }))
+        Ok(body.with_peer_check(move |cx| Arc::clone(&checked).check(cx)))
     }
 }
 
 struct VariableWriter {
-    server: Server,
+    link: ServerLink,
     ids: HashMap<Text, PortableId>,
     policy: WritePolicy,
     /// A flow keeps its session between two items.
-    idle_session: Mutex<Option<ServerSession>>,
+    kept_session: Mutex<Option<Arc<ServerSession>>>,
 }
 
 impl VariableWriter {
-    /// Checks that the server answers in the session for the next write, or opens another.
-    async fn check(&self, cx: &Context) -> Result<()> {
-        // A write waits for the check, because a PLC has room for only a few sessions.
-        let mut idle_session = self.idle_session.lock().await;
-
-        // The session is taken out, so that a check that is given up closes it.
-        if let Some(session) = idle_session.take()
-            && session.ping().await.is_ok()
-        {
-            *idle_session = Some(session);
-            return Ok(());
-        }
-
-        *idle_session = Some(ServerSession::open(&self.server, cx).await?);
-        Ok(())
+    /// Checks that the server answers in the session for the next write.
+    async fn check(self: Arc<Self>, cx: Context) -> Result<()> {
+        // A flow may give the check up before `timeout`. Its task continues, and so still abandons a silent session.
+        let check = tokio::spawn(async move {
+            let lease = SessionLease::take(&self.link, &cx).await?;
+            *self.kept_session.locked() = Some(lease.session);
+            Ok(())
+        });
+        check.await.map_err(|_| Error::internal("the task that checks the server has ended"))?
     }
 
     async fn write(&self, values: Map, cx: &Context) -> Result<usize> {
@@ -137,24 +177,25 @@ impl VariableWriter {
         let is_in_flow = cx.flow_start().is_some();
         let values = named_values(values, self.ids.contains_key("value"));
         let ids = values.keys().map(|name| self.id(name)).collect::<Result<Vec<_>>>()?;
-        let idle_session = self.idle_session.lock().await.take();
-        let session = match idle_session.filter(ServerSession::is_open) {
-            Some(session) => session,
-            None => ServerSession::open(&self.server, cx).await?,
-        };
+
+        let mut lease = SessionLease::take(&self.link, cx).await?;
         let written = async {
             // No value is written unless all are valid.
-            let writes = prepare(&session, &values, &ids).await?;
+            let writes = prepare(&mut lease, &values, &ids).await?;
             if is_in_flow && started.elapsed() > self.policy.max_age.duration() {
-                return Err(self.server.unavailable("opcua.failed", "has answered too late for `max_age`"));
+                return Err(self
+                    .link
+                    .server
+                    .unavailable("opcua.failed", "has answered too late for `max_age`"));
             }
-            self.send(&session, &values, writes, cx).await
+            self.send(&lease.session, &values, writes, cx).await
         };
         let written = written.await;
-        let is_sound = written.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Invalid);
-        match is_sound && is_in_flow {
-            true => *self.idle_session.lock().await = Some(session),
-            false => session.close().await,
+
+        if is_in_flow {
+            *self.kept_session.locked() = Some(lease.session);
+        } else {
+            lease.release().await;
         }
         written.map(|()| values.len())
     }
@@ -175,72 +216,81 @@ impl VariableWriter {
         cx: &Context,
     ) -> Result<()> {
         for (done, (name, write)) in values.keys().zip(writes).enumerate() {
-            let answer = session.client.write(&[write]).await;
-            let cause = match answer.as_deref() {
-                Ok([status]) if status.is_good() => {
-                    if *status != StatusCode::Good {
+            // Another node may have lost the session, and then it is certain that this write has not left.
+            if !session.is_open() {
+                let cause = self.link.server.unavailable("opcua.failed", "has lost its session");
+                return Err(self.policy.interrupted(values, done, cause, false));
+            }
+
+            let request = Write::new(&session.client).node(write).timeout(self.link.server.timeout);
+            let error = match request.send(session.client.channel()).await {
+                Ok(response) => match response.results.as_deref() {
+                    Some([StatusCode::Good]) => continue,
+                    Some([status]) if status.is_good() => {
                         let message = format!("the server has taken `{name}`, but with {status}");
                         cx.warn("opcua.reservation", 1, || Error::invalid("opcua.reservation", message));
+                        continue;
                     }
-                    continue;
-                }
-                Ok([status]) if REFUSALS.contains(status) => {
-                    let refusal =
-                        Error::invalid("opcua.refused", format!("the server refuses `{name}` with {status}"));
-                    return Err(self.policy.interrupted(values, done, refusal, false));
-                }
-                Ok(statuses) => statuses.first().copied().unwrap_or(StatusCode::BadUnknownResponse),
-                Err(error) => error.status(),
+                    Some([status]) => UaError::new(*status, "the write has failed"),
+                    _ => missing_result(),
+                },
+                Err(error) => error,
             };
-            return Err(self.policy.interrupted(values, done, session.failure(cause), true));
+            let (cause, is_in_doubt) = write_failure(session, name, &error);
+            return Err(self.policy.interrupted(values, done, cause, is_in_doubt));
         }
         Ok(())
     }
 }
 
-/// Returns a write for each of `values`, in the type of its variable: a server converts nothing.
-async fn prepare(session: &ServerSession, values: &Map, ids: &[&PortableId]) -> Result<Vec<WriteValue>> {
-    let namespaces = session.namespaces().await?;
-    let ids = ids.iter().map(|id| namespaces.resolve(id)).collect::<Result<Vec<_>>>()?;
-    let attributes = ids.iter().flat_map(|id| {
-        [AttributeId::Value, AttributeId::DataType].map(|attribute| ReadValueId::new(id.clone(), attribute))
-    });
-    let attributes: Vec<_> = attributes.collect();
-    let known = session.read(&attributes).await?;
-    // A gateway that has lost its machine may not know the types.
-    let mut statuses = known.iter().skip(1).step_by(2).map(DataValue::status);
-    if let Some(status) = statuses.find(|status| status.is_bad() && !REFUSALS.contains(status)) {
-        return Err(session.failure(status));
+/// Returns the error of a write of `name`, and whether the write may have taken effect.
+fn write_failure(session: &ServerSession, name: &str, error: &UaError) -> (Error, bool) {
+    let status = error.status();
+    let refusal = format!("the server refuses `{name}` with {status}");
+    if REFUSALS.contains(&status) {
+        let hint = "check the rights of the user, and which values the variable takes";
+        return (Error::invalid("opcua.refused", refusal).with_hint(hint), false);
     }
-    let writes =
-        values.iter().zip(ids).zip(known.as_chunks().0).map(|(((name, value), id), [current, data_type])| {
-            // Many servers refuse a value that has a time or a status.
-            let value = DataValue::value_only(
-                typed(value, current, data_type).map_err(|problem| unwritable(name, &problem))?,
-            );
-            Ok(WriteValue {
-                node_id: id,
-                attribute_id: AttributeId::Value as u32,
-                value,
-                ..WriteValue::default()
-            })
-        });
-    writes.collect()
+    if POSTPONEMENTS.contains(&status) {
+        let hint = "check the state of the machine, and whether another client has locked it";
+        return (Error::new(ErrorKind::Unavailable, "opcua.refused", refusal).with_hint(hint), false);
+    }
+    (session.fail(error), FaultScope::of(status) != FaultScope::Session)
 }
 
-fn typed(value: &Value, current: &DataValue, data_type: &DataValue) -> Result<Variant, String> {
-    let Some(Variant::NodeId(declared)) = &data_type.value else {
-        return Err(format!("the server has no such variable ({})", data_type.status()));
-    };
-    // The current value also tells the type behind an enumeration, or behind a type of the vendor.
-    let current = current.value.as_ref().filter(|current| !current.is_empty());
-    let scalar_type = current.and_then(Variant::scalar_type_id).or_else(|| (&**declared).try_into().ok());
-    let scalar_type = scalar_type.ok_or_else(|| format!("its type {declared} is not supported"))?;
-    let is_array = current.map_or(value.as_list().is_some(), Variant::is_array);
-    encode(value, scalar_type).filter(|variant| variant.is_array() == is_array).ok_or_else(|| {
-        let shown: String = value.to_json().unwrap_or_default().chars().take(40).collect();
-        format!("{shown} does not fit the type {scalar_type}{}", if is_array { "[]" } else { "" })
-    })
+/// Returns a write for each of `values`, in the type of its variable.
+async fn prepare(lease: &mut SessionLease, values: &Map, ids: &[&PortableId]) -> Result<Vec<WriteValue>> {
+    let node_ids = ids.iter().map(|id| lease.namespaces.resolve(id)).collect::<Result<Vec<_>>>()?;
+    let mut attributes = Vec::new();
+    for id in &node_ids {
+        attributes.extend(WriteTarget::ATTRIBUTES.map(|attribute| ReadValueId::new(id.clone(), attribute)));
+    }
+    let known = lease.read(&attributes).await?;
+
+    let mut writes = Vec::with_capacity(values.len());
+    for (index, ((name, value), node_id)) in values.iter().zip(node_ids).enumerate() {
+        let samples = &known.as_chunks().0[index];
+        let Some(target) = WriteTarget::new(samples) else {
+            let status = samples[1].data.status();
+            // A gateway that has lost its machine may not know the types.
+            if status.is_bad() && !REFUSALS.contains(&status) {
+                let problem = format!("does not say which type `{name}` has: {status}");
+                return Err(lease.link.server.unavailable("opcua.failed", problem));
+            }
+            return Err(unwritable(name, &format!("the server has no such variable ({status})")));
+        };
+
+        let variant = lease.with_types(ids[index], |layouts| target.encode(value, layouts)).await?;
+        // Many servers refuse a value that has a time or a status.
+        let value = DataValue::value_only(variant.map_err(|problem| unwritable(name, &problem))?);
+        writes.push(WriteValue {
+            node_id,
+            attribute_id: AttributeId::Value as u32,
+            value,
+            ..WriteValue::default()
+        });
+    }
+    Ok(writes)
 }
 
 fn unwritable(name: &str, problem: &str) -> Error {

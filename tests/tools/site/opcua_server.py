@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import ipaddress
 import itertools
 import logging
 import os
@@ -11,12 +12,16 @@ from pathlib import Path
 
 from asyncua import Server, ua
 from asyncua.common.callback import CallbackType
+from asyncua.common.structures104 import new_struct, new_struct_field
 from asyncua.common.utils import ServiceError
 from asyncua.crypto.cert_gen import setup_self_signed_certificate
 from asyncua.crypto.permission_rules import User, UserRole
 from asyncua.crypto.validator import CertificateValidator, CertificateValidatorOptions
 from asyncua.server.internal_session import InternalSession
 from asyncua.server.uaprocessor import UaProcessor
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
@@ -75,6 +80,67 @@ async def secure(server, folder):
     server.set_certificate_validator(validate)
 
 
+def issue(name, issuer=None, names=()):
+    """Returns a certificate and its key. Without `names` it is that of a CA, and without `issuer` it is a root."""
+    key = rsa.generate_private_key(65537, 2048)
+    subject = x509.Name.from_rfc4514_string(f"CN={name}")
+    issuer_name, issuer_key = (issuer[0].subject, issuer[1]) if issuer else (subject, key)
+    now, day = datetime.now(UTC), timedelta(days=1)
+    builder = x509.CertificateBuilder(issuer_name, subject, key.public_key(), x509.random_serial_number())
+    builder = builder.not_valid_before(now - day).not_valid_after(now + day)
+    builder = builder.add_extension(x509.BasicConstraints(ca=not names, path_length=None), critical=True)
+    if names:
+        builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
+    return builder.sign(issuer_key, SHA256()), key
+
+
+def revocation_list(certificate, issuer):
+    now = datetime.now(UTC)
+    revoked = x509.RevokedCertificateBuilder(certificate.serial_number, now).build()
+    builder = x509.CertificateRevocationListBuilder(issuer[0].subject, now, now + timedelta(days=1))
+    builder = builder.add_revoked_certificate(revoked).add_extension(x509.CRLNumber(1), critical=False)
+    return builder.sign(issuer[1], SHA256())
+
+
+def present_a_chain(server, folder):
+    """Sends the issuer after the certificate. Saves their root, another root and a revocation in `folder`."""
+    root = issue("root")
+    issuer = issue("issuer", root)
+    address = x509.IPAddress(ipaddress.ip_address(server.socket_address[0]))
+    own, key = issue("oven", issuer, [x509.UniformResourceIdentifier(server.get_application_uri()), address])
+    (folder / "root.pem").write_bytes(root[0].public_bytes(Encoding.PEM))
+    (folder / "other.pem").write_bytes(issue("other")[0].public_bytes(Encoding.PEM))
+    (folder / "issuer.crl").write_bytes(revocation_list(own, issuer).public_bytes(Encoding.DER))
+    server.iserver.certificate, server.iserver.private_key = own, key
+    names = ["NoSecurity", "Basic256Sha256_SignAndEncrypt", "Basic256_Sign"]
+    server.set_security_policy([ua.SecurityPolicyType[name] for name in names])
+
+    chain = [certificate.public_bytes(Encoding.DER) for certificate in (own, issuer[0])]
+    send_response = UaProcessor.send_response
+
+    def send(processor, handle, header, response, *rest, **options):
+        processor._connection.security_policy.host_certificate_chain = chain[1:]
+        if isinstance(response, ua.CreateSessionResponse):
+            response.Parameters.ServerCertificate = b"".join(chain)
+        for endpoint in getattr(response, "Endpoints", []):
+            endpoint.ServerCertificate = b"".join(chain)
+        send_response(processor, handle, header, response, *rest, **options)
+
+    UaProcessor.send_response = send
+
+
+async def add_recipe_and_alarm(server, oven, index):
+    """Adds a structure of structures that has no value yet, and a text in Latin-1."""
+    fields = [new_struct_field("Heat", Type.Double), new_struct_field("Fan", Type.Boolean)]
+    step, _ = await new_struct(server, index, "Step", fields)
+    fields = [new_struct_field("Name", Type.String), new_struct_field("Steps", step, array=True)]
+    recipe_type, _ = await new_struct(server, index, "Recipe", fields)
+    await server.load_data_type_definitions()
+    recipe = await oven.add_variable(ua.NodeId("Recipe", index), "Recipe", None, datatype=recipe_type.nodeid)
+    await recipe.set_writable()
+    await oven.add_variable(ua.NodeId("Alarm", index), "Alarm", "T\udcfcr")
+
+
 def limit_requests(server):
     browse = InternalSession.browse
 
@@ -121,6 +187,8 @@ async def main(arguments):
     server.set_security_policy([ua.SecurityPolicyType.NoSecurity])
     if arguments.secure:
         await secure(server, arguments.secure)
+    if arguments.plant:
+        present_a_chain(server, arguments.plant)
     if arguments.updated:
         await server.register_namespace("urn:example:added")
     index = await server.register_namespace(NAMESPACE)
@@ -134,6 +202,8 @@ async def main(arguments):
         await nodes[name].set_writable()
     server.set_attribute_value_setter(nodes["Reboot"].nodeid, lambda *_: os._exit(0))
     counters = [await oven.add_variable(ua.NodeId(f"c{n}", index), f"c{n}", 0) for n in range(arguments.counters)]
+    if arguments.plant:
+        await add_recipe_and_alarm(server, oven, index)
     limit_requests(server)
     if arguments.wrong_clock:
         renew_often_by_a_wrong_clock(nodes["Renewals"])
@@ -151,6 +221,7 @@ async def main(arguments):
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("address", help="HOST:PORT")
 parser.add_argument("--secure", type=Path, metavar="FOLDER")
+parser.add_argument("--plant", type=Path, metavar="FOLDER", help="use a CA, and add Recipe and Alarm")
 parser.add_argument("--updated", action="store_true", help="renumber the namespace, and add Door once Fan is on")
 parser.add_argument("--wrong-clock", action="store_true")
 parser.add_argument("--counters", type=int, default=0, help="more variables, which count as fast as they can")

@@ -23,7 +23,10 @@ pub(super) struct Args {
     /// Protection of the messages [default: encrypt]
     #[arg(long, value_parser = ["encrypt", "sign", "none"])]
     security: Option<String>,
-    /// Folder with the own certificate and the trusted servers [default: certificates]
+    /// Use the deprecated policy Basic256 if the server has no better one
+    #[arg(long)]
+    allow_basic256: bool,
+    /// Folder with the own certificate and the trusted servers and CAs [default: certificates]
     #[arg(long, value_name = "FOLDER")]
     certificates: Option<String>,
     /// User name
@@ -45,6 +48,7 @@ pub(super) fn probe(args: &Args) -> Result<Findings> {
     let settings: Vec<_> = settings.into_iter().filter_map(|(name, text)| Some((name, text?))).collect();
     let mut config: Map =
         settings.iter().map(|(name, text)| ((*name).into(), text.as_str().into())).collect();
+    config.insert("allow_basic256", args.allow_basic256);
     config.insert("start", args.start.as_deref());
     config.insert("max_variables", args.count.saturating_add(1));
     let mut variables = call("OPCUABrowse", config.into(), "variables")?;
@@ -67,9 +71,18 @@ pub(super) fn probe(args: &Args) -> Result<Findings> {
 
     let mut node = vec!["machine:".to_owned(), "  type: OPCUARead".to_owned(), "  config:".to_owned()];
     node.extend(settings.iter().map(|(name, text)| format!("    {name}: {}", quoted(text))));
+    if args.allow_basic256 {
+        node.push("    allow_basic256: true".to_owned());
+    }
     node.push("    variables:".to_owned());
     let mut names = HashSet::new();
-    for variable in variables.iter().filter(|variable| !text(variable, "type").starts_with("Structure")) {
+    for variable in &variables {
+        // A structure that the server does not describe would only give bad readings.
+        let has_value = variable.get("value").is_some_and(|value| !value.is_null());
+        if text(variable, "type").starts_with("Structure") && !has_value {
+            continue;
+        }
+
         let id = text(variable, "node");
         // Two namespaces may use the same name.
         let name = Some(text(variable, "name")).filter(|name| names.insert(*name)).unwrap_or(id);

@@ -1,9 +1,17 @@
-//! Tests without a server. Those with one are in `needs_asyncua`.
+//! The fixtures of the tests, and the tests that need no server.
 
+mod decoding;
 mod needs_asyncua;
+mod odd_servers;
+mod plc;
 
-use kailash_core::{Registry, Result, Services, Value, testing::NodeTest, value};
-use kailash_nodes_kit::{policy::NodePolicy, secret::SecretRef};
+use kailash_core::{Registry, Result, Services, Value, node::Source, testing::NodeTest, value};
+use kailash_nodes_kit::{
+    policy::NodePolicy,
+    secret::SecretRef,
+    testing::{FlowOutput, flow_context},
+};
+use kailash_test_support::wait::Wait;
 use opcua_crypto::SecurityPolicy;
 use opcua_types::{
     DateTime, EndpointDescription, MessageSecurityMode as Mode, NodeId, UserTokenPolicy, UserTokenType,
@@ -13,14 +21,55 @@ use opcua_types::{
 use crate::{
     config::{Security, Server, ServerAddress},
     endpoint::choose,
-    values::{decode, encode},
+    structures::TypeLayouts,
+    values::encode_scalar,
     variable::{Namespaces, PortableId},
 };
 
-fn try_node(type_name: &str, config: Value) -> Result<NodeTest> {
+fn services() -> Services {
+    crate::add_services(Services::builder()).unwrap().build()
+}
+
+fn try_node_with(services: &Services, type_name: &str, config: Value) -> Result<NodeTest> {
     let mut registry = Registry::new();
     crate::register(&mut registry).unwrap();
-    NodeTest::from_registry(&registry, type_name, config, &Services::builder().build(), &[])
+    NodeTest::from_registry(&registry, type_name, config, services, &[])
+}
+
+fn try_node(type_name: &str, config: Value) -> Result<NodeTest> {
+    try_node_with(&services(), type_name, config)
+}
+
+fn decode(variant: &Variant) -> Option<Value> {
+    TypeLayouts::default().decode(variant).ok()
+}
+
+/// Returns the `names` of each of `items`, all in one list.
+fn fields(items: &[Value], names: &[&str]) -> Value {
+    items.iter().flat_map(|item| names.iter().map(|name| item.get(name).cloned().unwrap())).collect()
+}
+
+struct Subscriber {
+    source: Box<dyn Source>,
+    out: FlowOutput,
+}
+
+impl Subscriber {
+    fn new(node: &NodeTest) -> Self {
+        Self { source: node.source(&flow_context()).unwrap(), out: FlowOutput::default() }
+    }
+
+    /// Returns the readings up to the next one whose `field` is `expected`.
+    async fn until(&mut self, field: &str, expected: Value) -> Vec<Value> {
+        let wait = Wait::new("the reading").every_ms(0);
+        loop {
+            if let Some(last) = self.out.items.iter().position(|item| item.get(field) == Some(&expected)) {
+                return self.out.items.drain(..=last).collect();
+            }
+            self.source.pull(&flow_context(), &mut self.out).await.unwrap();
+            wait.pause(&self.out.failed.last()).await;
+        }
+    }
 }
 
 #[test]
@@ -73,12 +122,11 @@ fn value_is_written_only_if_its_type_holds_it() {
         (value!(1), ScalarType::Boolean, Some(value!(true))),
         (value!("false"), ScalarType::Boolean, None),
         (Value::Null, ScalarType::Double, None),
-        (value!([1, 2]), ScalarType::Byte, Some(value!([1, 2]))),
-        (value!([1, 256]), ScalarType::Byte, None),
+        (value!([1]), ScalarType::Byte, None),
         (value!("2026-03-02T09:00:00+01:00"), ScalarType::DateTime, Some(value!("2026-03-02T08:00:00Z"))),
     ] {
         assert_eq!(
-            encode(&value, scalar_type).map(|variant| decode(&variant).unwrap()),
+            encode_scalar(&value, scalar_type).map(|variant| decode(&variant).unwrap()),
             read_back,
             "{value:?}"
         );
@@ -116,6 +164,7 @@ fn endpoint_is_never_weaker_than_the_config() {
         let server = Server {
             address: ServerAddress::parse("plc").unwrap(),
             security,
+            allows_basic256: false,
             certificates: None,
             login: Some(("operator".to_owned(), SecretRef::Env("P".to_owned()))),
             timeout: Default::default(),
@@ -133,7 +182,12 @@ fn endpoint_is_never_weaker_than_the_config() {
 async fn server_that_is_silent_or_speaks_another_protocol_is_named() {
     use std::io::Write;
 
-    for answer in ["", "HTTP/1.1 400 Bad Request\r\n\r\n", "ACKF\u{7f}\u{7f}\u{7f}\u{7f}0123456789"] {
+    for (answer, cause) in [
+        ("", "does not answer"),
+        ("HTTP/1.1 400 Bad Request\r\n\r\n", "belongs to another protocol"),
+        ("ACKF\u{7f}\u{7f}\u{7f}\u{7f}0123456789", "exceeds 64 KiB"),
+        ("ERRF\u{14}\0\0\0\0\0\0\0\u{4}\0\0\0full", ": full"),
+    ] {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let server = std::thread::spawn(move || {
@@ -144,6 +198,7 @@ async fn server_that_is_silent_or_speaks_another_protocol_is_named() {
         let config = value!({"address": (address.as_str()), "security": "none", "timeout": 0.3});
         let error = try_node("OPCUABrowse", config).unwrap().run(value!({})).await.unwrap_err();
         assert!(error.code() == "opcua.failed" && error.message().contains(&address), "{error}");
+        assert!(error.message().contains(cause), "{error}");
         server.join().unwrap();
     }
 }

@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use kailash_core::{Error, Map, Retry, Value, node::Source, testing::NodeTest, value};
-use kailash_nodes_kit::testing::{FlowOutput, flow_context};
+use kailash_core::{Error, Map, Retry, Value, testing::NodeTest, value};
+use kailash_nodes_kit::testing::flow_context;
 use kailash_test_support::{free_address, process::ChildProcess, site::python_server, wait::Wait};
 
-use super::try_node;
+use super::{Subscriber, fields, try_node};
 
 const MEASURED_AT: &str = "2026-03-02T08:00:00Z";
 
@@ -46,34 +46,6 @@ impl Oven {
     }
 }
 
-/// Returns the `names` of each of `items`, all in one list.
-fn fields(items: &[Value], names: &[&str]) -> Value {
-    items.iter().flat_map(|item| names.iter().map(|name| item.get(name).cloned().unwrap())).collect()
-}
-
-struct Subscriber {
-    source: Box<dyn Source>,
-    out: FlowOutput,
-}
-
-impl Subscriber {
-    fn new(node: &NodeTest) -> Self {
-        Self { source: node.source(&flow_context()).unwrap(), out: FlowOutput::default() }
-    }
-
-    /// Returns the readings up to the next one whose `field` is `expected`.
-    async fn until(&mut self, field: &str, expected: Value) -> Vec<Value> {
-        let wait = Wait::new("the reading").every_ms(0);
-        loop {
-            if let Some(last) = self.out.items.iter().position(|item| item.get(field) == Some(&expected)) {
-                return self.out.items.drain(..=last).collect();
-            }
-            self.source.pull(&flow_context(), &mut self.out).await.unwrap();
-            wait.pause(&self.out.failed.last()).await;
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn variables_are_browsed_and_read_with_their_quality_and_source_time() {
     let oven = Oven::start(&[]);
@@ -84,7 +56,7 @@ async fn variables_are_browsed_and_read_with_their_quality_and_source_time() {
     assert_eq!(fields(&readings[..1], &["name", "time"]), value!(["Temperature", MEASURED_AT]));
     assert_eq!(
         fields(readings, &["quality"]),
-        value!(["good", "uncertain", "good", "bad", "bad", "bad", "good"])
+        value!(["good", "uncertain", "good", "bad", "good", "bad", "good"])
     );
     assert_eq!(
         fields(&readings[..4], &["value"]),
@@ -93,7 +65,7 @@ async fn variables_are_browsed_and_read_with_their_quality_and_source_time() {
     let (count, warning) = &node.warnings()[0];
     assert_eq!(
         (*count, warning.message()),
-        (3, "`Humidity` (nsu=urn:example:oven;s=Humidity) has the status BadSensorFailure")
+        (2, "`Humidity` (nsu=urn:example:oven;s=Humidity) has the status BadSensorFailure")
     );
 
     let elsewhere = oven.node("OPCUARead", &["Fan"], value!({"namespace": "urn:example:stove"}));
@@ -112,6 +84,49 @@ async fn variables_are_browsed_and_read_with_their_quality_and_source_time() {
         fields(outputs.get("variables").unwrap().as_list().unwrap(), &["name"]),
         value!(["Temperature"])
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn server_of_a_trusted_ca_is_read_and_written_with_basic256_on_request() {
+    let machine = tempfile::tempdir().unwrap();
+    let gateway = tempfile::tempdir().unwrap();
+    let oven = Oven::start(&["--plant", machine.path().to_str().unwrap()]);
+    let node = |type_name, names: &[&str], more: Value| {
+        let options = value!({"security": "encrypt", "certificates": (gateway.path().to_str())});
+        let mut options = options.into_map().unwrap();
+        options.extend(more.into_map().unwrap());
+        oven.node(type_name, names, options.into())
+    };
+    let refusal = async |more| node("OPCUARead", &["Fan"], more).run(value!({})).await.unwrap_err();
+    let trust =
+        |name: &str| fs::copy(machine.path().join(name), gateway.path().join("trusted").join(name)).unwrap();
+
+    // The chain is no obstacle without security, and proves nothing without its root.
+    assert_eq!(oven.values(&["Fan"]).await, value!([false]));
+    assert_eq!(refusal(value!({})).await.code(), "opcua.untrusted");
+    trust("other.pem");
+    assert!(refusal(value!({})).await.message().ends_with("no trusted CA has issued it"));
+    trust("root.pem");
+    let by_name = value!({"address": (oven.address.replace("127.0.0.1", "localhost"))});
+    assert!(refusal(by_name).await.message().ends_with("it does not name `localhost`"));
+
+    let recipe =
+        value!({"Name": "rye", "Steps": [{"Heat": 230.5, "Fan": true}, {"Heat": 180.0, "Fan": false}]});
+    let writer = node("OPCUAWrite", &["Recipe"], value!({}));
+    writer.run(value!({"values": {"Recipe": (recipe.clone())}})).await.unwrap();
+    let reader = node("OPCUARead", &["Alarm", "Limits", "Recipe"], value!({"every": 0.02}));
+    let changes = Subscriber::new(&reader).until("name", value!("Recipe")).await;
+    assert_eq!(fields(&changes, &["value"]), value!([(Value::Null), {"Low": 0.0, "High": 300.0}, recipe]));
+
+    assert!(refusal(value!({"security": "sign"})).await.hint().unwrap().contains("allow_basic256"));
+    let options = value!({"security": "sign", "allow_basic256": true, "time": "arrival"});
+    let outputs = node("OPCUARead", &["Temperature"], options).run(value!({})).await.unwrap();
+    let readings = outputs.get("readings").unwrap().as_list().unwrap();
+    assert_eq!(fields(readings, &["value"]), value!([230.1]));
+    assert_ne!(fields(readings, &["time"]), value!([MEASURED_AT]));
+
+    trust("issuer.crl");
+    assert!(refusal(value!({})).await.message().ends_with("is revoked"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,7 +18,7 @@ fn probed_node_runs_and_the_recipe_publishes_what_a_flow_has_written() {
     let output = probe(&folder, &["opcua", &address, "--security", "none", "--count", "5"]);
     assert!(output.err.contains("230.1") && output.err.contains("there are more"), "{output:?}");
     let results = folder.kailash(&["run", "probed.yaml", "--json"]).json();
-    assert_eq!(results["results"]["machine"]["readings"].as_array().map(Vec::len), Some(4), "{results}");
+    assert_eq!(results["results"]["machine"]["readings"].as_array().map(Vec::len), Some(5), "{results}");
 
     let (_broker, broker) = mosquitto();
     let variables = [format!("server={address}"), format!("broker=mqtt://{broker}")];
