@@ -12,7 +12,7 @@ use kailash_core::{Error, ErrorKind, Result};
 use kailash_nodes_kit::policy::{MachineAddress, NodePolicy};
 use rustix::net::sockopt;
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf},
     net::TcpStream,
     time::timeout,
 };
@@ -61,6 +61,11 @@ impl Peer {
 
     pub(crate) fn unreachable(&self, cause: &dyn Display) -> Error {
         unreachable(&self.address, cause)
+    }
+
+    /// Returns the error for a new connection that the machine has closed.
+    pub(crate) fn dropped_at_once(&self, cause: &dyn Display) -> Error {
+        self.unreachable(cause).with_hint("the machine may accept only one connection; close other clients")
     }
 }
 
@@ -126,6 +131,29 @@ impl RequestStream {
         Self { stream, has_echo, echo_bytes: 0, is_within_request: false }
     }
 
+    /// Writes a whole request within `limit`.
+    pub(crate) async fn send(&mut self, request: &[u8], limit: Duration) -> io::Result<()> {
+        let send = async {
+            self.write_all(request).await?;
+            self.flush().await
+        };
+        timeout(limit, send).await?
+    }
+
+    /// Waits for bytes, and appends them to `received`.
+    pub(crate) async fn receive(&mut self, received: &mut Vec<u8>) -> io::Result<()> {
+        let mut bytes = [0; 1024];
+        let count = self.read(&mut bytes).await?;
+        received.extend_from_slice(&bytes[..count]);
+        Ok(())
+    }
+
+    /// Returns whether the peer has not closed the connection. Does not wait.
+    pub(crate) async fn is_open(&mut self) -> bool {
+        let skipped = std::future::poll_fn(|cx| Poll::Ready(self.poll_skip(cx, usize::MAX))).await;
+        !matches!(skipped, Poll::Ready(Err(_)))
+    }
+
     /// Reads and drops up to `limit` bytes, and returns their number.
     fn poll_skip(&mut self, cx: &mut Context<'_>, limit: usize) -> Poll<io::Result<usize>> {
         let mut bytes = [0; 256];
@@ -150,7 +178,7 @@ impl AsyncRead for RequestStream {
         }
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-        // tokio-modbus would report an end as the last error of the thread.
+        // An answer is due, so the end of the stream is a failure.
         Poll::Ready(if buffer.filled().len() == before { Err(closed_error()) } else { Ok(()) })
     }
 }

@@ -1,17 +1,26 @@
 //! Node types for the machines of a site: Modbus, serial lines, TCP and UDP.
 //!
 //! ```text
-//! modbus ──┬── connection ── serial port, or TCP
-//! frames ──┘
+//! machine_read ── poller ──┬── machine ── modbus ──┬── connection ── serial port, or TCP
+//! point_writer ────────────┘              frames ──┘
 //! ```
 //! Bytes from a machine are untrusted. Every write goes through `machine_write`.
 
 pub mod connection;
 mod frames;
+mod machine;
+mod machine_read;
 pub mod machine_write;
 mod modbus;
+mod number_format;
+mod point_list;
+mod point_writer;
+mod poller;
 pub mod reading;
 mod serial_port;
+mod shared_lines;
+mod shared_parameters;
+mod table_file;
 #[cfg(test)]
 mod testing;
 

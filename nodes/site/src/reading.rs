@@ -13,6 +13,15 @@ pub enum Measured {
     Bad,
 }
 
+impl From<Option<Value>> for Measured {
+    fn from(value: Option<Value>) -> Self {
+        match value {
+            Some(value) => Self::Good(value),
+            None => Self::Bad,
+        }
+    }
+}
+
 /// Returns a reading.
 #[must_use]
 pub fn reading(name: &Text, measured: Measured, time: &Text) -> Value {

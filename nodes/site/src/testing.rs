@@ -1,6 +1,6 @@
 //! Builds the nodes of this family for tests, and pulls from them as a flow does.
 
-use kailash_core::{Registry, Result, Services, Value, node::Source, testing::NodeTest};
+use kailash_core::{Map, Registry, Result, Services, Value, node::Source, testing::NodeTest};
 use kailash_nodes_kit::{
     field::Field,
     testing::{FlowOutput, flow_context},
@@ -55,4 +55,10 @@ impl OpenSource {
 pub(crate) fn select(items: &Value, fields: &[&str]) -> Value {
     let items = items.as_list().unwrap().iter();
     items.flat_map(|item| fields.iter().map(|field| Field::new(field).get(item).unwrap())).collect()
+}
+
+/// Returns `config` with the entries of `more`.
+pub(crate) fn merged(config: &Value, more: &Value) -> Value {
+    let entries = config.as_map().into_iter().chain(more.as_map()).flatten();
+    entries.map(|(key, value)| (key.clone(), value.clone())).collect::<Map>().into()
 }

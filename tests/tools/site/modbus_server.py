@@ -1,6 +1,6 @@
 """A meter of pymodbus, as the units 1 and 2. Prints `ready` when it answers.
 
-modbus_server.py tcp|rtu HOST:PORT|DEVICE
+modbus_server.py tcp|rtu|ascii HOST:PORT|DEVICE
 """
 
 import asyncio
@@ -27,7 +27,7 @@ def meter(unit):
 
 async def main(protocol, address):
     units = [meter(1), meter(2)]
-    framer = FramerType.RTU if protocol == "rtu" else FramerType.SOCKET
+    framer = {"tcp": FramerType.SOCKET, "rtu": FramerType.RTU, "ascii": FramerType.ASCII}[protocol]
     if address.startswith("/"):
         server = ModbusSerialServer(units, framer=framer, port=address, ignore_missing_devices=True)
     else:

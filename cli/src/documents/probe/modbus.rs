@@ -30,15 +30,23 @@ pub(super) struct Args {
     /// Speak RTU over TCP, as through a serial converter
     #[arg(long)]
     rtu: bool,
+    /// Speak Modbus ASCII
+    #[arg(long, conflicts_with = "rtu")]
+    ascii: bool,
 }
 
 impl Args {
     /// Returns the parameters of the node, other than its registers.
     fn settings(&self) -> Map {
+        let protocol = match (self.rtu, self.ascii) {
+            (true, _) => Some("rtu"),
+            (_, true) => Some("ascii"),
+            _ => None,
+        };
         let settings = value!({
             "address": (self.address.as_str()),
             "serial": (self.serial.as_deref()),
-            "protocol": (self.rtu.then_some("rtu")),
+            "protocol": protocol,
             "unit_id": (u64::from(self.unit)),
             "numbering": 0,
         });

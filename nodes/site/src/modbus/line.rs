@@ -2,65 +2,54 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, Weak},
+    hash::{BuildHasher, RandomState},
+    sync::Arc,
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, locks::MutexExt};
+use kailash_core::Error;
 use kailash_nodes_kit::policy::MachineAddress;
-use tokio::time::{Instant, sleep_until, timeout};
-use tokio_modbus::{
-    ExceptionCode, Request, Response, Slave,
-    client::{self, Client},
-    slave::SlaveContext,
-};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::{
+    envelope::{AnswerSearch, Envelope, ModbusProtocol},
+    pdu::{AnswerFault, Exception, ModbusRequest},
+};
 use crate::{
     connection::{Peer, RequestStream, is_unsent},
     serial_port::{PortUse, SerialSettings},
+    shared_lines::{SharedLine, SharedLines},
 };
 
 /// The shortest silence between two frames of RTU, which applies above 19200 baud.
 const MIN_FRAME_GAP: Duration = Duration::from_micros(1750);
+/// How much longer an answer may take once it has begun. The longest frame of RTU takes this long at 300 baud.
+const MAX_TRANSFER_TIME: Duration = Duration::from_secs(10);
+/// The answer must be within this many bytes, which is room for an echo and several late answers.
+const MAX_RECEIVED_BYTES: usize = 2048;
 
-type SharedLine = tokio::sync::Mutex<LineState>;
+pub(crate) type ModbusLines = SharedLines<ModbusLineState>;
 
-#[derive(Default)]
-struct LineState {
+pub(crate) struct ModbusLineState {
     connection: Option<Connection>,
-    /// Until when a unit may still send an answer that was missed. RTU cannot tell it from the next one.
+    /// Until when a unit may still send an answer that was missed. Only TCP can tell it from the next one.
     owed_answers: HashMap<u8, Instant>,
+    /// The id of the last request. It counts across connections, because a gateway may pass a late answer to the next.
+    transaction: u16,
 }
 
-/// The service through which nodes share a line. Many machines accept only one connection.
-#[derive(Clone, Default)]
-pub(crate) struct ModbusLines(Arc<Mutex<HashMap<MachineAddress, Weak<SharedLine>>>>);
-
-impl ModbusLines {
-    /// Returns a handle of a line. Its connection closes with the last one.
-    pub(super) fn open(&self, settings: &LineSettings) -> ModbusLine {
-        // A link to a device leads elsewhere after it was plugged in again, so it is resolved each time.
-        let resolved = |address: &MachineAddress| match address {
-            MachineAddress::Device(path) => {
-                MachineAddress::Device(path.canonicalize().unwrap_or_else(|_| path.clone()))
-            }
-            host => host.clone(),
-        };
-        let address = &settings.peer.address;
-        let target = resolved(address);
-        let mut lines = self.0.locked();
-        lines.retain(|_, line| line.strong_count() > 0);
-        let known = lines.iter().find(|(other, _)| resolved(other) == target);
-        let state = known.and_then(|(_, line)| line.upgrade()).unwrap_or_default();
-        lines.insert(address.clone(), Arc::downgrade(&state));
-        ModbusLine { settings: settings.clone(), state }
+impl Default for ModbusLineState {
+    /// The ids start at random, because the late answer may also be one to an earlier process.
+    fn default() -> Self {
+        let transaction = RandomState::new().hash_one(()) as u16;
+        Self { connection: None, owed_answers: HashMap::new(), transaction }
     }
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct LineSettings {
     pub(super) peer: Peer,
-    pub(super) is_rtu: bool,
+    pub(super) protocol: ModbusProtocol,
     pub(super) has_echo: bool,
     pub(super) timeout: Duration,
     pub(super) pause: Duration,
@@ -68,159 +57,166 @@ pub(super) struct LineSettings {
 }
 
 impl LineSettings {
-    /// Returns what two nodes must agree on to use the same connection.
-    fn wiring(&self) -> (SerialSettings, bool, bool) {
-        (self.peer.serial, self.is_rtu, self.has_echo)
+    pub(super) fn is_serial(&self) -> bool {
+        matches!(self.peer.address, MachineAddress::Device(_))
     }
 
     fn pause(&self) -> Duration {
-        match self.peer.address {
-            MachineAddress::Device(_) => {
-                self.pause.max(self.peer.serial.character_time() * 7 / 2).max(MIN_FRAME_GAP)
-            }
-            MachineAddress::Host(..) => self.pause,
+        if !self.is_serial() {
+            return self.pause;
         }
+        self.pause.max(self.peer.serial.character_time() * 7 / 2).max(MIN_FRAME_GAP)
+    }
+
+    /// Returns the wait for the answer to `request`: the timeout, and the time in which a serial line carries both.
+    fn patience(&self, envelope: Envelope, request: &ModbusRequest) -> Duration {
+        if self.protocol == ModbusProtocol::Tcp {
+            return self.timeout;
+        }
+        let bytes =
+            envelope.frame(request.bytes()).len() + envelope.frame(&vec![0; request.answer_length()]).len();
+        self.timeout + self.peer.serial.character_time() * bytes as u32
     }
 }
 
 struct Connection {
-    client: client::Context,
-    wiring: (SerialSettings, bool, bool),
+    stream: RequestStream,
+    serial: SerialSettings,
     /// When the next request may be sent.
     free_at: Instant,
 }
 
-/// Why a request has no response.
+/// Why a request has no result.
 #[derive(Debug)]
 pub(super) enum CallFailure {
     Unsent(Error),
-    /// No answer came in time.
+    /// No byte came in time.
     Silent,
-    /// The connection broke, or the answer does not fit the request.
+    /// The connection broke, or the bytes are no answer to the request.
     Garbled(String),
-    Refused(ExceptionCode),
+    /// The answer is intact, but does not fit the request.
+    Mismatch(String),
+    Refused(Exception),
 }
 
-#[derive(Clone)]
 pub(super) struct ModbusLine {
     pub(super) settings: LineSettings,
-    state: Arc<SharedLine>,
+    pub(super) shared: Arc<SharedLine<ModbusLineState>>,
 }
 
 impl ModbusLine {
-    /// Sends `request` at most once. After a failure the connection is closed, so that a late answer reaches no other
-    /// request.
-    pub(super) async fn call(&self, unit_id: u8, request: Request<'_>) -> Result<Response, CallFailure> {
+    /// Sends `request` at most once, and returns the words of its answer. After a failure the connection is closed, so
+    /// that a late answer reaches no other request.
+    pub(super) async fn call(&self, unit_id: u8, request: &ModbusRequest) -> Result<Vec<u16>, CallFailure> {
         let settings = &self.settings;
-        let mut shared = self.state.lock().await;
+        let mut state = self.shared.state.lock().await;
+        state.transaction = state.transaction.wrapping_add(1);
+        let envelope = Envelope {
+            protocol: settings.protocol,
+            has_echo: settings.has_echo,
+            transaction: state.transaction,
+            unit_id,
+        };
+        let patience = settings.patience(envelope, request);
+
         // Taken out, so that a cancelled call closes it too.
-        let mut open = shared.connection.take().filter(|connection| connection.wiring == settings.wiring());
-        loop {
-            let is_new = open.is_none();
-            let mut connection = match open.take() {
+        let mut kept = state.connection.take();
+        kept.take_if(|connection| settings.is_serial() && connection.serial != settings.peer.serial);
+        let mut connection = loop {
+            let is_new = kept.is_none();
+            let mut connection = match kept.take() {
                 Some(connection) => connection,
                 None => self.connect().await.map_err(CallFailure::Unsent)?,
             };
-            let free_at = shared
-                .owed_answers
-                .get(&unit_id)
-                .map_or(connection.free_at, |until| connection.free_at.max(*until));
+            let owed_until = state.owed_answers.get(&unit_id).copied().unwrap_or(connection.free_at);
+            let free_at = connection.free_at.max(owed_until);
             if free_at > Instant::now() {
                 sleep_until(free_at).await;
             }
-            if settings.is_rtu {
-                shared.owed_answers.insert(unit_id, Instant::now() + 2 * settings.timeout);
+
+            if settings.protocol != ModbusProtocol::Tcp {
+                state.owed_answers.insert(unit_id, Instant::now() + patience + settings.timeout);
             }
-            connection.client.set_slave(Slave(unit_id));
-            return match timeout(settings.timeout, connection.client.call(request.clone())).await {
-                Ok(Ok(answer)) => {
-                    shared.owed_answers.remove(&unit_id);
-                    shared.connection =
-                        Some(Connection { free_at: Instant::now() + settings.pause(), ..connection });
-                    answer.map_err(CallFailure::Refused)
+            match connection.stream.send(&envelope.frame(request.bytes()), patience).await {
+                Ok(()) => break connection,
+                Err(error) if !is_unsent(&error) => return Err(CallFailure::Garbled(error.to_string())),
+                Err(error) if is_new => {
+                    return Err(CallFailure::Unsent(settings.peer.dropped_at_once(&error)));
                 }
-                Ok(Err(tokio_modbus::Error::Transport(error))) if is_unsent(&error) => match is_new {
-                    true => Err(CallFailure::Unsent(
-                        settings
-                            .peer
-                            .unreachable(&error)
-                            .with_hint("the machine may accept only one connection; close other clients"),
-                    )),
-                    // Machines close idle connections.
-                    false => {
-                        shared.owed_answers.remove(&unit_id);
-                        continue;
-                    }
-                },
-                Ok(Err(tokio_modbus::Error::Transport(error))) => {
-                    Err(CallFailure::Garbled(error.to_string()))
-                }
-                Ok(Err(tokio_modbus::Error::Protocol(_))) => {
-                    Err(CallFailure::Garbled("the answer belongs to another request".to_owned()))
-                }
-                Err(_) => Err(CallFailure::Silent),
+                // Machines close idle connections.
+                Err(_) => state.owed_answers.remove(&unit_id),
             };
+        };
+
+        let answer = self.receive(&mut connection.stream, envelope, request, patience).await?;
+        let result = match request.interpret(&answer) {
+            Ok(words) => Ok(words),
+            Err(AnswerFault::Exception(exception)) => Err(CallFailure::Refused(exception)),
+            Err(AnswerFault::Mismatch(problem)) => return Err(CallFailure::Mismatch(problem)),
+        };
+        state.owed_answers.remove(&unit_id);
+        state.connection = Some(Connection { free_at: Instant::now() + settings.pause(), ..connection });
+        result
+    }
+
+    async fn receive(
+        &self,
+        stream: &mut RequestStream,
+        envelope: Envelope,
+        request: &ModbusRequest,
+        patience: Duration,
+    ) -> Result<Vec<u8>, CallFailure> {
+        let mut deadline = Instant::now() + patience;
+        let last_deadline = deadline + MAX_TRANSFER_TIME;
+        let mut received = Vec::new();
+        let mut problem = None;
+        while received.len() < MAX_RECEIVED_BYTES {
+            match timeout_at(deadline, stream.receive(&mut received)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => {
+                    return Err(CallFailure::Garbled(problem.unwrap_or_else(|| error.to_string())));
+                }
+                Err(_) => break,
+            }
+            problem = match envelope.find_answer(request, &received) {
+                AnswerSearch::Answer(answer) => return Ok(answer),
+                AnswerSearch::Broken(problem) => return Err(CallFailure::Garbled(problem)),
+                AnswerSearch::Nothing => None,
+                AnswerSearch::Unusable(problem) => Some(problem),
+                AnswerSearch::Partial(problem) => {
+                    // The line behind a converter may be slower than `serial` says.
+                    deadline = (Instant::now() + self.settings.timeout).clamp(deadline, last_deadline);
+                    Some(problem)
+                }
+            };
+        }
+
+        match problem {
+            Some(problem) => Err(CallFailure::Garbled(problem)),
+            None => Err(CallFailure::Silent),
         }
     }
 
     /// Checks that the line is open or can be opened. A line that another node uses counts as open.
     pub(super) async fn check(&self) -> Result<(), Error> {
-        let Ok(mut shared) = self.state.try_lock() else { return Ok(()) };
-        let is_there = match &self.settings.peer.address {
+        let Ok(mut state) = self.shared.state.try_lock() else { return Ok(()) };
+        let is_there = match (&self.settings.peer.address, &mut state.connection) {
             // Opening a port toggles its control lines, which restarts some devices.
-            MachineAddress::Device(path) => path.exists(),
-            MachineAddress::Host(..) => shared.connection.is_some(),
+            (MachineAddress::Device(path), _) => path.exists(),
+            (MachineAddress::Host(..), Some(connection)) => connection.stream.is_open().await,
+            (MachineAddress::Host(..), None) => false,
         };
         if !is_there {
-            shared.connection = Some(self.connect().await?);
+            state.connection = None;
+            state.connection = Some(self.connect().await?);
         }
         Ok(())
     }
 
     async fn connect(&self) -> Result<Connection, Error> {
         let settings = &self.settings;
-        let stream = RequestStream::new(settings.peer.connect(PortUse::Exclusive).await?, settings.has_echo);
-        let client = if settings.is_rtu { client::rtu::attach(stream) } else { client::tcp::attach(stream) };
+        let stream = RequestStream::new(settings.peer.connect(PortUse::Exclusive).await?, false);
         let free_at = Instant::now() + settings.connect_pause.max(settings.pause());
-        Ok(Connection { client, wiring: settings.wiring(), free_at })
-    }
-
-    /// Describes `failure` of a request to `unit_id` about `subject`.
-    pub(super) fn describe(
-        &self,
-        unit_id: u8,
-        subject: &dyn std::fmt::Display,
-        failure: CallFailure,
-    ) -> Error {
-        let unit = format!("unit {unit_id} at {}", self.settings.peer.address);
-        let unavailable = |code, message| Error::new(ErrorKind::Unavailable, code, message);
-        match failure {
-            CallFailure::Unsent(error) => error,
-            CallFailure::Silent => {
-                let seconds = self.settings.timeout.as_secs_f64();
-                let settings = match self.settings.peer.address {
-                    MachineAddress::Device(_) => "`serial`, `echo`",
-                    MachineAddress::Host(..) => "`protocol`",
-                };
-                unavailable("modbus.silent", format!("{unit} does not answer within {seconds} s"))
-                    .with_hint(format!("check `unit_id`, {settings} and the wiring, or raise `timeout`"))
-            }
-            CallFailure::Garbled(cause) => {
-                unavailable("modbus.garbled", format!("{unit} gives no valid answer: {cause}"))
-            }
-            CallFailure::Refused(
-                ExceptionCode::GatewayPathUnavailable | ExceptionCode::GatewayTargetDevice,
-            ) => unavailable("modbus.silent", format!("{unit} does not answer its gateway"))
-                .with_hint("check `unit_id`"),
-            CallFailure::Refused(ExceptionCode::ServerDeviceBusy) => {
-                unavailable("modbus.busy", format!("{unit} is busy"))
-            }
-            CallFailure::Refused(code) => {
-                let reason = code.to_string().to_lowercase();
-                let message = format!("{unit} refuses {subject} with exception {}: {reason}", u8::from(code));
-                Error::invalid("modbus.refused", message)
-                    .with_hint("check `table`, `address` and `numbering` with `kailash probe modbus`")
-            }
-        }
+        Ok(Connection { stream, serial: settings.peer.serial, free_at })
     }
 }

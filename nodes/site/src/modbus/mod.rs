@@ -1,17 +1,23 @@
-//! `ModbusRead` and `ModbusWrite`, over TCP and RTU.
+//! `ModbusRead` and `ModbusWrite`, over TCP, RTU and ASCII.
 //!
 //! ```text
-//! config, CSV ──> Register ──merged──> ReadRequest ──> ModbusLine ──words──> ValueFormat ──> reading
+//! config, CSV ──> Register ──> ModbusClient ──request──> ModbusLine ──words──> ValueFormat ──> reading
 //! ```
 //! Nodes with the same address share one connection, and take turns on it.
+//!
+//! The frames are our own. tokio-modbus restarts the transaction ids with each connection, loses an answer of RTU after
+//! a stray byte, does not report a wrong checksum, and lacks ASCII.
 
+mod client;
 mod config;
+mod envelope;
+mod failure;
 mod line;
-mod poller;
+mod pdu;
 mod read;
 mod register;
+mod register_config;
 mod requests;
-mod table_file;
 #[cfg(test)]
 mod tests;
 mod value_format;

@@ -7,6 +7,9 @@ use super::register::Register;
 /// A request may have this many times as many bits as registers.
 const BITS_PER_REGISTER: u32 = 16;
 
+/// The most registers that the protocol allows in one request.
+pub(super) const MAX_REGISTERS: u16 = 125;
+
 /// How far registers are merged.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MergeLimits {
@@ -15,27 +18,49 @@ pub(super) struct MergeLimits {
     pub(super) max_gap: u16,
 }
 
-/// Sorts `registers` by their location, and returns those of each request.
-pub(super) fn merge(registers: &mut [Register], limits: MergeLimits) -> Vec<Range<usize>> {
-    registers.sort_by_key(|register| (register.unit_id, register.table, register.address));
+impl Default for MergeLimits {
+    fn default() -> Self {
+        Self { max_registers: MAX_REGISTERS, max_gap: 0 }
+    }
+}
+
+impl MergeLimits {
+    /// Returns the addresses that are read for `register`. They reach to its scale factor, if one request can.
+    pub(super) fn span(self, register: &Register) -> Range<u32> {
+        let own = register.addresses();
+        let Some(factor) = register.factor_register() else { return own };
+        let both = cover(&own, &factor.addresses());
+        if both.len() <= self.max_registers.into() { both } else { own }
+    }
+}
+
+/// Returns the shortest range that contains both.
+pub(super) fn cover(first: &Range<u32>, second: &Range<u32>) -> Range<u32> {
+    first.start.min(second.start)..first.end.max(second.end)
+}
+
+/// Returns the registers of each request. `registers` are sorted by their location.
+pub(super) fn merge(registers: &[Register], limits: MergeLimits) -> Vec<Range<usize>> {
     let mut requests: Vec<Range<usize>> = Vec::new();
-    let mut end = 0;
+    let mut addresses = 0..0;
     for (index, register) in registers.iter().enumerate() {
+        let span = limits.span(register);
+        let extended = cover(&addresses, &span);
         let max_count =
             u32::from(limits.max_registers) * if register.table.has_bits() { BITS_PER_REGISTER } else { 1 };
         let fits = |first: &Register| {
             (first.unit_id, first.table) == (register.unit_id, register.table)
-                && u32::from(register.address) <= end + u32::from(limits.max_gap)
-                && register.end().max(end) - u32::from(first.address) <= max_count
+                && span.start <= addresses.end + u32::from(limits.max_gap)
+                && extended.end - extended.start <= max_count
         };
         match requests.last_mut().filter(|request| fits(&registers[request.start])) {
             Some(request) => {
                 request.end = index + 1;
-                end = end.max(register.end());
+                addresses = extended;
             }
             None => {
                 requests.push(index..index + 1);
-                end = register.end();
+                addresses = span;
             }
         }
     }
@@ -54,18 +79,12 @@ mod tests {
 
     fn requests(places: &[(u8, RegisterTable, u16, u16)], max_registers: u16, max_gap: u16) -> Vec<usize> {
         let register = |&(unit_id, table, address, words)| {
-            let format = ValueFormat {
-                data_type: DataType::String,
-                words,
-                order: ByteOrder::Abcd,
-                bit: None,
-                scaling: None,
-                invalid: None,
-            };
-            Register { name: "".into(), unit_id, table, address, format }
+            let format = ValueFormat { words, ..ValueFormat::new(DataType::String, ByteOrder::Abcd) };
+            Register { name: "".into(), unit_id, table, address, format, scale_factor: None }
         };
         let mut registers: Vec<_> = places.iter().map(register).collect();
-        merge(&mut registers, MergeLimits { max_registers, max_gap }).iter().map(Range::len).collect()
+        registers.sort_by_key(crate::machine::Point::location);
+        merge(&registers, MergeLimits { max_registers, max_gap }).iter().map(Range::len).collect()
     }
 
     #[test]

@@ -1,25 +1,22 @@
 //! Tests both nodes against pymodbus, and against machines that misbehave.
 
+mod quirks;
+mod tables;
+
 use std::sync::{Arc, Mutex};
 
-use kailash_core::{Map, Result, Retry, Services, Value, locks::MutexExt, testing::NodeTest, value};
+use kailash_core::{Result, Retry, Services, Value, locks::MutexExt, testing::NodeTest, value};
 use kailash_nodes_kit::{
     policy::{NodePolicy, PolicySettings},
     testing::flow_context,
 };
 use kailash_test_support::free_address;
-use proptest::prelude::*;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
 };
 
-use crate::testing::{OpenSource, node, node_with, select, services};
-
-fn merged(config: &Value, more: &Value) -> Value {
-    let entries = config.as_map().into_iter().chain(more.as_map()).flatten();
-    entries.map(|(key, value)| (key.clone(), value.clone())).collect::<Map>().into()
-}
+use crate::testing::{OpenSource, merged, node, node_with, select, services};
 
 async fn read(config: Value) -> Result<Value> {
     let outputs = node("ModbusRead", config).run(value!({})).await?;
@@ -33,6 +30,8 @@ enum Reaction {
     Answer(Vec<u8>),
     /// Sends these bytes, without a header.
     Raw(Vec<u8>),
+    /// Takes as long as a slow line does.
+    Pause,
     Ignore,
     Close,
 }
@@ -41,6 +40,8 @@ enum Reaction {
 struct ScriptedMachine {
     config: Value,
     requests: Arc<Mutex<Vec<Vec<u8>>>>,
+    /// The number of the connection and the transaction id of each request.
+    transactions: Arc<Mutex<Vec<(usize, u16)>>>,
 }
 
 impl ScriptedMachine {
@@ -53,17 +54,25 @@ impl ScriptedMachine {
         let requests: Arc<Mutex<Vec<Vec<u8>>>> = Arc::default();
         let received = Arc::clone(&requests);
         let mut script = script.into_iter();
+        let transactions: Arc<Mutex<Vec<_>>> = Arc::default();
+        let seen = Arc::clone(&transactions);
         tokio::spawn(async move {
-            'connections: while let Ok((mut stream, _)) = listener.accept().await {
+            'connections: for connection in 1.. {
+                let (mut stream, _) = listener.accept().await.unwrap();
                 let mut request = [0; 260];
                 while let Ok(length @ 1..) = stream.read(&mut request).await {
                     received.locked().push(request[7..length].to_vec());
+                    seen.locked().push((connection, u16::from_be_bytes([request[0], request[1]])));
                     for reaction in script.next().unwrap_or_default() {
                         let bytes = match reaction {
                             Reaction::Answer(pdu) => {
                                 [&request[..5], &[pdu.len() as u8 + 1, request[6]], &pdu].concat()
                             }
                             Reaction::Raw(bytes) => bytes,
+                            Reaction::Pause => {
+                                tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+                                continue;
+                            }
                             Reaction::Ignore => continue,
                             Reaction::Close => continue 'connections,
                         };
@@ -72,7 +81,7 @@ impl ScriptedMachine {
                 }
             }
         });
-        Self { config, requests }
+        Self { config, requests, transactions }
     }
 }
 
@@ -81,15 +90,9 @@ fn words(a: u8, b: u8) -> Reaction {
 }
 
 #[tokio::test]
-async fn answer_of_another_request_or_of_the_wrong_length_gives_no_value() {
-    let foreign = Reaction::Raw(vec![9, 9, 0, 0, 0, 7, 1, 3, 4, 0, 7, 0, 7]);
-    let machine = ScriptedMachine::start(vec![
-        vec![foreign],
-        vec![words(1, 2)],
-        vec![Reaction::Answer(vec![3, 2, 0, 7])],
-    ])
-    .await;
-    assert_eq!(read(machine.config.clone()).await.unwrap(), value!(["a", 1, "b", 2]));
+async fn answer_of_the_wrong_length_gives_no_value() {
+    let short = Reaction::Answer(vec![3, 0]);
+    let machine = ScriptedMachine::start(vec![vec![short.clone()], vec![short.clone()], vec![short]]).await;
     assert_eq!(read(machine.config).await.unwrap_err().code(), "modbus.garbled");
 }
 
@@ -112,17 +115,6 @@ async fn lost_machine_gives_one_bad_reading_and_stays_failing_until_it_is_back()
     assert!(
         source.out.failed.iter().all(|(_, code)| code == "modbus.silent") && !source.out.failed.is_empty()
     );
-}
-
-#[tokio::test]
-async fn request_that_a_unit_ignores_hides_no_other_register() {
-    let answer = vec![Reaction::Answer(vec![3, 2, 0, 7])];
-    let machine =
-        ScriptedMachine::start(vec![vec![Reaction::Ignore], answer.clone(), vec![Reaction::Ignore], answer])
-            .await;
-    let config = merged(&machine.config, &value!({"every": 0.01, "max_registers": 1}));
-    let mut source = OpenSource::new(&node("ModbusRead", config));
-    assert_eq!(source.take(4, &["name", "value"]).await, value!(["a", null, "b", null, "b", 7, "b", 7]));
 }
 
 #[tokio::test]
@@ -268,20 +260,6 @@ async fn registers_are_read_from_a_table_as_spreadsheets_save_it() {
     }
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / 4, ..ProptestConfig::default() })]
-
-    #[test]
-    fn any_answer_is_two_values_or_an_error(function in prop::sample::select(&[1, 3, 4, 0x2B, 0x83][..]), count in 0..8_u8, data in prop::collection::vec(any::<u8>(), 0..8)) {
-        let answer = [&[function, count][..], &data].concat();
-        let read = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-            let machine = ScriptedMachine::start(vec![vec![Reaction::Answer(answer.clone())]; 4]).await;
-            read(machine.config).await
-        });
-        prop_assert!(read.is_err() || function == 3 && count == 4 && data.len() == 4, "{read:?}");
-    }
-}
-
 mod needs_socat {
     use std::io::Write;
 
@@ -374,8 +352,8 @@ mod needs_pymodbus {
     }
 
     #[tokio::test]
-    async fn meter_is_read_and_written_over_tcp_in_both_protocols() {
-        for protocol in ["tcp", "rtu"] {
+    async fn meter_is_read_and_written_over_tcp_in_each_protocol() {
+        for protocol in ["tcp", "rtu", "ascii"] {
             let address = free_address();
             let _server = python_server("modbus", &[protocol, &address]);
             exercise(value!({"address": address, "protocol": protocol})).await;
