@@ -30,6 +30,7 @@ const BY_FEATURE: &[(&str, &[&str])] = &[
     ("opcua", &["OPCUABrowse", "OPCUARead", "OPCUAWrite"]),
     ("pipelines", &["PipelineStage", "PipelineControl", "PipelineLoop"]),
     ("site", &["ModbusRead", "ModbusWrite", "SerialReader", "SerialWriter", "SocketReader", "SocketWriter"]),
+    ("site", &["S7Read", "S7Write"]),
     ("site", &["InfluxDBWriter", "RedisReader", "RedisWriter", "SendEmail"]),
     ("sql", &["SQLDatabase", "AsyncSQLDatabase", "SQLBulkUpsert"]),
     ("vision", &["VideoReader", "MJPEGCamera", "FaceDetector"]),

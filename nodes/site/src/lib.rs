@@ -1,8 +1,9 @@
-//! Node types for the machines of a site: Modbus, serial lines, TCP and UDP.
+//! Node types for the machines of a site: Modbus, Siemens S7, serial lines, TCP and UDP.
 //!
 //! ```text
-//! machine_read ── poller ──┬── machine ── modbus ──┬── connection ── serial port, or TCP
-//! point_writer ────────────┘              frames ──┘
+//! machine_read ── poller ──┬── machine ──┬── modbus ──┬── connection ── serial port, or TCP
+//! point_writer ────────────┘             └── s7 ──────┤
+//!                                            frames ──┘
 //! ```
 //! Bytes from a machine are untrusted. Every write goes through `machine_write`.
 
@@ -17,6 +18,7 @@ mod point_list;
 mod point_writer;
 mod poller;
 pub mod reading;
+mod s7;
 mod serial_port;
 mod shared_lines;
 mod shared_parameters;
@@ -33,6 +35,8 @@ use kailash_core::{Registry, Result, ServicesBuilder};
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register_replaceable::<modbus::ModbusRead>()?;
     registry.register_replaceable::<modbus::ModbusWrite>()?;
+    registry.register_replaceable::<s7::S7Read>()?;
+    registry.register_replaceable::<s7::S7Write>()?;
     registry.register_replaceable::<frames::SerialReader>()?;
     registry.register_replaceable::<frames::SerialWriter>()?;
     registry.register_replaceable::<frames::SocketReader>()?;
@@ -45,5 +49,5 @@ pub fn register(registry: &mut Registry) -> Result<()> {
 /// Fails if `services` already has one of them.
 pub fn add_services(services: ServicesBuilder) -> Result<ServicesBuilder> {
     let services = services.with(frames::FrameConnections::default())?;
-    services.with(modbus::ModbusLines::default())
+    services.with(modbus::ModbusLines::default())?.with(s7::S7Connections::default())
 }

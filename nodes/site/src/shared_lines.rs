@@ -64,7 +64,7 @@ pub(crate) struct SharedLine<S> {
 }
 
 impl<S: Send + 'static> SharedLine<S> {
-    /// Holds a handle for a few seconds from now. A node cannot hold one itself, because it outlives its runs and flows.
+    /// Holds a handle for a few seconds from now. A node cannot do that, because it outlives its runs and flows.
     pub(crate) fn keep_open(self: &Arc<Self>) {
         let was_held = self.held_until.locked().replace(Instant::now() + HOLD_TIME).is_some();
         if was_held {

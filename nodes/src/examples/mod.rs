@@ -47,7 +47,7 @@ const EXAMPLES: &[&[(&str, &str)]] = &[
     #[cfg(feature = "site")]
     embed! {
         InfluxDBWriter ModbusRead ModbusWrite RedisReader RedisWriter SendEmail SerialReader SerialWriter SocketReader
-        SocketWriter
+        SocketWriter S7Read S7Write
     },
     #[cfg(feature = "sql")]
     embed! { AsyncSQLDatabase SQLBulkUpsert SQLDatabase },

@@ -177,6 +177,7 @@ fn setting_files(type_name: &str, config: &Map) -> Vec<String> {
         "Lookup" | "Rules" => &["table", "table.config.file_path", "table.config.connection_string"],
         "Forecast" => &["holidays"],
         "ModbusRead" | "ModbusWrite" => &["registers_file"],
+        "S7Read" | "S7Write" => &["variables_file"],
         "ONNXModel" | "FaceDetector" => &["model_path", "labels_path"],
         "Python" => &["models"],
         "WebAssembly" => &["module"],

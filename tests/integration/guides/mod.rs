@@ -247,6 +247,7 @@ guides! {
         rollouts_works_as_written: "rollouts.md";
         routes_works_as_written: "routes.md";
         runtimes_works_as_written: "runtimes.md";
+        s7_works_as_written: "s7.md";
         sagas_works_as_written: "sagas.md";
         schedules_works_as_written: "schedules.md";
         sdk_nodes_works_as_written: "sdk-nodes.md";

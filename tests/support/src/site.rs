@@ -1,4 +1,4 @@
-//! Machines and servers of other authors: pymodbus, asyncua, aiosmtpd, Mosquitto, and a serial cable of socat.
+//! Machines and servers of other authors: pymodbus, python-snap7, asyncua, aiosmtpd, Mosquitto, and a serial cable of socat.
 
 use std::{path::Path, process::Command};
 

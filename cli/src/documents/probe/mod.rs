@@ -5,13 +5,14 @@
 mod modbus;
 mod mqtt;
 mod opcua;
+mod s7;
 mod serial;
 
 use std::{io::Write, process::ExitCode};
 
 use anyhow::Result;
 use clap::Subcommand;
-use kailash_core::{Value, WorkflowBuilder, workflow::Params};
+use kailash_core::{Map, Value, WorkflowBuilder, workflow::Params};
 use kailash_runtime::LocalRuntime;
 
 use crate::{
@@ -27,6 +28,7 @@ Examples:
   kailash probe modbus 10.0.0.5 --table input --start 0 --count 20
   kailash probe modbus /dev/ttyUSB0 --serial '19200 8E1' --unit 3
   kailash probe opcua 10.0.0.7 --security none
+  kailash probe s7 10.0.0.8 --area DB1 --start 0 --count 32
   kailash probe serial /dev/ttyUSB0
   kailash probe mqtt mqtt://10.0.0.2 > node.yaml
 
@@ -47,6 +49,8 @@ enum ProbeCommand {
     Modbus(modbus::Args),
     /// List the variables of an OPC UA server, each with its value
     Opcua(opcua::Args),
+    /// Read bytes of a Siemens PLC, and show them as each usual type
+    S7(s7::Args),
     /// List the serial ports, or show what one receives
     Serial(serial::Args),
     /// Show the topics of a broker, each with its last message
@@ -65,6 +69,7 @@ pub(crate) fn main(args: &Args) -> Result<ExitCode> {
     let findings = match &args.command {
         ProbeCommand::Modbus(args) => modbus::probe(args)?,
         ProbeCommand::Opcua(args) => opcua::probe(args)?,
+        ProbeCommand::S7(args) => s7::probe(args)?,
         ProbeCommand::Serial(args) => serial::probe(args)?,
         ProbeCommand::Mqtt(args) => mqtt::probe(args)?,
     };
@@ -89,6 +94,19 @@ fn call(type_name: &str, config: Value, output: &str) -> Result<Vec<Value>> {
         results.read::<Vec<Value>>(format!("probe.{output}").as_str())
     };
     Ok(block_on(read)?.map_err(Refusal::from)?)
+}
+
+/// Returns the first lines of a node for a machine, up to its `settings`.
+fn node_start(type_name: &str, settings: &Map) -> Result<Vec<String>> {
+    let mut node = vec!["machine:".to_owned(), format!("  type: {type_name}"), "  config:".to_owned()];
+    for (name, value) in settings {
+        let text = match value.as_str() {
+            Some(text) => quoted(text),
+            None => value.to_json()?,
+        };
+        node.push(format!("    {name}: {text}"));
+    }
+    Ok(node)
 }
 
 /// Returns `text` as a scalar of YAML. Topics come from other people, and stay text.

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use kailash_core::{Map, Value, value};
 
-use super::{Findings, call, quoted};
+use super::{Findings, call, node_start};
 use crate::terminal::term::aligned;
 
 const ORDERS: [&str; 4] = ["ABCD", "CDAB", "BADC", "DCBA"];
@@ -75,13 +75,7 @@ pub(super) fn probe(args: &Args) -> Result<Findings> {
         }
         _ => word_table(&values),
     };
-    let mut node = vec!["machine:".to_owned(), "  type: ModbusRead".to_owned(), "  config:".to_owned()];
-    for (name, value) in &args.settings() {
-        node.push(format!(
-            "    {name}: {}",
-            value.as_str().map_or_else(|| value.to_json(), |text| Ok(quoted(text)))?
-        ));
-    }
+    let mut node = node_start("ModbusRead", &args.settings())?;
     node.push("    registers:".to_owned());
     let present = values.iter().filter(|(_, value)| !value.is_null());
     node.extend(present.map(|(address, _)| {

@@ -110,6 +110,17 @@ mod needs_pymodbus {
     }
 }
 
+mod needs_snap7 {
+    use super::*;
+
+    #[test]
+    fn s7_reader_example_sees_the_value_of_the_writer_example() {
+        let address = free_address();
+        let _plc = python_server("s7", &[&address]);
+        check_results("s7", &[("127.0.0.1:102", &address)]);
+    }
+}
+
 #[cfg(feature = "opcua")]
 mod needs_asyncua {
     use super::*;

@@ -95,7 +95,7 @@ pub(super) fn copy_samples(folder: &Folder, names: &[&str]) {
 
 #[test]
 fn every_type_has_an_example_that_a_test_runs() {
-    let servers = ["none", "web", "mqtt", "kafka", "modbus", "opcua", "redis"];
+    let servers = ["none", "web", "mqtt", "kafka", "modbus", "opcua", "redis", "s7"];
     for name in type_names() {
         let has_row = rows(RESULTS).any(|row| row[0] == name && servers.contains(&row[1]));
         assert!(has_row || TESTED_SEPARATELY.contains(&name.as_str()), "add {name} to results.tsv");

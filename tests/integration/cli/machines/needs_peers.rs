@@ -164,6 +164,12 @@ impl Site {
         self.source("ModbusRead", json!({"address": meter, "registers": registers, "every": 1}));
         self.sink("ModbusWrite", "values", json!({"address": meter, "registers": registers}));
 
+        let plc_address = free_address();
+        let plc = self.serve(python_server("s7", &[&plc_address]), &plc_address);
+        let variables = json!([{"name": "setpoint", "address": "DB1.DBD20", "type": "Real"}]);
+        self.source("S7Read", json!({"address": plc, "variables": variables, "every": 1}));
+        self.sink("S7Write", "values", json!({"address": plc, "variables": variables}));
+
         // Any server that stays silent serves as the other end of a plain socket.
         let socket = self.serve((), &address);
         self.source("SocketReader", json!({"connect": socket}));

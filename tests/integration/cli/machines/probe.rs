@@ -51,6 +51,30 @@ mod needs_pymodbus {
     }
 }
 
+mod needs_snap7 {
+    use kailash_test_support::site::python_server;
+
+    use super::*;
+
+    #[test]
+    fn bytes_of_a_block_are_shown_as_numbers_and_missing_ones_are_left_out() {
+        let address = free_address();
+        let _plc = python_server("s7", &[&address]);
+        let folder = Folder::new();
+
+        let output = probe(&folder, &["s7", &address, "--area", "db1", "--count", "104"]);
+        let row = output.err.lines().find(|line| line.starts_with("DB1.DBB20 "));
+        assert!(row.is_some_and(|row| row.contains("230.1")), "{output:?}");
+
+        let results = folder.kailash(&["run", "probed.yaml", "--json"]).json();
+        assert_eq!(
+            results["results"]["machine"]["readings"].as_array().map(Vec::len),
+            Some(100),
+            "{results}"
+        );
+    }
+}
+
 mod needs_socat {
     use kailash_test_support::site::{SerialCable, repeat_during};
 

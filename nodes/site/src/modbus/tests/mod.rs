@@ -219,9 +219,12 @@ fn policy_that_allows_reading_forbids_writing() {
         node_with(&services, type_name, config).err().map(|error| error.code().to_owned())
     };
     let modbus = |address: &str| value!({"address": address, "registers": [{"name": "a", "address": 0}]});
+    let s7 = |address: &str| value!({"address": address, "variables": [{"name": "a", "address": "M0.0"}]});
     assert_eq!(refusal("ModbusRead", modbus("plc.example")), None);
     for (type_name, config, code) in [
         ("ModbusWrite", modbus("plc.example"), "policy.machine_write"),
+        ("S7Write", s7("plc.example"), "policy.machine_write"),
+        ("S7Read", s7("other.example"), "policy.host"),
         ("SocketWriter", value!({"address": "plc.example:502"}), "policy.machine_write"),
         ("ModbusRead", modbus("/dev/null"), "policy.device"),
         ("SerialReader", value!({"device": "/dev/null"}), "policy.device"),
