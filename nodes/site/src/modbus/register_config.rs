@@ -261,6 +261,11 @@ impl RegisterConfig {
         let mut format =
             ValueFormat { words, part, scaling, ..ValueFormat::new(data_type, self.order.unwrap_or(order)) };
         format.invalid = self.invalid(&format)?.into();
+        if table.has_bits()
+            && format.invalid.iter().any(|marker| !matches!(marker, InvalidMarker::Bits(0 | 1)))
+        {
+            return Err(self.error("is a single bit, so it cannot hold its `invalid`"));
+        }
         Ok(format)
     }
 
@@ -295,7 +300,9 @@ impl RegisterConfig {
             if meanings.is_empty() {
                 return Err(self
                     .error(&format!("has {} as `invalid`, which its type cannot hold", display_value(entry)))
-                    .with_hint("write the raw number before any scaling, or its bits; for a `string`, a text or the bits of one register"));
+                    .with_hint(
+                        "write the raw number before scaling, or the bits of a number or of one register",
+                    ));
             }
             markers.extend(meanings);
         }
@@ -369,6 +376,7 @@ mod tests {
             (None, value!({"address": 0, "length": 2}), "another `length`"),
             (None, value!({"address": 0, "bit": 16}), "`bit`"),
             (None, value!({"address": 0, "scale": 0}), "cannot be scaled"),
+            (None, value!({"address": 0, "table": "coil", "invalid": 255}), "cannot hold"),
             (None, value!({"address": 0, "byte": "high"}), "`int8` or `uint8`"),
             (None, value!({"address": 0, "invalid": "0xFFFFFFFF"}), "cannot hold"),
             (None, value!({"address": 0, "invalid": [1, (-40000)]}), "cannot hold"),
