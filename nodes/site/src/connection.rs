@@ -103,9 +103,6 @@ pub(crate) fn tune(stream: TcpStream) -> io::Result<TcpStream> {
 #[derive(Debug)]
 pub(crate) struct RequestStream {
     stream: Box<dyn ByteStream>,
-    /// Whether the line returns each written byte, as some RS-485 adapters do.
-    has_echo: bool,
-    echo_bytes: usize,
     /// Whether a request is written, but not flushed.
     is_within_request: bool,
 }
@@ -127,8 +124,8 @@ impl Display for ClosedConnection {
 impl std::error::Error for ClosedConnection {}
 
 impl RequestStream {
-    pub(crate) fn new(stream: Box<dyn ByteStream>, has_echo: bool) -> Self {
-        Self { stream, has_echo, echo_bytes: 0, is_within_request: false }
+    pub(crate) fn new(stream: Box<dyn ByteStream>) -> Self {
+        Self { stream, is_within_request: false }
     }
 
     /// Writes a whole request within `limit`.
@@ -150,16 +147,16 @@ impl RequestStream {
 
     /// Returns whether the peer has not closed the connection. Does not wait.
     pub(crate) async fn is_open(&mut self) -> bool {
-        let skipped = std::future::poll_fn(|cx| Poll::Ready(self.poll_skip(cx, usize::MAX))).await;
+        let skipped = std::future::poll_fn(|cx| Poll::Ready(self.poll_skip(cx))).await;
         !matches!(skipped, Poll::Ready(Err(_)))
     }
 
-    /// Reads and drops up to `limit` bytes, and returns their number.
-    fn poll_skip(&mut self, cx: &mut Context<'_>, limit: usize) -> Poll<io::Result<usize>> {
+    /// Reads and drops some bytes.
+    fn poll_skip(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut bytes = [0; 256];
-        let mut buffer = ReadBuf::new(&mut bytes[..limit.min(256)]);
+        let mut buffer = ReadBuf::new(&mut bytes);
         ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
-        Poll::Ready(Some(buffer.filled().len()).filter(|count| *count > 0).ok_or_else(closed_error))
+        Poll::Ready(if buffer.filled().is_empty() { Err(closed_error()) } else { Ok(()) })
     }
 }
 
@@ -173,9 +170,6 @@ impl AsyncRead for RequestStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        while let limit @ 1.. = self.echo_bytes {
-            self.echo_bytes -= ready!(self.poll_skip(cx, limit))?;
-        }
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
         // An answer is due, so the end of the stream is a failure.
@@ -186,11 +180,10 @@ impl AsyncRead for RequestStream {
 impl AsyncWrite for RequestStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if !self.is_within_request {
-            self.echo_bytes = 0;
             for _ in 0..MAX_DISCARDED_READS {
-                match self.poll_skip(cx, usize::MAX) {
+                match self.poll_skip(cx) {
                     Poll::Pending => break,
-                    Poll::Ready(Ok(_)) => {}
+                    Poll::Ready(Ok(())) => {}
                     Poll::Ready(Err(error)) => {
                         return Poll::Ready(Err(io::Error::new(error.kind(), ClosedConnection)));
                     }
@@ -199,7 +192,6 @@ impl AsyncWrite for RequestStream {
         }
         let count = ready!(Pin::new(&mut self.stream).poll_write(cx, bytes))?;
         self.is_within_request = true;
-        self.echo_bytes += if self.has_echo { count } else { 0 };
         Poll::Ready(Ok(count))
     }
 

@@ -215,7 +215,7 @@ impl ModbusLine {
 
     async fn connect(&self) -> Result<Connection, Error> {
         let settings = &self.settings;
-        let stream = RequestStream::new(settings.peer.connect(PortUse::Exclusive).await?, false);
+        let stream = RequestStream::new(settings.peer.connect(PortUse::Exclusive).await?);
         let free_at = Instant::now() + settings.connect_pause.max(settings.pause());
         Ok(Connection { stream, serial: settings.peer.serial, free_at })
     }

@@ -64,7 +64,7 @@ pub(crate) struct S7Connection {
 impl S7Connection {
     async fn open(settings: &PlcSettings) -> Result<Self, JobFailure> {
         let stream = settings.peer.connect(PortUse::Exclusive).await.map_err(JobFailure::Unreachable)?;
-        let mut connection = Self { stream: RequestStream::new(stream, false), pdu_size: 0, reference: 0 };
+        let mut connection = Self { stream: RequestStream::new(stream), pdu_size: 0, reference: 0 };
         connection.negotiate(settings).await.map_err(|failure| JobFailure::Rejected(Box::new(failure)))?;
         Ok(connection)
     }
