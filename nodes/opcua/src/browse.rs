@@ -7,14 +7,14 @@ use kailash_core::{
     node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Role, Setup, Spec},
     ports, value,
 };
-use kailash_nodes_kit::{policy::FileAccess, seconds::Seconds};
+use kailash_nodes_kit::policy::FileAccess;
 use opcua_types::{
     AttributeId, BrowseDescription, BrowseDirection, BrowseResultMask, DataValue, NodeClass, NodeId,
     ObjectId, ReadValueId, ReferenceTypeId, Variant, VariantScalarTypeId,
 };
 
 use crate::{
-    config::opcua_config,
+    config::{ServerParameters, opcua_config},
     faults::FaultScope,
     lease::SessionLease,
     sharing::{OpcUaSessions, ServerLink},
@@ -65,7 +65,7 @@ impl NodeType for OpcUaBrowse {
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
-        self.server(&FileAccess::default())?;
+        self.parameters().server(&FileAccess::default())?;
         self.start().map(drop)
     }
 
@@ -74,7 +74,7 @@ impl NodeType for OpcUaBrowse {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let server = self.server(&FileAccess::of(cx))?;
+        let server = self.parameters().server(&FileAccess::of(cx))?;
         server.policy.check_machine(&server.address.machine())?;
         let link = ServerLink::new(server, cx)?;
         let browser = Arc::new(Browser { link, start: self.start()?, max_variables: self.max_variables });

@@ -4,7 +4,8 @@ use std::{fmt::Display, path::PathBuf, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Result};
 use kailash_nodes_kit::{
-    policy::{MachineAddress, NodePolicy},
+    policy::{FileAccess, MachineAddress, NodePolicy},
+    seconds::{SECOND, Seconds},
     secret::SecretRef,
 };
 use schemars::JsonSchema;
@@ -26,67 +27,58 @@ pub(crate) enum Security {
     None,
 }
 
-/// Declares a config struct that begins with the shared parameters. Serde cannot flatten them in, because configs
-/// refuse unknown fields.
-macro_rules! opcua_config {
-    ($(#[$meta:meta])* $visibility:vis struct $name:ident { $($fields:tt)* }) => {
-        $(#[$meta])*
-        #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
-        #[serde(deny_unknown_fields)]
-        $visibility struct $name {
-            /// The server as `opc.tcp://HOST:PORT/PATH`, or only its host. The default port is 4840.
-            #[schemars(transform = kailash_core::node::Role::Machine { default_port: Some(4840) })]
-            address: String,
-            /// The protection of the messages.
-            #[serde(default)]
-            security: $crate::config::Security,
-            /// Whether the deprecated policy Basic256, which depends on SHA-1, is used if the server has no better one.
-            #[serde(default)]
-            allow_basic256: bool,
-            /// The folder with the node's own certificate, which it creates, and with the servers and CAs that it
-            /// trusts [default: certificates].
-            #[schemars(transform = kailash_core::node::Role::WriteFile)]
-            certificates: Option<String>,
-            /// The user. Without one, the session is anonymous.
-            #[schemars(transform = kailash_core::node::Role::Data)]
-            username: Option<String>,
-            /// A reference to the password: `env:NAME` or `file:PATH`.
-            password: Option<kailash_nodes_kit::secret::SecretRef>,
-            /// The wait for an answer [default: 10s].
-            timeout: Option<Seconds>,
-            /// The URI of the namespace of each node id that names none.
-            #[schemars(transform = kailash_core::node::Role::Data)]
-            namespace: Option<String>,
-            $($fields)*
-        }
-
-        impl $name {
-            /// Validates the parameters, and returns the server with the rights of `access`.
-            fn server(&self, access: &FileAccess) -> Result<$crate::config::Server> {
-                use $crate::config::{Security, Server, ServerAddress};
-
-                if self.username.is_some() != self.password.is_some() {
-                    let error = kailash_core::Error::invalid("config.invalid", "`username` and `password` need each other");
-                    return Err(error.at("username"));
-                }
-                let timeout = self.timeout.unwrap_or(Seconds(10 * kailash_nodes_kit::seconds::SECOND));
-                timeout.positive("timeout")?;
-                let folder = self.certificates.as_deref().unwrap_or("certificates");
-                Ok(Server {
-                    address: ServerAddress::parse(&self.address).map_err(|error| error.at("address"))?,
-                    security: self.security,
-                    allows_basic256: self.allow_basic256,
-                    certificates: (self.security != Security::None).then(|| access.writable(folder)).transpose()?,
-                    login: self.username.clone().zip(self.password.clone()),
-                    timeout: timeout.duration(),
-                    policy: access.policy.clone(),
-                })
-            }
-        }
-    };
+kailash_nodes_site::shared_parameters! {
+    macro opcua_config;
+    #[allow(dead_code, reason = "the nodes read `namespace` from their configs")]
+    pub(crate) struct ServerParameters {
+        /// The server as `opc.tcp://HOST:PORT/PATH`, or only its host. The default port is 4840.
+        #[schemars(transform = kailash_core::node::Role::Machine { default_port: Some(4840) })]
+        address: String,
+        /// The protection of the messages.
+        #[serde(default)]
+        security: crate::config::Security,
+        /// Whether the deprecated policy Basic256, which depends on SHA-1, is used if the server has no better one.
+        #[serde(default)]
+        allow_basic256: bool,
+        /// The folder with the node's own certificate, which it creates, and with the servers and CAs that it
+        /// trusts [default: certificates].
+        #[schemars(transform = kailash_core::node::Role::WriteFile)]
+        certificates: Option<String>,
+        /// The user. Without one, the session is anonymous.
+        #[schemars(transform = kailash_core::node::Role::Data)]
+        username: Option<String>,
+        /// A reference to the password: `env:NAME` or `file:PATH`.
+        password: Option<kailash_nodes_kit::secret::SecretRef>,
+        /// The wait for an answer [default: 10s].
+        timeout: Option<kailash_nodes_kit::seconds::Seconds>,
+        /// The URI of the namespace of each node id that names none.
+        #[schemars(transform = kailash_core::node::Role::Data)]
+        namespace: Option<String>,
+    }
 }
 
-pub(crate) use opcua_config;
+impl ServerParameters {
+    /// Validates the parameters, and returns the server with the rights of `access`.
+    pub(crate) fn server(&self, access: &FileAccess) -> Result<Server> {
+        if self.username.is_some() != self.password.is_some() {
+            let error = Error::invalid("config.invalid", "`username` and `password` need each other");
+            return Err(error.at("username"));
+        }
+        let timeout = self.timeout.unwrap_or(Seconds(10 * SECOND));
+        timeout.positive("timeout")?;
+
+        let folder = self.certificates.as_deref().unwrap_or("certificates");
+        Ok(Server {
+            address: ServerAddress::parse(&self.address).map_err(|error| error.at("address"))?,
+            security: self.security,
+            allows_basic256: self.allow_basic256,
+            certificates: (self.security != Security::None).then(|| access.writable(folder)).transpose()?,
+            login: self.username.clone().zip(self.password.clone()),
+            timeout: timeout.duration(),
+            policy: access.policy.clone(),
+        })
+    }
+}
 
 /// A server as a config describes it.
 #[derive(Clone, Debug)]

@@ -24,7 +24,7 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
-    config::opcua_config,
+    config::{ServerParameters, opcua_config},
     lease::SessionLease,
     readings::{ReadingBatch, ReadingLog, ReadingTime},
     sharing::{OpcUaSessions, ServerLink},
@@ -91,7 +91,7 @@ impl NodeType for OpcUaRead {
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
         self.sampling()?;
-        self.server(&FileAccess::default())?;
+        self.parameters().server(&FileAccess::default())?;
         self.variables().map(drop)
     }
 
@@ -104,7 +104,7 @@ impl NodeType for OpcUaRead {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let server = self.server(&FileAccess::of(cx))?;
+        let server = self.parameters().server(&FileAccess::of(cx))?;
         server.policy.check_machine(&server.address.machine())?;
         let reader = Arc::new(VariableReader {
             link: ServerLink::new(server, cx)?,

@@ -19,7 +19,7 @@ use opcua_client::{UARequest, services::Write};
 use opcua_types::{AttributeId, DataValue, Error as UaError, ReadValueId, StatusCode, WriteValue};
 
 use crate::{
-    config::opcua_config,
+    config::{ServerParameters, opcua_config},
     faults::FaultScope,
     lease::SessionLease,
     session::{ServerSession, missing_result},
@@ -125,7 +125,7 @@ impl NodeType for OpcUaWrite {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         self.ids()?;
-        self.server(&FileAccess::default())?;
+        self.parameters().server(&FileAccess::default())?;
         self.write_policy().configure(setup)
     }
 
@@ -134,7 +134,7 @@ impl NodeType for OpcUaWrite {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let server = self.server(&FileAccess::of(cx))?;
+        let server = self.parameters().server(&FileAccess::of(cx))?;
         server.policy.check_machine_write(&server.address.machine())?;
         let writer = Arc::new(VariableWriter {
             link: ServerLink::new(server, cx)?,
