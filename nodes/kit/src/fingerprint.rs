@@ -16,9 +16,9 @@ use std::{
 
 use kailash_core::{FormatVersion, Result, Value, node::StageState};
 
-/// Format version of stored file positions. 1.1 adds the fingerprint, and 1.2 the entries of nodes that follow, watch or
-/// append to several files. A state without a version is 1.0.
-const FORMAT: FormatVersion = FormatVersion::new(1, 2);
+/// Format version of stored file positions. 1.1 adds the fingerprint, 1.2 the entries of nodes that follow, watch or
+/// append to several files, and 1.3 what identifies a file that is overwritten. A state without a version is 1.0.
+const FORMAT: FormatVersion = FormatVersion::new(1, 3);
 
 const FORMAT_KEY: &str = "format";
 const FINGERPRINT_KEY: &str = "fingerprint";
