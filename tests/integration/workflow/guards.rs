@@ -124,8 +124,7 @@ fn sum_of_computed_values_counts_in_the_limit_of_a_run() {
         (value!({"type": "Split", "config": split}), Params::new(), "the elements"),
     ] {
         let workflow = build(&catalog(), value!({"node": node})).unwrap();
-        let mut settings = Settings::default();
-        settings.max_value_bytes = 8 << 20;
+        let settings = Settings { max_value_bytes: 8 << 20, ..Settings::default() };
 
         let error = error_of(run_in(Path::new("."), settings, &workflow, params));
         assert!(error.message().contains(subject), "{error}");
