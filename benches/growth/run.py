@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Looks for node types whose time grows faster than their input. Usage: run.py PROGRAM [SIZE [TYPE...]]
 
-It takes the example of each type, and enlarges one list, map or text of its config at a time, to SIZE entries and to ten
-times as many. It prints the CPU time that each size adds. The runs have a network of their own, so examples reach no
-server. A type that needs one is measured up to its first connection.
+It takes the example of each type, and enlarges one list, map or text of its config at a time, to SIZE entries and to
+ten times as many. It prints the CPU time that each size adds. The runs have a network of their own, so examples reach
+no server. A type that needs one is measured up to its first connection.
 """
 
 import copy
@@ -128,7 +128,8 @@ def measure(example: Example, type_name: str, size: int) -> int:
 
                 is_suspect = large - base > MAX_RATIO * max(small - base, MIN_SECONDS)
                 suspects += is_suspect
-                print(f"{name:<50} {small - base:6.2f} s {large - base:6.2f} s {'grows too fast' * is_suspect}", flush=True)
+                verdict = "grows too fast" if is_suspect else ""
+                print(f"{name:<50} {small - base:6.2f} s {large - base:6.2f} s {verdict}", flush=True)
     return suspects
 
 
