@@ -57,7 +57,7 @@ fn keys_that_are_secrets_are_listed_only_for_the_scope_manage() {
     host.ok("flow deploy secret.yaml");
     host.wait_for("flow keys secret total --json", "total");
 
-    folder.write("key", host.ok("keys add reader --scopes read --data kailash-data"));
+    folder.write("key", host.ok("keys add reader --scopes read --data data"));
     kailash_test_support::wait::Wait::new("the key is known")
         .blocking(|| (host.kailash("flow list").code == 2).then_some(()));
     host.ok("flow keys totals total --key file:key");

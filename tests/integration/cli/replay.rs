@@ -344,7 +344,11 @@ fn host_records_a_running_flow_whose_earlier_state_is_unknown() {
     let folder = &site.folder;
     site.ok("flow deploy flow.yaml");
     site.ok("flow tap counting count --limit 1");
-    assert_eq!(site.json("flow record counting --to rec --for 500ms")["end"], "duration");
+    assert_eq!(site.json("flow record counting --to rec --for 500ms --unmasked")["end"], "duration");
+    site.ok("flow record counting --to masked --for 100ms");
+    let masked = fs::read(folder.path("masked/00000000000000000000.log")).unwrap();
+    assert!(!String::from_utf8_lossy(&masked).contains("hush"));
+
     let report = replay(folder, 3, "flow.yaml");
     assert!(counts(&report, "login -> count")[0] > 0, "{report}");
     assert_eq!(counts(&report, "count -> log"), [0; 4]);
@@ -363,8 +367,8 @@ fn host_records_a_running_flow_whose_earlier_state_is_unknown() {
 #[test]
 fn recording_that_a_kill_has_cut_replays() {
     let folder = Folder::with("flow.yaml", COUNTING);
-    let mut recorder =
-        ChildProcess::start(&mut folder.command(&["flow", "record", "--flow", "flow.yaml", "--to", "rec"]));
+    let record = ["flow", "record", "--flow", "flow.yaml", "--to", "rec", "--unmasked"];
+    let mut recorder = ChildProcess::start(&mut folder.command(&record));
     recorder.expect_line("recording");
     let path = folder.path("rec/00000000000000000000.log");
     let batches = || String::from_utf8_lossy(&fs::read(&path).unwrap()).matches("skipped_until").count();

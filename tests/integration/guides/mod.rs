@@ -264,6 +264,7 @@ guides! {
         web_page_works_as_written: "web-page.md";
         workflow_documents_works_as_written: "workflow-documents.md";
         writing_a_node_works_as_written: "writing-a-node.md";
+        xml_works_as_written: "xml.md";
     }
     mod needs_curl {
         messaging_works_as_written: "messaging.md";
