@@ -38,7 +38,7 @@ fn press_recipe_stores_what_happens_while_the_plc_or_the_database_is_down() {
     let server = MariaDbServer::start();
     let database = server.address(DATABASE);
     let address = free_address();
-    let start_plc = || python_server("s7_server.py", &[&address]);
+    let start_plc = || python_server("s7", &[&address]);
     let plc = start_plc();
 
     let folder = recipe("press");
