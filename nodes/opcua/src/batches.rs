@@ -32,11 +32,14 @@ impl Batches {
         Some(batch.start..batch.start + self.limit)
     }
 
-    /// Lowers the limit if both halves of a failed batch have succeeded, because then its size was the cause.
-    pub(crate) fn record_success(&mut self, batch: &Range<usize>) {
-        if let Some(halved) = self.halved.take_if(|halved| halved.end == batch.end) {
-            self.limit = halved.len().div_ceil(2);
-        }
+    /// Returns a failed batch if both of its halves have now succeeded, because then its size may be the cause.
+    pub(crate) fn record_success(&mut self, batch: &Range<usize>) -> Option<Range<usize>> {
+        self.halved.take_if(|halved| halved.end == batch.end)
+    }
+
+    /// Keeps further batches to the size of the halves of `too_large`.
+    pub(crate) fn lower_limit(&mut self, too_large: &Range<usize>) {
+        self.limit = too_large.len().div_ceil(2);
     }
 
     pub(crate) fn repeat(&mut self, batch: Range<usize>) {

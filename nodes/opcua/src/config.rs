@@ -104,6 +104,8 @@ impl Server {
 pub(crate) struct ServerAddress {
     pub(crate) host: String,
     pub(crate) port: u16,
+    /// What follows the port in `url`.
+    pub(crate) path: String,
     pub(crate) url: String,
 }
 
@@ -122,7 +124,7 @@ impl ServerAddress {
         let MachineAddress::Host(host, port) = MachineAddress::parse(authority, Some(DEFAULT_PORT))? else {
             return Err(Error::internal("an address without a slash is a device file"));
         };
-        Ok(Self { url: format!("{SCHEME}{host}:{port}{path}"), host, port })
+        Ok(Self { url: format!("{SCHEME}{host}:{port}{path}"), host, port, path: path.to_owned() })
     }
 
     pub(crate) fn machine(&self) -> MachineAddress {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use opcua_types::{
     AttributeId, BrowseDescription, BrowseDirection, BrowseResultMask, DataTypeId, Error as UaError, NodeId,
-    ObjectId, ReadValueId, ReferenceTypeId, StructureDefinition, StructureField, StructureType, Variant,
-    VariantScalarTypeId as ScalarType,
+    ObjectId, ReadValueId, ReferenceTypeId, StatusCode, StructureDefinition, StructureField, StructureType,
+    Variant, VariantScalarTypeId as ScalarType,
 };
 use tokio::time::Instant;
 
@@ -42,6 +42,13 @@ impl TypeCatalog {
 
     pub(crate) fn is_full(&self) -> bool {
         self.layouts.types.len() + self.layouts.encodings.len() >= MAX_TYPES
+    }
+
+    /// Adds that the server does not describe `id`, which is a data type or an encoding.
+    pub(crate) fn add_undescribed(&mut self, id: NodeId) {
+        self.layouts.types.entry(id.clone()).or_insert(None);
+        self.layouts.encodings.entry(id).or_insert(None);
+        self.loaded_at.get_or_insert_with(Instant::now);
     }
 
     /// Adds the layout of the data type `id`, or that it has none.
@@ -139,6 +146,8 @@ impl TypeCatalog {
 fn unless_refused<T>(answer: Result<T, UaError>) -> Result<Option<T>, UaError> {
     match answer {
         Err(error) if FaultScope::of(error.status()).is_limited_to_request() => Ok(None),
+        // A small server may be unable to browse.
+        Err(error) if error.status() == StatusCode::BadServiceUnsupported => Ok(None),
         answer => answer.map(Some),
     }
 }

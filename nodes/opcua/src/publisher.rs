@@ -17,7 +17,7 @@ use opcua_client::{
     services::{DeleteSubscriptions, Publish, SetPublishingMode},
 };
 use opcua_types::{Error as UaError, ExtensionObject, StatusCode, SubscriptionAcknowledgement};
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use crate::faults::FaultScope;
 
@@ -31,6 +31,8 @@ pub(crate) enum Delivery {
     Notifications(Vec<ExtensionObject>),
     /// Changes are lost, for this reason.
     Gap(&'static str),
+    /// The server answers for other subscriptions, but no longer for one of this node.
+    Silence,
     Failure(StatusCode),
 }
 
@@ -55,7 +57,7 @@ impl Inbox {
 
     /// Keeps only failures.
     pub(crate) fn discard_changes(&self) {
-        self.waiting.locked().retain(|delivery| matches!(delivery, Delivery::Failure(_)));
+        self.waiting.locked().retain(|delivery| matches!(delivery, Delivery::Silence | Delivery::Failure(_)));
         self.demand.notify_one();
     }
 
@@ -89,6 +91,16 @@ struct Route {
     /// The longest that the server may leave the subscription without a message.
     answer_timeout: Duration,
     is_paused: bool,
+    silence: Silence,
+}
+
+/// The answers for other subscriptions since the last one for a subscription.
+#[derive(Default)]
+struct Silence {
+    answers: usize,
+    /// How long those answers were waited for. A server cannot answer while it has no request.
+    duration: Duration,
+    is_reported: bool,
 }
 
 #[derive(Default)]
@@ -115,7 +127,12 @@ impl Publisher {
     }
 
     pub(crate) fn add(&self, subscription: u32, inbox: &Arc<Inbox>, answer_timeout: Duration) {
-        let route = Route { inbox: Arc::downgrade(inbox), answer_timeout, is_paused: false };
+        let route = Route {
+            inbox: Arc::downgrade(inbox),
+            answer_timeout,
+            is_paused: false,
+            silence: Silence::default(),
+        };
         self.routes.locked().insert(subscription, route);
         self.demand.notify_one();
     }
@@ -189,8 +206,11 @@ impl Publisher {
         timeout: Duration,
     ) -> Result<Option<SubscriptionAcknowledgement>, UaError> {
         let request = Publish::new(client).acks(acknowledgement.into_iter().collect()).timeout(timeout);
+        let asked_at = Instant::now();
         let response = request.send(client.channel()).await?;
         let subscription_id = response.subscription_id;
+        self.record_answer(subscription_id, asked_at.elapsed());
+
         let sequence_number = response.notification_message.sequence_number;
         let notifications = response.notification_message.notification_data.unwrap_or_default();
 
@@ -200,6 +220,30 @@ impl Publisher {
             return Ok(None);
         }
         Ok(Some(SubscriptionAcknowledgement { subscription_id, sequence_number }))
+    }
+
+    /// Notes an answer for `subscription` that came after `wait`, and reports the others that are overdue.
+    fn record_answer(&self, subscription: u32, wait: Duration) {
+        let mut routes = self.routes.locked();
+        // On a slow network, one turn of all subscriptions may take longer than their timeouts.
+        let two_turns = 2 * routes.len();
+        for (id, Route { inbox, answer_timeout, silence, .. }) in routes.iter_mut() {
+            if *id == subscription {
+                *silence = Silence::default();
+                continue;
+            }
+
+            silence.answers += 1;
+            silence.duration += wait;
+            let is_overdue = silence.duration > *answer_timeout && silence.answers > two_turns;
+            if is_overdue
+                && !silence.is_reported
+                && let Some(inbox) = inbox.upgrade()
+            {
+                silence.is_reported = true;
+                inbox.push(Delivery::Silence);
+            }
+        }
     }
 
     fn deliver(&self, subscription: u32, delivery: Delivery) {

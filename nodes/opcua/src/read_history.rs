@@ -11,19 +11,27 @@ use crate::{batches::FIRST_LIMIT, wire::Sample};
 const LIMIT_LIFETIME: Duration = Duration::from_secs(3600);
 /// The pause for an attribute whose read costs a timeout or the connection.
 const REST: Duration = Duration::from_secs(60);
+/// The pause for a data type whose description costs that. It is longer, because each try costs it twice.
+const TYPE_REST: Duration = Duration::from_secs(600);
+
+/// A node id, its attribute, and the timeout of the read. What is too slow for one node may not be so for another.
+type SuspectKey = (NodeId, u32, Duration);
 
 #[derive(Default)]
 pub(crate) struct ReadHistory {
     /// The most attributes in one request, and when that was found.
     limit: Option<(usize, Instant)>,
-    suspects: HashMap<(NodeId, u32), Suspect>,
+    suspects: HashMap<SuspectKey, Suspect>,
+    /// When the request for a data type or an encoding has failed, by its id and the timeout.
+    undescribed: HashMap<(NodeId, Duration), Instant>,
 }
 
 /// An attribute that has failed a request of its own. It is read alone until that succeeds.
 pub(crate) struct Suspect {
     /// Says why, in place of a value.
     pub(crate) sample: Sample,
-    pub(crate) retry_at: Instant,
+    /// The end of its pause, if its read costs a timeout or the connection.
+    pub(crate) rests_until: Option<Instant>,
 }
 
 impl ReadHistory {
@@ -34,35 +42,53 @@ impl ReadHistory {
         }
     }
 
-    pub(crate) fn suspect(&self, attribute: &ReadValueId) -> Option<&Suspect> {
-        if self.suspects.is_empty() {
-            return None;
-        }
-        self.suspects.get(&key(attribute))
-    }
-
-    /// Notes that a request with `attributes` has succeeded, after which the search has arrived at `limit`.
-    pub(crate) fn record_success<'a>(
-        &mut self,
-        attributes: impl Iterator<Item = &'a ReadValueId>,
-        limit: usize,
-    ) {
+    pub(crate) fn record_limit(&mut self, limit: usize) {
         if limit < self.limit() {
             self.limit = Some((limit, Instant::now()));
         }
+    }
+
+    pub(crate) fn suspect(&self, attribute: &ReadValueId, timeout: Duration) -> Option<&Suspect> {
+        if self.suspects.is_empty() {
+            return None;
+        }
+        self.suspects.get(&key(attribute, timeout))
+    }
+
+    /// Notes that a request with `attributes` has succeeded.
+    pub(crate) fn record_success<'a>(
+        &mut self,
+        attributes: impl Iterator<Item = &'a ReadValueId>,
+        timeout: Duration,
+    ) {
         if !self.suspects.is_empty() {
             for attribute in attributes {
-                self.suspects.remove(&key(attribute));
+                self.suspects.remove(&key(attribute, timeout));
             }
         }
     }
 
-    pub(crate) fn record_cause(&mut self, attribute: &ReadValueId, sample: Sample, needs_rest: bool) {
-        let rest = if needs_rest { REST } else { Duration::ZERO };
-        self.suspects.insert(key(attribute), Suspect { sample, retry_at: Instant::now() + rest });
+    pub(crate) fn record_cause(
+        &mut self,
+        attribute: &ReadValueId,
+        timeout: Duration,
+        sample: Sample,
+        needs_rest: bool,
+    ) {
+        let rests_until = if needs_rest { Some(Instant::now() + REST) } else { None };
+        self.suspects.insert(key(attribute, timeout), Suspect { sample, rests_until });
+    }
+
+    pub(crate) fn is_undescribed(&self, id: &NodeId, timeout: Duration) -> bool {
+        self.undescribed.get(&(id.clone(), timeout)).is_some_and(|failed_at| failed_at.elapsed() < TYPE_REST)
+    }
+
+    pub(crate) fn record_undescribed(&mut self, id: NodeId, timeout: Duration) {
+        self.undescribed.retain(|_, failed_at| failed_at.elapsed() < TYPE_REST);
+        self.undescribed.insert((id, timeout), Instant::now());
     }
 }
 
-fn key(attribute: &ReadValueId) -> (NodeId, u32) {
-    (attribute.node_id.clone(), attribute.attribute_id)
+fn key(attribute: &ReadValueId, timeout: Duration) -> SuspectKey {
+    (attribute.node_id.clone(), attribute.attribute_id, timeout)
 }

@@ -11,7 +11,8 @@ use kailash_core::{
     locks::MutexExt,
     node::{BuildContext, Context},
 };
-use kailash_nodes_kit::secret::SecretRef;
+use kailash_nodes_kit::{policy::MachineAddress, secret::SecretRef};
+use kailash_nodes_site::connection::machine_key;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -22,13 +23,27 @@ use crate::{
 };
 
 /// What two nodes must agree on to use the same session.
-#[derive(PartialEq, Eq, Hash)]
+#[derive(Debug, PartialEq, Eq, Hash)]
 struct SessionKey {
-    url: String,
+    machine: MachineAddress,
+    path: String,
     security: Security,
     allows_basic256: bool,
     certificates: Option<PathBuf>,
     login: Option<(String, SecretRef)>,
+}
+
+impl SessionKey {
+    fn of(server: &Server) -> Self {
+        Self {
+            machine: machine_key(&server.address.machine()),
+            path: server.address.path.clone(),
+            security: server.security,
+            allows_basic256: server.allows_basic256,
+            certificates: server.certificates.clone(),
+            login: server.login.clone(),
+        }
+    }
 }
 
 /// The service through which nodes share sessions.
@@ -65,13 +80,7 @@ pub(crate) struct ServerLink {
 impl ServerLink {
     /// Connects to nothing yet.
     pub(crate) fn new(server: Server, cx: &BuildContext<'_>) -> Result<Self> {
-        let key = SessionKey {
-            url: server.address.url.clone(),
-            security: server.security,
-            allows_basic256: server.allows_basic256,
-            certificates: server.certificates.clone(),
-            login: server.login.clone(),
-        };
+        let key = SessionKey::of(&server);
         let mut servers = cx.services.require::<OpcUaSessions>(OpcUaSessions::NAME)?.0.locked();
         servers.retain(|_, shared| shared.strong_count() > 0);
 
@@ -112,5 +121,33 @@ impl ServerLink {
 
     pub(crate) fn history(&self) -> MutexGuard<'_, ReadHistory> {
         self.shared.history.locked()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use kailash_nodes_kit::policy::NodePolicy;
+
+    use super::*;
+    use crate::config::ServerAddress;
+
+    fn key(address: &str) -> SessionKey {
+        SessionKey::of(&Server {
+            address: ServerAddress::parse(address).unwrap(),
+            security: Security::None,
+            allows_basic256: false,
+            certificates: None,
+            login: None,
+            timeout: Duration::ZERO,
+            policy: NodePolicy::default(),
+        })
+    }
+
+    #[test]
+    fn case_matters_in_the_path_but_not_in_the_host() {
+        assert_eq!(key("PLC.example/ua"), key("plc.example/ua"));
+        assert_ne!(key("plc.example/UA"), key("plc.example/ua"));
     }
 }

@@ -124,6 +124,12 @@ impl Subscription {
                 Ok(())
             }
             Delivery::Gap(reason) => self.catch_up(reason, log).await,
+            // The session still serves its other nodes.
+            Delivery::Silence => Err(self
+                .lease
+                .link
+                .server
+                .unavailable("opcua.failed", "no longer answers for the subscription")),
             Delivery::Failure(status) => {
                 let failure = self.session.fail(&UaError::new(status, "no changes"));
                 self.session.abandon();
@@ -166,6 +172,8 @@ impl Subscription {
 
         // A server that spoils each message must not be read without a pause.
         sleep(self.sampling.every.min(MAX_SILENCE)).await;
+        self.lease.refresh_namespaces().await?;
+
         // The waiting changes are older than the values that are read now.
         self.inbox.discard_changes();
         log.read_all(&mut self.lease).await?;
@@ -179,7 +187,7 @@ impl Subscription {
     }
 
     fn is_suspect(&self, id: &NodeId) -> bool {
-        self.lease.link.history().suspect(&id.into()).is_some()
+        self.lease.is_suspect(&id.into())
     }
 
     async fn delete_orphans(&mut self) -> Result<()> {
@@ -207,16 +215,17 @@ impl Subscription {
         let missing = log.indexes().filter(|index| !self.items.contains_key(index));
         let missing = log.resolve(missing, &self.lease.namespaces);
 
-        let mut wanted = Vec::with_capacity(missing.len());
-        for (index, id) in missing {
+        // The suspects share one read, so that only one of them can cost a timeout.
+        let (suspects, mut wanted): (Vec<_>, Vec<_>) =
+            missing.into_iter().partition(|(_, id)| self.is_suspect(id));
+        let attributes: Vec<ReadValueId> = suspects.iter().map(|(_, id)| id.into()).collect();
+        let samples = self.lease.read(&attributes).await?;
+        for ((index, id), sample) in suspects.into_iter().zip(samples) {
             if self.is_suspect(&id) {
-                let samples = self.lease.read(&[ReadValueId::from(&id)]).await?;
-                if self.is_suspect(&id) {
-                    log.record(index, &samples[0], &mut self.lease).await?;
-                    continue;
-                }
+                log.record(index, &sample, &mut self.lease).await?;
+            } else {
+                wanted.push((index, id));
             }
-            wanted.push((index, id));
         }
 
         loop {
@@ -261,7 +270,9 @@ impl Subscription {
 
             let results = match self.request_items(asked).await {
                 Ok(results) => {
-                    batches.record_success(&batch);
+                    if let Some(halved) = batches.record_success(&batch) {
+                        batches.lower_limit(&halved);
+                    }
                     results
                 }
                 Err(error) if !FaultScope::of(error.status()).is_limited_to_request() => {

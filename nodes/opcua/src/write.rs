@@ -3,7 +3,6 @@
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},
-    time::Instant,
 };
 
 use kailash_core::{
@@ -173,7 +172,7 @@ impl VariableWriter {
     }
 
     async fn write(&self, values: Map, cx: &Context) -> Result<usize> {
-        let started = Instant::now();
+        let deadline = self.policy.deadline(cx);
         let is_in_flow = cx.flow_start().is_some();
         let values = named_values(values, self.ids.contains_key("value"));
         let ids = values.keys().map(|name| self.id(name)).collect::<Result<Vec<_>>>()?;
@@ -182,12 +181,7 @@ impl VariableWriter {
         let written = async {
             // No value is written unless all are valid.
             let writes = prepare(&mut lease, &values, &ids).await?;
-            if is_in_flow && started.elapsed() > self.policy.max_age.duration() {
-                return Err(self
-                    .link
-                    .server
-                    .unavailable("opcua.failed", "has answered too late for `max_age`"));
-            }
+            deadline.check()?;
             self.send(&lease.session, &values, writes, cx).await
         };
         let written = written.await;
@@ -231,31 +225,53 @@ impl VariableWriter {
                         cx.warn("opcua.reservation", 1, || Error::invalid("opcua.reservation", message));
                         continue;
                     }
-                    Some([status]) => UaError::new(*status, "the write has failed"),
+                    Some([status]) => {
+                        let (cause, is_in_doubt) = self.operation_failure(name, *status);
+                        return Err(self.policy.interrupted(values, done, cause, is_in_doubt));
+                    }
                     _ => missing_result(),
                 },
                 Err(error) => error,
             };
-            let (cause, is_in_doubt) = write_failure(session, name, &error);
+            let (cause, is_in_doubt) = request_failure(session, name, &error);
             return Err(self.policy.interrupted(values, done, cause, is_in_doubt));
         }
         Ok(())
     }
+
+    /// Returns the error for the `status` of the write of `name` itself, and whether the write may have taken effect.
+    ///
+    /// A gateway passes on the status of its own session with a device. That says nothing about this session, nor about
+    /// how far the write has come.
+    fn operation_failure(&self, name: &str, status: StatusCode) -> (Error, bool) {
+        if let Some(refusal) = refusal(name, status) {
+            return (refusal, false);
+        }
+        let problem = format!("has failed the write of `{name}` with {status}");
+        (self.link.server.unavailable("opcua.failed", problem), true)
+    }
 }
 
-/// Returns the error of a write of `name`, and whether the write may have taken effect.
-fn write_failure(session: &ServerSession, name: &str, error: &UaError) -> (Error, bool) {
-    let status = error.status();
-    let refusal = format!("the server refuses `{name}` with {status}");
+/// Returns the error of the whole request that writes `name`, and whether the write may have taken effect.
+fn request_failure(session: &ServerSession, name: &str, error: &UaError) -> (Error, bool) {
+    if let Some(refusal) = refusal(name, error.status()) {
+        return (refusal, false);
+    }
+    (session.fail(error), FaultScope::of(error.status()) != FaultScope::Session)
+}
+
+/// Returns an error if `status` says that `name` was not written.
+fn refusal(name: &str, status: StatusCode) -> Option<Error> {
+    let message = format!("the server refuses `{name}` with {status}");
     if REFUSALS.contains(&status) {
         let hint = "check the rights of the user, and which values the variable takes";
-        return (Error::invalid("opcua.refused", refusal).with_hint(hint), false);
+        return Some(Error::invalid("opcua.refused", message).with_hint(hint));
     }
     if POSTPONEMENTS.contains(&status) {
         let hint = "check the state of the machine, and whether another client has locked it";
-        return (Error::new(ErrorKind::Unavailable, "opcua.refused", refusal).with_hint(hint), false);
+        return Some(Error::new(ErrorKind::Unavailable, "opcua.refused", message).with_hint(hint));
     }
-    (session.fail(error), FaultScope::of(status) != FaultScope::Session)
+    None
 }
 
 /// Returns a write for each of `values`, in the type of its variable.

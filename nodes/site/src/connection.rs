@@ -69,6 +69,19 @@ impl Peer {
     }
 }
 
+/// Returns the same address for each spelling of a machine, so that its nodes find one connection.
+///
+/// A link to a device leads elsewhere after it was plugged in again, so the key of a device may change.
+#[must_use]
+pub fn machine_key(address: &MachineAddress) -> MachineAddress {
+    match address {
+        MachineAddress::Device(path) => {
+            MachineAddress::Device(path.canonicalize().unwrap_or_else(|_| path.clone()))
+        }
+        MachineAddress::Host(host, port) => MachineAddress::Host(host.to_ascii_lowercase(), *port),
+    }
+}
+
 /// Connects to the first address of `host` that `policy` allows and that answers.
 ///
 /// # Errors

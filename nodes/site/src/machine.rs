@@ -7,7 +7,7 @@ use std::{ops::Range, time::Duration};
 use async_trait::async_trait;
 use kailash_core::{Error, Result, Text, Value, node::Context};
 
-use crate::reading::Measured;
+use crate::{machine_write::WriteDeadline, reading::Measured};
 
 /// Where a point is stored. Points are merged into requests in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -97,8 +97,13 @@ pub(crate) trait MachineClient: Send + Sync + 'static {
     /// Checks and converts `value`. It may read, but never writes.
     async fn prepare(&self, point: &Self::Point, value: &Value) -> Result<Self::Write>;
 
-    /// Sends `write` at most once.
-    async fn write(&self, point: &Self::Point, write: Self::Write) -> Result<(), WriteFailure>;
+    /// Sends `write` at most once. It checks `deadline` after all waits.
+    async fn write(
+        &self,
+        point: &Self::Point,
+        write: Self::Write,
+        deadline: WriteDeadline,
+    ) -> Result<(), WriteFailure>;
 
     /// Checks that the connection is open or can be opened, without a read.
     async fn check_connection(&self) -> Result<()>;

@@ -1,14 +1,16 @@
 //! What all nodes that write to a machine share: a write is attempted at most once, and never late.
 //!
-//! A body only says whether a failed write may have arrived. The flow enforces the [`CallLimits`].
+//! A body says whether a failed write may have arrived, and checks its [`WriteDeadline`]. The flow enforces the
+//! [`CallLimits`].
 
-use std::{fmt::Display, sync::Arc};
+use std::{fmt::Display, sync::Arc, time::Duration};
 
 use kailash_core::{
     Error, ErrorKind, Map, Result, Retry, Value,
     node::{Body, BoxFuture, CallLimits, Context, Effect, Inputs, Outcome, RunAsync, Setup},
 };
 use kailash_nodes_kit::seconds::{SECOND, Seconds};
+use tokio::time::Instant;
 
 /// The parameters `idempotent` and `max_age` of a node.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +19,41 @@ pub struct WritePolicy {
     pub is_idempotent: bool,
     /// The age beyond which an item is not written.
     pub max_age: Seconds,
+}
+
+/// Keeps an attempt that has waited too long for its machine from writing.
+///
+/// Only the flow knows how old the item was when the attempt began, so `max_age` counts from that moment here.
+#[derive(Clone, Copy, Debug)]
+pub struct WriteDeadline {
+    /// The start of the attempt, and `max_age`.
+    limit: Option<(Instant, Duration)>,
+}
+
+impl WriteDeadline {
+    /// The deadline of a request that may be sent at any time.
+    pub(crate) const NONE: Self = Self { limit: None };
+
+    /// Checks that the first value of the item may be sent now.
+    ///
+    /// # Errors
+    /// `write.stale`, if the deadline has passed.
+    pub fn check(self) -> Result<()> {
+        let Some((started, max_age)) = self.limit else { return Ok(()) };
+        let waited = started.elapsed();
+        if waited <= max_age {
+            return Ok(());
+        }
+
+        let message = format!(
+            "not written: the item has waited {:.1} s for the machine, and `max_age` is {} s",
+            waited.as_secs_f64(),
+            max_age.as_secs_f64()
+        );
+        Err(Error::new(ErrorKind::Timeout, "write.stale", message)
+            .with_retry(Retry::Never)
+            .with_hint("if the machine should still get it, use `kailash dlq retry`"))
+    }
 }
 
 /// Returns the default of `max_age`.
@@ -44,6 +81,15 @@ impl WritePolicy {
     pub fn configure(self, setup: &mut Setup<'_>) -> Result<()> {
         setup.effect = if self.is_idempotent { Effect::Idempotent } else { Effect::Effectful };
         self.max_age.positive("max_age").map(drop)
+    }
+
+    /// Returns the deadline of an attempt that begins now. Only a flow has one.
+    #[must_use]
+    pub fn deadline(self, cx: &Context) -> WriteDeadline {
+        if cx.flow_start().is_none() {
+            return WriteDeadline::NONE;
+        }
+        WriteDeadline { limit: Some((Instant::now(), self.max_age.duration())) }
     }
 
     /// Returns the error of a write that may have taken effect, at least in part.

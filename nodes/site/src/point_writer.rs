@@ -9,7 +9,7 @@ use kailash_core::{
 
 use crate::{
     machine::{Machine, MachineClient, Point, ReadFailure},
-    machine_write::{WritePolicy, named_values},
+    machine_write::{WriteDeadline, WritePolicy, named_values},
 };
 
 pub(crate) struct PointWriter<M> {
@@ -50,14 +50,21 @@ impl<M: Machine> PointWriter<M> {
     }
 
     async fn write(&self, values: Map, cx: &Context) -> Result<usize> {
+        let deadline = self.policy.deadline(cx);
         let (client, points) = self.machine.open(cx).await?;
         let values = named_values(values, points.iter().any(|point| point.name() == "value"));
-        let result = self.write_all(&client, &points, &values).await;
+        let result = self.write_all(&client, &points, &values, deadline).await;
         client.keep_open(cx);
         result.map(|()| values.len())
     }
 
-    async fn write_all(&self, client: &M::Client, points: &[M::Point], values: &Map) -> Result<()> {
+    async fn write_all(
+        &self,
+        client: &M::Client,
+        points: &[M::Point],
+        values: &Map,
+        mut deadline: WriteDeadline,
+    ) -> Result<()> {
         // No value is written unless all are valid.
         let mut writes = Vec::with_capacity(values.len());
         for (name, value) in values {
@@ -66,9 +73,11 @@ impl<M: Machine> PointWriter<M> {
         }
 
         for (done, (point, write)) in writes.into_iter().enumerate() {
-            if let Err(failure) = client.write(point, write).await {
+            if let Err(failure) = client.write(point, write, deadline).await {
                 return Err(self.policy.interrupted(values, done, failure.cause, failure.is_in_doubt));
             }
+            // An item that has begun is completed, because a part of it may be worse than a late whole.
+            deadline = WriteDeadline::NONE;
         }
         Ok(())
     }

@@ -10,6 +10,8 @@ use kailash_core::locks::MutexExt;
 use kailash_nodes_kit::policy::MachineAddress;
 use tokio::time::{Instant, sleep_until};
 
+use crate::connection::machine_key;
+
 /// How long an unused connection stays open: until a flow's next check, but not for long after the flow has stopped.
 const HOLD_TIME: Duration = Duration::from_secs(6);
 
@@ -34,24 +36,14 @@ impl<S> Clone for SharedLines<S> {
 impl<S: Default> SharedLines<S> {
     /// Returns a handle of a line. Its connection closes with the last one.
     pub(crate) fn open(&self, address: &MachineAddress, channel: u16) -> Arc<SharedLine<S>> {
-        let target = resolved(address);
+        let target = machine_key(address);
         let mut lines = self.0.locked();
         lines.retain(|_, line| line.strong_count() > 0);
 
-        let known = lines.iter().find(|(key, _)| key.1 == channel && resolved(&key.0) == target);
+        let known = lines.iter().find(|(key, _)| key.1 == channel && machine_key(&key.0) == target);
         let line = known.and_then(|(_, line)| line.upgrade()).unwrap_or_default();
         lines.insert((address.clone(), channel), Arc::downgrade(&line));
         line
-    }
-}
-
-/// A link to a device leads elsewhere after it was plugged in again, so it is resolved each time.
-fn resolved(address: &MachineAddress) -> MachineAddress {
-    match address {
-        MachineAddress::Device(path) => {
-            MachineAddress::Device(path.canonicalize().unwrap_or_else(|_| path.clone()))
-        }
-        host => host.clone(),
     }
 }
 
@@ -66,10 +58,17 @@ pub(crate) struct SharedLine<S> {
 impl<S: Send + 'static> SharedLine<S> {
     /// Holds a handle for a few seconds from now. A node cannot do that, because it outlives its runs and flows.
     pub(crate) fn keep_open(self: &Arc<Self>) {
-        let was_held = self.held_until.locked().replace(Instant::now() + HOLD_TIME).is_some();
-        if was_held {
+        self.hold_until(Instant::now() + HOLD_TIME);
+    }
+
+    /// Holds a handle at least until `end`.
+    pub(crate) fn hold_until(self: &Arc<Self>, end: Instant) {
+        let mut held_until = self.held_until.locked();
+        if let Some(present_end) = &mut *held_until {
+            *present_end = end.max(*present_end);
             return;
         }
+        *held_until = Some(end);
 
         let line = Arc::clone(self);
         tokio::spawn(async move {
@@ -91,6 +90,14 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
+
+    #[test]
+    fn spellings_of_a_host_share_a_line() {
+        let lines = SharedLines::<()>::default();
+        let open = |text| lines.open(&MachineAddress::parse(text, None).unwrap(), 0);
+
+        assert!(Arc::ptr_eq(&open("Meter.example:502"), &open("meter.example:502")));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn line_closes_a_while_after_its_last_use() {

@@ -1,6 +1,10 @@
 //! Builds the nodes of this family for tests, and pulls from them as a flow does.
 
-use kailash_core::{Map, Registry, Result, Services, Value, node::Source, testing::NodeTest};
+use kailash_core::{
+    Map, Registry, Result, Services, Value,
+    node::{Source, Whole},
+    testing::NodeTest,
+};
 use kailash_nodes_kit::{
     field::Field,
     testing::{FlowOutput, flow_context},
@@ -19,6 +23,12 @@ pub(crate) fn node_with(services: &Services, type_name: &str, config: Value) -> 
 
 pub(crate) fn node(type_name: &str, config: Value) -> NodeTest {
     node_with(&services(), type_name, config).unwrap()
+}
+
+/// Calls `writer` with `inputs` as a flow does.
+pub(crate) async fn write_in_flow(writer: &NodeTest, inputs: Value) -> Result<()> {
+    let Some(Whole::Future(body)) = &writer.body().whole else { panic!("a writer is asynchronous") };
+    body.run(writer.inputs(inputs)?, flow_context()).await.map(drop)
 }
 
 pub(crate) struct OpenSource {

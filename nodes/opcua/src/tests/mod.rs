@@ -4,6 +4,7 @@ mod decoding;
 mod needs_asyncua;
 mod odd_servers;
 mod plc;
+mod shared_faults;
 
 use kailash_core::{Registry, Result, Services, Value, node::Source, testing::NodeTest, value};
 use kailash_nodes_kit::{

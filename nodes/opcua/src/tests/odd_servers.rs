@@ -1,6 +1,6 @@
 //! Tests against servers that send odd values, have limits, or refuse requests.
 
-use kailash_core::{Retry, Value, testing::NodeTest, value};
+use kailash_core::{Retry, Value, node::Whole, testing::NodeTest, value};
 use kailash_nodes_kit::testing::flow_context;
 use kailash_test_support::wait::Wait;
 use opcua_types::{Array, DataTypeId, NodeId, StatusCode, Variant, VariantScalarTypeId as ScalarType};
@@ -10,17 +10,17 @@ use super::{
     plc::{Fault, Plc, variant},
 };
 
-const NULL: Value = Value::Null;
+pub(super) const NULL: Value = Value::Null;
 const LATIN_1: &[u8] = b"\x0c\x03\0\0\0T\xfcr";
-const UNKNOWN_TYPE: &[u8] = b"\x3f\x01\x02";
+pub(super) const UNKNOWN_TYPE: &[u8] = b"\x3f\x01\x02";
 
-async fn values(node: &NodeTest) -> Value {
+pub(super) async fn values(node: &NodeTest) -> Value {
     let outputs = node.run(value!({})).await.unwrap();
     fields(outputs.get("readings").unwrap().as_list().unwrap(), &["value"])
 }
 
 /// Returns a server whose variables `v00`, `v01` and so on hold their number.
-fn numbers(count: i32) -> Plc {
+pub(super) fn numbers(count: i32) -> Plc {
     Plc::start((0..count).map(|number| (format!("v{number:02}"), variant(number))))
 }
 
@@ -113,6 +113,10 @@ async fn variable_that_gets_no_answer_spoils_only_itself() {
     let node = plc.node("OPCUARead", value!({"timeout": 1}));
     assert_eq!(values(&node).await, value!([NULL, 1]));
     assert!(node.warnings()[0].1.message().ends_with("the server does not answer"));
+
+    plc.state().check_read = None;
+    let patient = plc.node("OPCUARead", value!({"timeout": 30}));
+    assert_eq!(values(&patient).await, value!([0, 1]));
 }
 
 #[tokio::test]
@@ -226,4 +230,31 @@ async fn refused_write_is_not_in_doubt() {
         assert_eq!(error.code(), code, "{status}");
         assert_eq!(error.retry() != Retry::Never, is_retried, "{status}");
     }
+}
+
+#[tokio::test]
+async fn write_that_a_gateway_fails_is_in_doubt_and_keeps_the_session() {
+    let plc = numbers(1);
+    let node = plc.node("OPCUAWrite", value!({}));
+    node.body().peer_check.as_ref().unwrap().run(flow_context()).await.unwrap();
+
+    for status in [StatusCode::BadSessionClosed, StatusCode::BadTimeout, StatusCode::BadNotConnected] {
+        plc.state().write_status = status;
+        let error = node.run(value!({"values": {"v00": 1}})).await.unwrap_err();
+        assert_eq!(error.code(), "write.in_doubt", "{status}");
+    }
+    assert_eq!(plc.state().sessions, 1);
+}
+
+#[tokio::test]
+async fn flow_does_not_write_after_it_has_waited_for_max_age() {
+    let plc = numbers(1);
+    let node = plc.node("OPCUAWrite", value!({"max_age": 0.000_001}));
+    let Some(Whole::Future(body)) = &node.body().whole else { panic!("a writer is asynchronous") };
+    let inputs = node.inputs(value!({"values": {"v00": 1}})).unwrap();
+
+    let error = body.run(inputs, flow_context()).await.err().unwrap();
+
+    assert_eq!(error.code(), "write.stale");
+    assert!(plc.state().writes.is_empty());
 }

@@ -53,6 +53,9 @@ pub(super) struct PlcState {
     pub(super) certificate: Vec<u8>,
     /// Gets the names of each read of variables.
     pub(super) check_read: Option<ReadCheck>,
+    pub(super) browse_fault: Option<Fault>,
+    /// The encoded list of namespaces, in place of the usual one.
+    pub(super) namespaces: Option<Vec<u8>>,
     pub(super) max_items: Option<usize>,
     pub(super) max_subscriptions: Option<usize>,
     pub(super) write_status: StatusCode,
@@ -261,6 +264,9 @@ impl PlcState {
                 results(&[encoded(&self.write_status)])
             }
             RequestMessage::Browse(browse) => {
+                if let Some(fault) = self.browse_fault {
+                    return Err(fault);
+                }
                 self.browse(&browse.nodes_to_browse.as_ref().unwrap()[0].node_id)
             }
             _ => return self.answer_for_subscription(request),
@@ -277,6 +283,7 @@ impl PlcState {
         let values = attributes.iter().map(|attribute| {
             let value = match (name_of(&attribute.node_id), ua::AttributeId::from_u32(attribute.attribute_id))
             {
+                (None, Ok(ua::AttributeId::Value)) if self.namespaces.is_some() => self.namespaces.clone(),
                 // The second namespace is not UTF-8.
                 (None, Ok(ua::AttributeId::Value)) => {
                     Some(b"\x8c\x02\0\0\0\x01\0\0\0a\x01\0\0\0\xfc".to_vec())

@@ -23,7 +23,7 @@ use super::{
     shared_connection::{ConnectionState, SharedConnection},
 };
 use crate::{
-    connection::{ByteStream, Peer},
+    connection::{ByteStream, Peer, machine_key},
     serial_port::PortUse,
 };
 
@@ -148,10 +148,10 @@ impl FrameConnections {
             (queue.inbox, queue.connection)
         } else {
             // A reader that has started has the first right to choose the speed of a port.
-            let machine = machine_of(&reader.peer.address);
+            let machine = machine_key(&reader.peer.address);
             self.0.locked().unclaimed.retain(|queue| {
                 let peer = &queue.connection.peer;
-                peer.serial == reader.peer.serial || machine_of(&peer.address) != machine
+                peer.serial == reader.peer.serial || machine_key(&peer.address) != machine
             });
 
             let (receiver, inbox) = reader.queue();
@@ -295,14 +295,14 @@ impl FrameConnections {
     }
 
     fn readers_of(&self, address: &MachineAddress) -> Vec<Arc<DeclaredReader>> {
-        let machine = machine_of(address);
+        let machine = machine_key(address);
         let mut readers: Vec<_> = self.0.locked().readers.iter().filter_map(Weak::upgrade).collect();
-        readers.retain(|reader| machine_of(&reader.peer.address) == machine);
+        readers.retain(|reader| machine_key(&reader.peer.address) == machine);
         readers
     }
 
     async fn lock(&self, address: &MachineAddress) -> OwnedMutexGuard<MachineSlot> {
-        let machine = machine_of(address);
+        let machine = machine_key(address);
         let slot = {
             let mut state = self.0.locked();
             state.slots.retain(|_, slot| {
@@ -311,16 +311,6 @@ impl FrameConnections {
             Arc::clone(state.slots.entry(machine).or_default())
         };
         slot.lock_owned().await
-    }
-}
-
-/// Returns the same address for each spelling. A link leads elsewhere after a device was plugged in again.
-fn machine_of(address: &MachineAddress) -> MachineAddress {
-    match address {
-        MachineAddress::Device(path) => {
-            MachineAddress::Device(path.canonicalize().unwrap_or_else(|_| path.clone()))
-        }
-        MachineAddress::Host(host, port) => MachineAddress::Host(host.to_ascii_lowercase(), *port),
     }
 }
 

@@ -1,13 +1,13 @@
 //! Reads and writes registers through a line.
 
 use std::{
-    collections::{HashMap, hash_map::Entry},
+    collections::{HashMap, HashSet, hash_map::Entry},
     ops::Range,
     time::Duration,
 };
 
 use async_trait::async_trait;
-use kailash_core::{Error, Result, Value, node::Context};
+use kailash_core::{Error, Result, Text, Value, node::Context};
 
 use super::{
     failure::describe,
@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     machine::{MachineClient, Point, ReadFailure, WriteFailure},
+    machine_write::WriteDeadline,
     reading::Measured,
 };
 
@@ -26,6 +27,8 @@ pub(super) struct ModbusClient {
     pub(super) line: ModbusLine,
     pub(super) limits: MergeLimits,
     pub(super) is_always_multiple: bool,
+    /// The registers whose unit does not answer a request that reaches to their scale factor.
+    pub(super) read_apart: HashSet<Text>,
 }
 
 /// The words of some addresses of one table.
@@ -49,10 +52,10 @@ impl ModbusClient {
             addresses.start as u16,
             addresses.len() as u16,
         );
-        let mut result = self.line.call(register.unit_id, &request).await;
+        let mut result = self.line.call(register.unit_id, &request, WriteDeadline::NONE).await;
         // The cause may be the late answer of another unit, or noise on the line.
         if matches!(result, Err(CallFailure::Garbled(_))) {
-            match self.line.call(register.unit_id, &request).await {
+            match self.line.call(register.unit_id, &request, WriteDeadline::NONE).await {
                 Err(CallFailure::Silent) => {}
                 second => result = second,
             }
@@ -75,18 +78,45 @@ impl ModbusClient {
     }
 
     /// Reads `registers`, with their scale factors if those are near. A factor may change together with its value.
-    async fn read_together(&self, registers: &[Register]) -> Result<WordBlock, ReadFailure> {
+    async fn read_together(&mut self, registers: &[Register]) -> Result<WordBlock, ReadFailure> {
         let first = &registers[0];
         let mut addresses = self.limits.span(first);
         for register in registers {
             addresses = cover(&addresses, &self.limits.span(register));
         }
 
-        match self.read_block(first, addresses.clone()).await {
-            // An address between the value and its factor may be missing.
-            Err(ReadFailure::Refused(_)) if registers.len() == 1 && addresses != first.addresses() => {
-                self.read_block(first, first.addresses()).await
+        if registers.len() == 1 && addresses != first.addresses() {
+            return self.read_with_factor(first, addresses).await;
+        }
+        self.read_block(first, addresses).await
+    }
+
+    /// Reads `span`, which reaches from `register` to its scale factor, or else only `register`.
+    async fn read_with_factor(
+        &mut self,
+        register: &Register,
+        span: Range<u32>,
+    ) -> Result<WordBlock, ReadFailure> {
+        if self.read_apart.contains(&register.name) {
+            return self.read_block(register, register.addresses()).await;
+        }
+
+        let mut result = self.read_block(register, span.clone()).await;
+        // One lost answer must not part a value from its factor for good. The unit has to answer a short request, and
+        // then ignore the long one again.
+        if matches!(result, Err(ReadFailure::Unanswered(_))) {
+            self.read_block(register, register.addresses()).await?;
+            result = self.read_block(register, span).await;
+        }
+
+        match result {
+            Err(ReadFailure::Unanswered(_)) => {
+                let block = self.read_block(register, register.addresses()).await?;
+                self.read_apart.insert(register.name.clone());
+                Ok(block)
             }
+            // An address between the value and its factor may be missing.
+            Err(ReadFailure::Refused(_)) => self.read_block(register, register.addresses()).await,
             result => result,
         }
     }
@@ -159,8 +189,13 @@ impl MachineClient for ModbusClient {
         Ok(ModbusRequest::write_bits(register.address + index as u16, masks[index], words[index]))
     }
 
-    async fn write(&self, register: &Register, request: ModbusRequest) -> Result<(), WriteFailure> {
-        let Err(failure) = self.line.call(register.unit_id, &request).await else { return Ok(()) };
+    async fn write(
+        &self,
+        register: &Register,
+        request: ModbusRequest,
+        deadline: WriteDeadline,
+    ) -> Result<(), WriteFailure> {
+        let Err(failure) = self.line.call(register.unit_id, &request, deadline).await else { return Ok(()) };
         let is_in_doubt = match failure {
             CallFailure::Unsent(_) => false,
             CallFailure::Silent | CallFailure::Garbled(_) | CallFailure::Mismatch(_) => true,

@@ -1,5 +1,7 @@
 //! The parameters that `ModbusRead` and `ModbusWrite` share.
 
+use std::collections::HashSet;
+
 use async_trait::async_trait;
 use kailash_core::{Result, node::Context};
 use kailash_nodes_kit::{
@@ -10,7 +12,7 @@ use kailash_nodes_kit::{
 use super::{
     client::ModbusClient,
     envelope::ModbusProtocol,
-    line::{LineSettings, ModbusLine, ModbusLines},
+    line::{LineSettings, ModbusLines},
     register::Register,
     register_config::{RegisterConfig, RegisterDefaults},
     requests::MergeLimits,
@@ -52,6 +54,9 @@ crate::shared_parameters! {
         /// Whether the adapter returns each request before the answer, as some for RS-485 do.
         #[serde(default)]
         echo: bool,
+        /// Whether each request on TCP has the transaction id 0, for a unit that always answers with that.
+        #[serde(default)]
+        zero_transaction_id: bool,
         /// The wait for an answer, beyond the time in which a serial line carries it [default: 1s].
         timeout: Option<kailash_nodes_kit::seconds::Seconds>,
         /// The silence before each request, for slow machines.
@@ -78,6 +83,7 @@ impl ModbusParameters {
             peer: Peer { address, serial: self.serial, policy: access.policy.clone() },
             protocol,
             has_echo: self.echo,
+            has_zero_transaction_id: self.zero_transaction_id,
             timeout: timeout.duration(),
             pause: self.pause.duration(),
             connect_pause: self.connect_pause.duration(),
@@ -116,11 +122,12 @@ impl Machine for ModbusMachine {
 
     async fn open(&self, cx: &Context) -> Result<(ModbusClient, Vec<Register>)> {
         let registers = self.registers.load(cx).await?;
-        let line =
-            ModbusLine { settings: self.line.clone(), shared: self.lines.open(&self.line.peer.address, 0) };
-        Ok((
-            ModbusClient { line, limits: self.limits, is_always_multiple: self.is_always_multiple },
-            registers,
-        ))
+        let client = ModbusClient {
+            line: self.lines.open(&self.line),
+            limits: self.limits,
+            is_always_multiple: self.is_always_multiple,
+            read_apart: HashSet::new(),
+        };
+        Ok((client, registers))
     }
 }

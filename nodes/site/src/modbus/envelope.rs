@@ -120,9 +120,12 @@ impl Envelope {
             }
             if following.is_empty() {
                 let expected = self.transaction;
-                return AnswerSearch::Unusable(format!(
-                    "the answer has the transaction id {transaction} instead of {expected}"
-                ));
+                let mut problem =
+                    format!("the answer has the transaction id {transaction} instead of {expected}");
+                if transaction == 0 {
+                    problem.push_str("; if it always has, set `zero_transaction_id: true`");
+                }
+                return AnswerSearch::Unusable(problem);
             }
             bytes = following;
         }

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     connection::{Peer, RequestStream, is_unsent},
+    machine_write::WriteDeadline,
     serial_port::{PortUse, SerialSettings},
     shared_lines::{SharedLine, SharedLines},
 };
@@ -28,12 +29,30 @@ const MAX_TRANSFER_TIME: Duration = Duration::from_secs(10);
 /// The answer must be within this many bytes, which is room for an echo and several late answers.
 const MAX_RECEIVED_BYTES: usize = 2048;
 
-pub(crate) type ModbusLines = SharedLines<ModbusLineState>;
+/// Until when each unit may still send an answer that was missed. Only a transaction id can tell it from the next one.
+type OwedAnswers = HashMap<u8, Instant>;
 
-pub(crate) struct ModbusLineState {
+/// The service through which nodes share a line.
+#[derive(Clone, Default)]
+pub(crate) struct ModbusLines {
+    connections: SharedLines<ModbusLineState>,
+    /// These are held until they expire, which must not keep a connection open.
+    owed_answers: SharedLines<OwedAnswers>,
+}
+
+impl ModbusLines {
+    pub(super) fn open(&self, settings: &LineSettings) -> ModbusLine {
+        let address = &settings.peer.address;
+        ModbusLine {
+            settings: settings.clone(),
+            shared: self.connections.open(address, 0),
+            owed_answers: self.owed_answers.open(address, 0),
+        }
+    }
+}
+
+pub(super) struct ModbusLineState {
     connection: Option<Connection>,
-    /// Until when a unit may still send an answer that was missed. Only TCP can tell it from the next one.
-    owed_answers: HashMap<u8, Instant>,
     /// The id of the last request. It counts across connections, because a gateway may pass a late answer to the next.
     transaction: u16,
 }
@@ -42,7 +61,7 @@ impl Default for ModbusLineState {
     /// The ids start at random, because the late answer may also be one to an earlier process.
     fn default() -> Self {
         let transaction = RandomState::new().hash_one(()) as u16;
-        Self { connection: None, owed_answers: HashMap::new(), transaction }
+        Self { connection: None, transaction }
     }
 }
 
@@ -51,6 +70,7 @@ pub(super) struct LineSettings {
     pub(super) peer: Peer,
     pub(super) protocol: ModbusProtocol,
     pub(super) has_echo: bool,
+    pub(super) has_zero_transaction_id: bool,
     pub(super) timeout: Duration,
     pub(super) pause: Duration,
     pub(super) connect_pause: Duration,
@@ -59,6 +79,11 @@ pub(super) struct LineSettings {
 impl LineSettings {
     pub(super) fn is_serial(&self) -> bool {
         matches!(self.peer.address, MachineAddress::Device(_))
+    }
+
+    /// Returns whether an answer says which request it belongs to.
+    fn has_numbered_answers(&self) -> bool {
+        self.protocol == ModbusProtocol::Tcp && !self.has_zero_transaction_id
     }
 
     fn pause(&self) -> Duration {
@@ -102,19 +127,26 @@ pub(super) enum CallFailure {
 pub(super) struct ModbusLine {
     pub(super) settings: LineSettings,
     pub(super) shared: Arc<SharedLine<ModbusLineState>>,
+    owed_answers: Arc<SharedLine<OwedAnswers>>,
 }
 
 impl ModbusLine {
     /// Sends `request` at most once, and returns the words of its answer. After a failure the connection is closed, so
     /// that a late answer reaches no other request.
-    pub(super) async fn call(&self, unit_id: u8, request: &ModbusRequest) -> Result<Vec<u16>, CallFailure> {
+    pub(super) async fn call(
+        &self,
+        unit_id: u8,
+        request: &ModbusRequest,
+        deadline: WriteDeadline,
+    ) -> Result<Vec<u16>, CallFailure> {
         let settings = &self.settings;
         let mut state = self.shared.state.lock().await;
+        let mut owed_answers = self.owed_answers.state.lock().await;
         state.transaction = state.transaction.wrapping_add(1);
         let envelope = Envelope {
             protocol: settings.protocol,
             has_echo: settings.has_echo,
-            transaction: state.transaction,
+            transaction: if settings.has_zero_transaction_id { 0 } else { state.transaction },
             unit_id,
         };
         let patience = settings.patience(envelope, request);
@@ -128,14 +160,20 @@ impl ModbusLine {
                 Some(connection) => connection,
                 None => self.connect().await.map_err(CallFailure::Unsent)?,
             };
-            let owed_until = state.owed_answers.get(&unit_id).copied().unwrap_or(connection.free_at);
+            let owed_until = owed_answers.get(&unit_id).copied().unwrap_or(connection.free_at);
             let free_at = connection.free_at.max(owed_until);
             if free_at > Instant::now() {
                 sleep_until(free_at).await;
             }
+            if let Err(error) = deadline.check() {
+                state.connection = Some(connection);
+                return Err(CallFailure::Unsent(error));
+            }
 
-            if settings.protocol != ModbusProtocol::Tcp {
-                state.owed_answers.insert(unit_id, Instant::now() + patience + settings.timeout);
+            if !settings.has_numbered_answers() {
+                let expiry = Instant::now() + patience + settings.timeout;
+                owed_answers.insert(unit_id, expiry);
+                self.owed_answers.hold_until(expiry);
             }
             match connection.stream.send(&envelope.frame(request.bytes()), patience).await {
                 Ok(()) => break connection,
@@ -144,7 +182,7 @@ impl ModbusLine {
                     return Err(CallFailure::Unsent(settings.peer.dropped_at_once(&error)));
                 }
                 // Machines close idle connections.
-                Err(_) => state.owed_answers.remove(&unit_id),
+                Err(_) => owed_answers.remove(&unit_id),
             };
         };
 
@@ -154,7 +192,7 @@ impl ModbusLine {
             Err(AnswerFault::Exception(exception)) => Err(CallFailure::Refused(exception)),
             Err(AnswerFault::Mismatch(problem)) => return Err(CallFailure::Mismatch(problem)),
         };
-        state.owed_answers.remove(&unit_id);
+        owed_answers.remove(&unit_id);
         state.connection = Some(Connection { free_at: Instant::now() + settings.pause(), ..connection });
         result
     }

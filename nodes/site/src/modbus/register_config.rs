@@ -116,6 +116,12 @@ fn invalid_markers(entry: &Value, format: &ValueFormat) -> Vec<InvalidMarker> {
     markers
 }
 
+/// Returns whether `entry` is a text such as `NaN` or `-inf`.
+fn is_non_finite(entry: &Value) -> bool {
+    let Some(text) = entry.as_str() else { return false };
+    text.trim().parse().is_ok_and(|number: f64| !number.is_finite())
+}
+
 /// Splits an address of five or six digits, whose first names the table.
 fn split_reference(address: u64) -> Option<(RegisterTable, u64)> {
     let base = if address > 99_999 { 100_000 } else { 10_000 };
@@ -296,6 +302,11 @@ impl RegisterConfig {
 
         let mut markers = Vec::new();
         for entry in entries {
+            // A float that is not finite is bad without a marker.
+            if format.data_type.encoding() == Some(NumberEncoding::Float) && is_non_finite(entry) {
+                continue;
+            }
+
             let meanings = invalid_markers(entry, format);
             if meanings.is_empty() {
                 return Err(self
@@ -363,6 +374,17 @@ mod tests {
     }
 
     #[test]
+    fn invalid_value_of_a_float_may_be_nan_or_infinite() {
+        for invalid in [value!("NaN"), value!("inf"), value!(["nan", "-inf"])] {
+            let config = value!({"address": 0, "type": "float32", "invalid": invalid});
+            let format = resolve(None, config).unwrap().format;
+
+            assert_eq!(format.decode(&[0x7FC0, 0]), None);
+            assert_eq!(format.decode(&[0, 0]), Some(value!(0.0)));
+        }
+    }
+
+    #[test]
     fn doubtful_register_is_refused() {
         for (numbering, config, problem) in [
             (None, value!({"address": 40001}), "first digit"),
@@ -377,6 +399,7 @@ mod tests {
             (None, value!({"address": 0, "bit": 16}), "`bit`"),
             (None, value!({"address": 0, "scale": 0}), "cannot be scaled"),
             (None, value!({"address": 0, "table": "coil", "invalid": 255}), "cannot hold"),
+            (None, value!({"address": 0, "invalid": "NaN"}), "cannot hold"),
             (None, value!({"address": 0, "byte": "high"}), "`int8` or `uint8`"),
             (None, value!({"address": 0, "invalid": "0xFFFFFFFF"}), "cannot hold"),
             (None, value!({"address": 0, "invalid": [1, (-40000)]}), "cannot hold"),

@@ -8,7 +8,10 @@ use kailash_nodes_kit::testing::flow_context;
 use tokio::time::sleep;
 
 use super::*;
-use crate::machine::{PointLocation, WriteFailure};
+use crate::{
+    machine::{PointLocation, WriteFailure},
+    machine_write::WriteDeadline,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -67,7 +70,7 @@ impl MachineClient for SimulatedUnit {
         Ok(())
     }
 
-    async fn write(&self, _: &NumberedPoint, (): ()) -> Result<(), WriteFailure> {
+    async fn write(&self, _: &NumberedPoint, (): (), _: WriteDeadline) -> Result<(), WriteFailure> {
         Ok(())
     }
 

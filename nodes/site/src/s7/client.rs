@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     machine::{MachineClient, Point, ReadFailure, WriteFailure},
+    machine_write::WriteDeadline,
     reading::Measured,
 };
 
@@ -85,7 +86,11 @@ impl S7Client {
             self.read_part(&mut turn, variable, 0..set.unit()).await.map_err(ReadFailure::into_error)?;
         match big_endian(&declared) as u16 {
             // The string was never initialised.
-            0 => Ok(variable.format),
+            0 if variable.has_length => Ok(variable.format),
+            0 => {
+                Err(S7Variable::unwritable(&variable.name, "the PLC has not stored the length of the string")
+                    .with_hint("add the declared length to its `type`, as in `String[20]` or `WString[20]`"))
+            }
             length => Ok(S7Format::String(set, length)),
         }
     }
@@ -188,12 +193,18 @@ impl MachineClient for S7Client {
         self.format_for_writing(variable).await?.encode(value).map_err(unwritable)
     }
 
-    async fn write(&self, variable: &S7Variable, bytes: Vec<u8>) -> Result<(), WriteFailure> {
+    async fn write(
+        &self,
+        variable: &S7Variable,
+        bytes: Vec<u8>,
+        deadline: WriteDeadline,
+    ) -> Result<(), WriteFailure> {
         let mut turn = self
             .line
             .take_turn()
             .await
             .map_err(|failure| self.line.settings.write_failure(variable, failure))?;
+        deadline.check().map_err(|cause| WriteFailure { cause, is_in_doubt: false })?;
 
         // The first part of a long string has its length, so it goes last.
         let step = max_write_bytes(turn.pdu_size);

@@ -47,6 +47,8 @@ pub(super) struct S7Variable {
     pub(super) name: Text,
     pub(super) address: S7Address,
     pub(super) format: S7Format,
+    /// Whether the config gives the length of a string, as in `String[20]`.
+    pub(super) has_length: bool,
 }
 
 impl S7Variable {
@@ -115,7 +117,9 @@ impl PointConfig for VariableConfig {
                 }
             }
         }
-        Ok(S7Variable { name: self.name.as_str().into(), address, format })
+
+        let has_length = self.data_type.as_ref().is_some_and(|name| name.contains('['));
+        Ok(S7Variable { name: self.name.as_str().into(), address, format, has_length })
     }
 }
 

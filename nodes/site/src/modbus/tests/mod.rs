@@ -16,7 +16,7 @@ use tokio::{
     net::TcpListener,
 };
 
-use crate::testing::{OpenSource, merged, node, node_with, select, services};
+use crate::testing::{OpenSource, merged, node, node_with, select, services, write_in_flow};
 
 async fn read(config: Value) -> Result<Value> {
     let outputs = node("ModbusRead", config).run(value!({})).await?;
@@ -34,6 +34,8 @@ enum Reaction {
     Pause,
     Ignore,
     Close,
+    /// Closes if the request reads more than one register.
+    CloseIfLong,
 }
 
 /// A machine on TCP that reacts to its requests in the order of a script, across connections.
@@ -75,6 +77,8 @@ impl ScriptedMachine {
                             }
                             Reaction::Ignore => continue,
                             Reaction::Close => continue 'connections,
+                            Reaction::CloseIfLong if request[11] > 1 => continue 'connections,
+                            Reaction::CloseIfLong => continue,
                         };
                         drop(stream.write_all(&bytes).await);
                     }
@@ -168,6 +172,17 @@ async fn no_value_is_written_if_one_is_invalid() {
             node("ModbusWrite", machine.config.clone()).run(value!({"values": values})).await.unwrap_err();
         assert_eq!(error.code(), "modbus.value");
     }
+    assert!(machine.requests.locked().is_empty());
+}
+
+#[tokio::test]
+async fn flow_does_not_write_after_it_has_waited_for_max_age() {
+    let machine = ScriptedMachine::start(Vec::new()).await;
+    let config = merged(&machine.config, &value!({"max_age": 0.02, "connect_pause": 0.05}));
+
+    let error = write_in_flow(&node("ModbusWrite", config), value!({"values": {"a": 7}})).await.unwrap_err();
+
+    assert_eq!(error.code(), "write.stale");
     assert!(machine.requests.locked().is_empty());
 }
 
@@ -280,8 +295,8 @@ mod needs_socat {
             value!({"address": (cable.near.as_str()), "timeout": 1, "registers": registers})
         };
         let services = services();
-        let mut first = OpenSource::new(&node_with(&services, "ModbusRead", config(0)).unwrap());
-        first.take(1, &[]).await;
+        // After a run, no node has a handle of the line.
+        node_with(&services, "ModbusRead", config(0)).unwrap().run(value!({})).await.unwrap_err();
         tokio::spawn(async move {
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
             machine.write_all(&[1, 3, 4, 0, 1, 0, 2, 0x2A, 0x32]).unwrap();

@@ -55,6 +55,7 @@ fn fault_of_unusable_bytes_is_named() {
         (Rtu, envelope(Rtu).frame(&[4, 0, 0, 0, 1]), "`echo`"),
         (Ascii, b":010402000900\r\n".to_vec(), "wrong checksum"),
         (Tcp, of_unit_2(Tcp), "unit id 2 instead of 1"),
+        (Tcp, Envelope { transaction: 0, ..envelope(Tcp) }.frame(&ANSWER), "`zero_transaction_id: true`"),
         (Tcp, b"HTTP/1.1 400".to_vec(), "no frame of Modbus TCP"),
     ] {
         let found = format!("{:?}", search(protocol, &received));
@@ -78,6 +79,18 @@ async fn transaction_ids_continue_on_the_next_connection() {
 
     let transactions = machine.transactions.locked();
     assert_eq!(transactions[1].1, transactions[0].1.wrapping_add(1));
+}
+
+#[tokio::test]
+async fn unit_may_always_answer_with_the_transaction_id_0() {
+    let answer = Envelope { transaction: 0, ..envelope(ModbusProtocol::Tcp) }.frame(&[3, 4, 0, 1, 0, 2]);
+    let machine = ScriptedMachine::start(vec![vec![Reaction::Raw(answer)]; 2]).await;
+    let reader = node("ModbusRead", merged(&machine.config, &value!({"zero_transaction_id": true})));
+
+    reader.run(value!({})).await.unwrap();
+    reader.run(value!({})).await.unwrap();
+
+    assert_eq!(*machine.transactions.locked(), [(1, 0), (1, 0)]);
 }
 
 #[tokio::test]
@@ -150,6 +163,19 @@ async fn value_and_its_scale_factor_are_read_in_one_request() {
 
         assert_eq!(read(with_scale_factor(&machine)).await.unwrap().as_list().unwrap()[1], expected);
     }
+}
+
+#[tokio::test]
+async fn value_is_read_apart_from_its_factor_if_the_unit_closes_on_long_requests() {
+    let reactions = vec![Reaction::CloseIfLong, Reaction::Answer(vec![3, 2, 0, 1])];
+    let machine = ScriptedMachine::start(vec![reactions; 1000]).await;
+    let config = merged(&with_scale_factor(&machine), &value!({"every": 0.01}));
+    let mut source = OpenSource::new(&node("ModbusRead", config));
+    assert_eq!(source.take(2, &["value"]).await, value!([10.0, 1]));
+
+    machine.requests.locked().clear();
+    assert_eq!(source.take(2, &["value"]).await, value!([10.0, 1]));
+    assert!(machine.requests.locked().iter().all(|request| request[4] == 1));
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use tokio::{
     net::TcpListener,
 };
 
-use crate::testing::{merged, node, node_with, select, services};
+use crate::testing::{merged, node, node_with, select, services, write_in_flow};
 
 async fn read(config: Value) -> Result<Value> {
     let outputs = node("S7Read", config).run(value!({})).await?;
@@ -196,6 +196,31 @@ async fn text_is_not_written_beyond_the_length_that_the_plc_has_declared() {
 
     writer.run(value!({"values": {"label": "ab"}})).await.unwrap();
     assert!(plc.jobs(5)[0].ends_with(&[4, 2, b'a', b'b']));
+}
+
+#[tokio::test]
+async fn text_without_a_length_in_the_plc_needs_one_in_its_type() {
+    let write = async |data_type: &str| {
+        let variables = value!([{"name": "label", "address": "DB1.DBX0.0", "type": data_type}]);
+        let plc = SimulatedPlc::start(JobReaction::Serve, variables).await;
+        node("S7Write", plc.config.clone()).run(value!({"values": {"label": "ab"}})).await
+    };
+
+    let error = write("String").await.unwrap_err();
+    assert!(error.hint().unwrap().contains("`String[20]`"), "{error}");
+
+    write("String[254]").await.unwrap();
+}
+
+#[tokio::test]
+async fn flow_does_not_write_after_it_has_waited_for_max_age() {
+    let plc = SimulatedPlc::start(JobReaction::Serve, one_byte()).await;
+    let writer = node("S7Write", merged(&plc.config, &value!({"max_age": 0.000_001})));
+
+    let error = write_in_flow(&writer, value!({"values": {"a": 1}})).await.unwrap_err();
+
+    assert_eq!(error.code(), "write.stale");
+    assert!(plc.jobs(5).is_empty());
 }
 
 mod needs_snap7 {
