@@ -23,9 +23,11 @@ const SERVER_FAULTS: [&str; 6] = [
 const POINT_FAULTS: [&str; 5] =
     ["type conflict", "beyond retention", "outside retention", "outside of the retention", "dropped="];
 
+/// Faults of a point if the status is 400 or 422, whose reason quotes a line or the name of a field.
+const QUOTING_FAULTS: [&str; 3] = ["unable to parse '", "schema conflict", "cast error"];
+
 /// Faults of a point if the status is 400. With 500, a partial write is one that too few replicas have taken.
-const LINE_FAULTS: [&str; 5] =
-    ["partial write", "line protocol", "unable to parse '", "parsing failed", "schema conflict"];
+const LINE_FAULTS: [&str; 3] = ["partial write", "line protocol", "parsing failed"];
 
 /// What a refused write is due to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,9 +69,11 @@ pub(super) fn cause_of(response: &BufferedResponse) -> RefusalCause {
     let mentions = |phrases: &[&str]| phrases.iter().any(|phrase| reason.contains(phrase));
 
     match response.status.as_u16() {
+        // These come first, because the quoted data may hold any words, as a field named `errno` does.
+        400 | 422 if mentions(&POINT_FAULTS) || mentions(&QUOTING_FAULTS) => RefusalCause::Points,
         _ if mentions(&SERVER_FAULTS) => RefusalCause::Server,
         413 | 422 => RefusalCause::Points,
-        400 | 403 | 409 | 500 if mentions(&POINT_FAULTS) => RefusalCause::Points,
+        403 | 409 | 500 if mentions(&POINT_FAULTS) => RefusalCause::Points,
         400 if mentions(&LINE_FAULTS) => RefusalCause::Points,
         400 if !reason.is_empty() => RefusalCause::Unclear,
         _ => RefusalCause::Server,

@@ -85,6 +85,8 @@ async fn refused_point_fails_alone_whatever_the_status() {
         (403, "the data is outside of the retention period"),
         (500, "partial write: points beyond retention policy dropped=1"),
         (400, "a reason of a later release"),
+        (422, "field type conflict: input field \"errno\" is type float dropped=1"),
+        (400, "unable to parse 'm note=\"out of memory': unbalanced quotes"),
     ] {
         let failed = write_with_refusal(status, reason).await.unwrap();
         assert_eq!(failed, [value!({"name": "odd", "value": 1, "time": 1})], "{reason}");
