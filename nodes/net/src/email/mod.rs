@@ -2,6 +2,7 @@
 
 mod login;
 mod message;
+mod refusal;
 mod session;
 mod smtp;
 #[cfg(test)]
@@ -23,6 +24,7 @@ use serde::Deserialize;
 
 use self::{
     message::{compose, parse_mailbox},
+    refusal::UnknownRecipients,
     smtp::{Encryption, SMTPS_PORT, SmtpServer},
 };
 use crate::server_access::ServerAccess;
@@ -72,7 +74,12 @@ impl SendEmail {
                 .at("tls")
                 .with_hint("remove `tls: false`; set `ca_file` for a self-signed certificate"));
         }
-        Ok(SmtpServer { access, encryption, username: self.username.clone() })
+        Ok(SmtpServer {
+            access,
+            encryption,
+            username: self.username.clone(),
+            unknown: UnknownRecipients::default(),
+        })
     }
 }
 

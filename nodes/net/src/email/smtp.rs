@@ -1,4 +1,4 @@
-//! Delivers a message to an SMTP server, and decides whether a refusal concerns that message or all of them.
+//! Delivers a message to an SMTP server, and turns its refusals into errors.
 
 use std::{io, net::IpAddr, time::Duration};
 
@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use super::{
     login::LoginMechanism,
+    refusal::{MAX_UNKNOWN_TIME, RefusalCause, UnknownRecipients},
     session::{REPLY_TIMEOUT, SmtpReply, SmtpSession, SmtpStream},
 };
 use crate::{outage::as_outage, server_access::ServerAccess};
@@ -21,11 +22,6 @@ pub(super) const SMTPS_PORT: u16 = 465;
 
 /// The code of the reply that asks for the message.
 const START_INPUT: u16 = 354;
-/// The codes with which a server demands a login or TLS, or takes no mail at all, after whatever command.
-const ACCESS_REFUSALS: [u16; 5] = [521, 530, 534, 535, 538];
-/// Postfix delays its refusal of a client or a sender until the first recipient.
-const DELAYED_REFUSALS: [&str; 3] =
-    ["Client host rejected", "Helo command rejected", "Sender address rejected"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Encryption {
@@ -38,6 +34,7 @@ pub(super) struct SmtpServer {
     pub(super) access: ServerAccess,
     pub(super) encryption: Encryption,
     pub(super) username: Option<String>,
+    pub(super) unknown: UnknownRecipients,
 }
 
 impl SmtpServer {
@@ -184,21 +181,41 @@ impl SmtpServer {
         recipients: &[Address],
     ) -> Result<Vec<Error>> {
         let mut refusals = Vec::new();
-        for (index, recipient) in recipients.iter().enumerate() {
+        let mut deferral = None;
+        for recipient in recipients {
             let reply = session.command(&format!("RCPT TO:<{recipient}>")).await;
             let reply = reply.map_err(|error| self.lost(&error))?;
             if reply.is_success() {
+                self.unknown.forget(recipient);
                 continue;
             }
 
-            let refusal = self.refusal(&format!("the recipient {recipient}"), &reply);
-            let are_all_refused = index + 1 == recipients.len() && refusals.len() == index;
-            if refusal.kind() == ErrorKind::Unavailable || are_all_refused {
-                return Err(refusal);
+            let subject = format!("the recipient {recipient}");
+            match RefusalCause::of(&reply) {
+                RefusalCause::Deferred | RefusalCause::Client => return Err(self.refusal(&subject, &reply)),
+                // The others are still named, so that the times of all unknown recipients run together.
+                RefusalCause::Unknown if self.unknown.record(recipient) < MAX_UNKNOWN_TIME => {
+                    deferral = Some(self.refusal(&subject, &reply));
+                }
+                RefusalCause::Unknown => {
+                    let message = format!("{} still cannot find {subject}: {reply}", self.access.url);
+                    refusals.push(Error::invalid("email.refused", message).with_hint("check the address"));
+                }
+                RefusalCause::Relay | RefusalCause::Item => refusals.push(self.refusal(&subject, &reply)),
             }
-            refusals.push(refusal);
         }
-        Ok(refusals)
+
+        if let Some(deferral) = deferral {
+            return Err(deferral);
+        }
+        if refusals.len() < recipients.len() {
+            return Ok(refusals);
+        }
+        // The item is kept if an operator can make the server accept one of its recipients.
+        match refusals.into_iter().max_by_key(|refusal| refusal.kind() == ErrorKind::Unavailable) {
+            Some(refusal) => Err(refusal),
+            None => Ok(Vec::new()),
+        }
     }
 
     async fn transfer(&self, session: &mut SmtpSession<'_>, content: &[u8]) -> Result<()> {
@@ -225,16 +242,16 @@ impl SmtpServer {
 
     /// Returns the error for a `reply` that does not accept `subject`.
     fn refusal(&self, subject: &str, reply: &SmtpReply) -> Error {
-        if !reply.is_permanent_refusal() {
-            return self.access.unreachable(&format!("it defers {subject}: {reply}"));
-        }
-
         let refusal = format!("refuses {subject}: {reply}");
-        if ACCESS_REFUSALS.contains(&reply.code) || DELAYED_REFUSALS.iter().any(|text| refusal.contains(text))
-        {
-            return self.refuses_all(&refusal).with_hint("check `from`, `username`, `password` and `tls`");
+        match RefusalCause::of(reply) {
+            RefusalCause::Deferred | RefusalCause::Unknown => {
+                self.access.unreachable(&format!("it defers {subject}: {reply}"))
+            }
+            RefusalCause::Client | RefusalCause::Relay => {
+                self.refuses_all(&refusal).with_hint("check `from`, `username`, `password` and `tls`")
+            }
+            RefusalCause::Item => Error::invalid("email.refused", format!("{} {refusal}", self.access.url)),
         }
-        Error::invalid("email.refused", format!("{} {refusal}", self.access.url))
     }
 
     fn refuses_all(&self, problem: &str) -> Error {

@@ -11,14 +11,19 @@ use tokio::{
 
 use super::{
     SendEmail,
+    refusal::MAX_UNKNOWN_TIME,
     session::{REPLY_TIMEOUT, SmtpSession},
 };
 
-async fn send(server: &str, more: Value) -> Result<Map> {
+fn node(server: &str, more: Value) -> Result<NodeTest> {
     let config = value!({"server": server, "from": "Presse 7 <p7@plant.example>", "to": "a@plant.example", "subject": "s", "text": "t"});
     let mut config = config.into_map().unwrap();
     config.extend(more.into_map().unwrap());
-    NodeTest::new::<SendEmail>(config.into(), &Services::default())?.run(value!({})).await
+    NodeTest::new::<SendEmail>(config.into(), &Services::default())
+}
+
+async fn send(server: &str, more: Value) -> Result<Map> {
+    node(server, more)?.run(value!({})).await
 }
 
 #[tokio::test]
@@ -38,9 +43,16 @@ async fn address_with_a_header_and_password_without_tls_are_refused() {
     assert!(error.message().contains("without TLS"), "{error}");
 }
 
-/// Sends a message to a server that usually accepts everything. `replies` replace its answers to the lines that start with
-/// a text, or its `greeting`. Also returns what the server has received.
+/// Sends a message to a server that follows [`serve_script`]. Also returns what the server has received.
 async fn send_to_script(replies: &[(&str, &[u8])], more: Value) -> (Result<Map>, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("smtp://{}", listener.local_addr().unwrap());
+    tokio::join!(send(&url, more), serve_script(&listener, replies))
+}
+
+/// Serves one client, and usually accepts everything. `replies` replace the answers to the lines that start with a text, or
+/// the `greeting`. Returns what it has received.
+async fn serve_script(listener: &TcpListener, replies: &[(&str, &[u8])]) -> String {
     const USUAL: [(&str, &[u8]); 5] = [
         ("greeting", b"220 ready"),
         ("EHLO", b"250-mail\r\n250 AUTH PLAIN"),
@@ -52,27 +64,22 @@ async fn send_to_script(replies: &[(&str, &[u8])], more: Value) -> (Result<Map>,
         let (_, reply) = replies.iter().chain(&USUAL).find(|(start, _)| line.starts_with(start)).unwrap();
         [reply, &b"\r\n"[..]].concat()
     };
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("smtp://{}", listener.local_addr().unwrap());
 
-    let serve = async {
-        let mut stream = BufReader::new(listener.accept().await.unwrap().0);
-        stream.write_all(&reply_to("greeting")).await.unwrap();
+    let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+    stream.write_all(&reply_to("greeting")).await.unwrap();
 
-        let mut received = String::new();
-        let mut is_in_message = false;
-        let mut line = String::new();
-        while stream.read_line(&mut line).await.unwrap_or(0) > 0 {
-            if !is_in_message || line == ".\r\n" {
-                let reply = reply_to(&line);
-                is_in_message = reply.starts_with(b"354");
-                drop(stream.write_all(&reply).await);
-            }
-            received += &std::mem::take(&mut line);
+    let mut received = String::new();
+    let mut is_in_message = false;
+    let mut line = String::new();
+    while stream.read_line(&mut line).await.unwrap_or(0) > 0 {
+        if !is_in_message || line == ".\r\n" {
+            let reply = reply_to(&line);
+            is_in_message = reply.starts_with(b"354");
+            drop(stream.write_all(&reply).await);
         }
-        received
-    };
-    tokio::join!(send(&url, more), serve)
+        received += &std::mem::take(&mut line);
+    }
+    received
 }
 
 /// Returns the settings of a login, with the file that they name. RFC 2195 has this user as its example.
@@ -95,6 +102,12 @@ async fn only_a_refusal_of_the_message_or_its_recipients_is_final() {
         ("MAIL", "553 not your address", false),
         ("RCPT", "530 log in first", false),
         ("RCPT", "554 5.7.1 Client host rejected", false),
+        ("RCPT", "554 5.7.1 <a@plant.example>: Relay access denied", false),
+        ("RCPT", "554 5.7.1 Service unavailable; Client host [192.0.2.1] blocked", false),
+        ("RCPT", "550 5.7.1 Unable to relay", false),
+        ("RCPT", "550 Authentication Required", false),
+        ("RCPT", "550 5.7.60 SMTP; not permitted", false),
+        ("RCPT", "550 5.1.1 <5.7.60@plant.example> is unknown", true),
         ("RCPT", "550 no such user", true),
         ("DATA", "250 out of step", false),
         (".", "452 no room", false),
@@ -105,6 +118,38 @@ async fn only_a_refusal_of_the_message_or_its_recipients_is_final() {
         assert_eq!(error.retry() == Retry::Never, is_final, "{error}");
         assert!(!error.message().contains("AHRpbQ"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn recipient_that_is_not_relayed_does_not_hold_up_the_others() {
+    let replies: [(&str, &[u8]); 1] = [("RCPT TO:<b@", b"554 5.7.1 Relay access denied")];
+
+    let (outcome, _) = send_to_script(&replies, value!({"cc": ["b@other.example"]})).await;
+
+    outcome.unwrap();
+}
+
+#[tokio::test]
+async fn unknown_recipients_hold_up_a_message_for_a_limited_time() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("smtp://{}", listener.local_addr().unwrap());
+    let node = node(&url, value!({"cc": ["typo@plnat.example", "typo@plant.example"]})).unwrap();
+    let attempt = async |reply: &'static str| {
+        let replies = [("RCPT TO:<typo", reply.as_bytes())];
+        tokio::join!(node.run(value!({})), serve_script(&listener, &replies)).0
+    };
+    let unknown = "450 4.1.2 Domain not found";
+    assert_ne!(attempt(unknown).await.unwrap_err().retry(), Retry::Never);
+
+    tokio::time::pause();
+    tokio::time::advance(MAX_UNKNOWN_TIME).await;
+    tokio::time::resume();
+    attempt(unknown).await.unwrap();
+    assert_eq!(node.warnings()[0].1.code(), "email.refused");
+
+    // Once they were found, the next outage gets the whole time again.
+    attempt("250 ok").await.unwrap();
+    assert_ne!(attempt(unknown).await.unwrap_err().retry(), Retry::Never);
 }
 
 #[tokio::test]
