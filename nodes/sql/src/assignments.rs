@@ -55,12 +55,14 @@ impl Assignments {
         let mut names: Vec<Arc<str>> = Vec::new();
         let mut depth = 0_usize;
         let mut position = 0;
+        // The index of the last part of the table's name.
+        let mut table_end = 0;
         for (index, (_, span)) in tokens.iter().enumerate() {
             let previous = word(index.wrapping_sub(1));
             match (clause, depth, word(index)) {
                 (_, _, "(") => depth += 1,
                 (_, _, ")") => depth = depth.saturating_sub(1),
-                (Clause::Start, 0, "into" | "update") => clause = Clause::Target,
+                (Clause::Start, 0, "insert" | "replace" | "into" | "update") => clause = Clause::Target,
                 (Clause::Target, 0, "values") => clause = Clause::Values,
                 (Clause::Target, 0, "value") if !found.table.is_empty() && previous != "." => {
                     clause = Clause::Values;
@@ -71,8 +73,13 @@ impl Assignments {
                 (_, 0, "select" | "on" | "from" | "where" | "returning") => clause = Clause::Other,
                 // `UPDATE OR IGNORE table`
                 (Clause::Target, 0, name) if name == "or" || previous == "or" => {}
-                (Clause::Target, 0, "ignore" | "low_priority") => {}
-                (Clause::Target, 0, _) if found.table.is_empty() || previous == "." => {
+                (Clause::Target, 0, "into" | "ignore" | "low_priority") => {}
+                (Clause::Target, 0, "delayed" | "high_priority")
+                    if matches!(previous, "insert" | "replace") => {}
+                (Clause::Target, 0, _)
+                    if found.table.is_empty() || (previous == "." && index == table_end + 2) =>
+                {
+                    table_end = index;
                     // MySQL distinguishes tables by their letter case.
                     found.table.push(unquote(&text[span.clone()]));
                 }
@@ -90,7 +97,7 @@ impl Assignments {
                 (Clause::Values, 1, "(" | ",") => {
                     names.get(position).cloned().map_or(ColumnRef::Position(position), ColumnRef::Name)
                 }
-                (Clause::Set, 0, "=") if matches!(word(index.wrapping_sub(3)), "set" | "update" | ",") => {
+                (Clause::Set, 0, "=") if is_assigned(&words, index - 1, table_end) => {
                     ColumnRef::Name(unquote(word(index - 2)).into())
                 }
                 _ => continue,
@@ -99,6 +106,25 @@ impl Assignments {
         }
         found
     }
+}
+
+/// Returns whether the `=` at the index `equals` sets a column of the table whose name ends at `table_end`.
+fn is_assigned(words: &[String], equals: usize, table_end: usize) -> bool {
+    let word = |index: usize| words.get(index).map_or("", String::as_str);
+    let mut start = equals.wrapping_sub(1);
+
+    // MySQL allows `table.column`, which may also belong to a joined table.
+    if word(start.wrapping_sub(1)) == "." {
+        let alias = if word(table_end + 1) == "as" { table_end + 2 } else { table_end + 1 };
+        let qualifier = unquote(word(start.wrapping_sub(2)));
+        if qualifier != unquote(word(table_end)) && qualifier != unquote(word(alias)) {
+            return false;
+        }
+    }
+    while word(start.wrapping_sub(1)) == "." {
+        start = start.wrapping_sub(2);
+    }
+    matches!(word(start.wrapping_sub(1)), "set" | "update" | ",")
 }
 
 #[cfg(test)]
@@ -115,6 +141,12 @@ mod tests {
             ("WITH w AS (VALUES (?)) UPDATE OR IGNORE t SET a = ?, b = c = ?, d = ?", "t a=1 d=3"),
             ("INSERT INTO `T` (a) VALUE (?) ON DUPLICATE KEY UPDATE b = ?, c = ?", "T a=0 b=1 c=2"),
             ("UPDATE IGNORE t SET a = ? LIMIT ?", "t a=0"),
+            ("UPDATE d.t SET t.a = ?, d.`t`.b = ?, c = t.a = ?", "d.t a=0 b=1"),
+            ("UPDATE t r SET r.a = ?", "t a=0"),
+            ("UPDATE t AS r JOIN d.u ON r.id = u.id SET u.a = ?, r.b = ?", "t b=1"),
+            ("INSERT t (a) VALUES (?)", "t a=0"),
+            ("REPLACE DELAYED t SET a = ?", "t a=0"),
+            ("INSERT OR REPLACE INTO delayed (a) VALUES (?)", "delayed a=0"),
             ("INSERT INTO t SELECT a, b = ? FROM u", "t"),
             ("DELETE FROM t WHERE a = ?", ""),
         ] {

@@ -13,7 +13,7 @@ use crate::{
     comparisons::Comparisons,
     list_parameter::{ListTest, plain_list},
     session,
-    tokens::{Dialect, SqlToken, scan},
+    tokens::{Dialect, SqlToken, has_conditional_start, scan},
     verbs::{changes_rows, check_single, is_write_verb, words},
 };
 
@@ -51,8 +51,18 @@ impl SqlStatement {
     ///
     /// # Errors
     /// Kind `Invalid`: `sql.parameters` if placeholders and parameters do not match, `sql.statements` for more than one
-    /// statement, `sql.transaction`, `sql.empty`.
+    /// statement, `sql.transaction`, `sql.empty`, and `sql.statement` if its first word depends on the server.
     pub(crate) fn new(text: Text, parameters: Value, dialect: Dialect) -> Result<Self> {
+        // The first word decides whether a statement may run, and whether its connection is used again.
+        if dialect == Dialect::MySql && has_conditional_start(&text) {
+            return Err(Error::invalid(
+                "sql.statement",
+                "the query begins with a comment that only some servers run",
+            )
+            .at("query")
+            .with_hint("remove the comment, or write its content without `/*!` and `*/`"));
+        }
+
         let tokens = scan(&text, dialect);
         check_single(&text, &tokens)?;
         let changes_rows = changes_rows(&text, &tokens);

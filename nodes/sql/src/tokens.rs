@@ -55,13 +55,7 @@ pub(crate) fn unquote(name: &str) -> String {
 
 /// Returns the tokens of `sql` with their byte ranges.
 pub(crate) fn scan(sql: &str, dialect: Dialect) -> Vec<(SqlToken, Range<usize>)> {
-    let mut scanner = SqlScanner {
-        sql: sql.as_bytes(),
-        position: 0,
-        dialect,
-        after_operand: false,
-        in_executable_comment: false,
-    };
+    let mut scanner = SqlScanner::new(sql, dialect);
     let mut tokens = Vec::new();
     while scanner.position < sql.len() {
         let start = scanner.position;
@@ -70,6 +64,26 @@ pub(crate) fn scan(sql: &str, dialect: Dialect) -> Vec<(SqlToken, Range<usize>)>
         }
     }
     tokens
+}
+
+/// Returns whether the first word of the MySQL statement `sql` depends on the server, as in `/*!90000 SELECT */ USE b`.
+///
+/// A statement that is one such comment runs whole or not at all.
+pub(crate) fn has_conditional_start(sql: &str) -> bool {
+    let mut scanner = SqlScanner::new(sql, Dialect::MySql);
+    while scanner.position < sql.len() {
+        if let [b'/', b'*', b'M', b'!', ..] | [b'/', b'*', b'!', b'0'..=b'9', ..] =
+            scanner.sql[scanner.position..]
+        {
+            // A server that skips the comment ignores the quotes in it.
+            let rest = sql[scanner.position..].split_once("*/").map_or("", |(_, rest)| rest);
+            return rest.contains(|letter: char| letter != ';' && !letter.is_ascii_whitespace());
+        }
+        if scanner.token() == Some(SqlToken::Word) {
+            break;
+        }
+    }
+    false
 }
 
 struct SqlScanner<'a> {
@@ -82,7 +96,11 @@ struct SqlScanner<'a> {
     in_executable_comment: bool,
 }
 
-impl SqlScanner<'_> {
+impl<'a> SqlScanner<'a> {
+    fn new(sql: &'a str, dialect: Dialect) -> Self {
+        Self { sql: sql.as_bytes(), position: 0, dialect, after_operand: false, in_executable_comment: false }
+    }
+
     fn peek(&self, ahead: usize) -> u8 {
         self.sql.get(self.position + ahead).copied().unwrap_or(0)
     }
@@ -319,6 +337,21 @@ mod tests {
             ("select @a := ?, j->'$[0]'", vec!["?"]),
         ] {
             assert_eq!(placeholders(sql, Dialect::MySql), expected, "{sql}");
+        }
+    }
+
+    #[test]
+    fn start_that_a_server_may_skip_is_found() {
+        for (sql, expected) in [
+            ("/*M!999999 SELECT */ USE b", true),
+            ("/* a */ /*!99999 SELECT */ START TRANSACTION", true),
+            ("/*M! SELECT */ USE b", true),
+            ("/*!99999 SELECT ' */ USE b -- ' */", true),
+            ("/*!40101 SET NAMES utf8mb4 */;", false),
+            ("/*! SELECT */ 1", false),
+            ("SELECT /*!40001 SQL_NO_CACHE */ 1", false),
+        ] {
+            assert_eq!(has_conditional_start(sql), expected, "{sql}");
         }
     }
 

@@ -14,6 +14,9 @@ const MAX_QUOTED_CHARS: usize = 40;
 /// The length of `2026-03-02`.
 const DATE_LENGTH: usize = 10;
 
+/// From 2^52 on, a float has no room for a fraction, and soon none for the last digit.
+const MIN_ROUNDED_FLOAT: f64 = 4_503_599_627_370_496.0;
+
 /// The types of columns that treat values alike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ColumnKind {
@@ -24,8 +27,9 @@ pub(super) enum ColumnKind {
     Date,
     /// `DATETIME` and `TIMESTAMP`.
     DateTime,
-    /// `TIME` and `UUID`, which the server parses well but which have no empty value.
-    Parsed,
+    Time,
+    /// The server parses it well, but it has no empty value.
+    Uuid,
     /// Also `ENUM` and `SET`, in which a number would select a member by its position.
     Text,
     Json,
@@ -40,7 +44,8 @@ impl ColumnKind {
             "decimal" | "float" | "double" => Self::Number,
             "date" => Self::Date,
             "datetime" | "timestamp" => Self::DateTime,
-            "time" | "uuid" => Self::Parsed,
+            "time" => Self::Time,
+            "uuid" => Self::Uuid,
             "char" | "varchar" | "tinytext" | "text" | "mediumtext" | "longtext" | "enum" | "set" => {
                 Self::Text
             }
@@ -86,9 +91,13 @@ impl ColumnKind {
         let is_scalar = matches!(value, Value::Bool(_) | Value::Int(_) | Value::UInt(_) | Value::Float(_));
         match (self, value) {
             (Self::Text, _) if is_scalar => Ok(to_text(value)?.into()),
-            (Self::Integer, Value::Str(text)) => {
-                parse_integer(text.trim()).ok_or_else(|| not_a_number(value))
-            }
+            (Self::Integer, Value::Str(text)) => match parse_integer(text.trim()) {
+                Some(Value::Float(number)) if number.abs() >= MIN_ROUNDED_FLOAT => {
+                    Err(mismatch(value, "an exact whole number", "write it with digits only"))
+                }
+                Some(number) => Ok(number),
+                None => Err(not_a_number(value)),
+            },
             // It stays text, which keeps all digits of a decimal number.
             (Self::Number, Value::Str(text)) if parse_float(text.trim()).is_none() => {
                 Err(not_a_number(value))
@@ -101,16 +110,23 @@ impl ColumnKind {
             (Self::Date | Self::DateTime, _) if is_scalar => {
                 Err(mismatch(value, "a date", "pass it as text, or write `FROM_UNIXTIME(?)` for seconds"))
             }
+            // The server reads 3600 as 00:36:00.
+            (Self::Time, Value::Str(text)) if !text.contains(':') => Err(not_a_time(value)),
+            (Self::Time, _) if is_scalar => Err(not_a_time(value)),
             _ => Ok(value.clone()),
         }
     }
 }
 
 fn parse_integer(text: &str) -> Option<Value> {
-    if let Ok(number) = text.parse::<i64>() {
+    let whole = match text.split_once('.') {
+        Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole,
+        _ => text,
+    };
+    if let Ok(number) = whole.parse::<i64>() {
         return Some(number.into());
     }
-    if let Ok(number) = text.parse::<u64>() {
+    if let Ok(number) = whole.parse::<u64>() {
         return Some(number.into());
     }
     if let Ok(flag) = text.to_ascii_lowercase().parse::<bool>() {
@@ -129,8 +145,9 @@ fn parse_instant(text: &str) -> Option<Timestamp> {
     if text.as_bytes().get(4) == Some(&b'-') { text.parse().ok() } else { None }
 }
 
+/// Accepts `2026-03-02`, `20260302` and `20260302143000`. The server takes two digits of any other number for the year.
 fn starts_with_year(text: &str) -> bool {
-    text.bytes().take_while(u8::is_ascii_digit).count() >= 4
+    matches!(text.bytes().take_while(u8::is_ascii_digit).count(), 4 | 8 | 14)
 }
 
 /// Formats `instant` as a local time with microseconds, which both servers parse.
@@ -141,6 +158,10 @@ fn session_time(instant: Timestamp, zone: &TimeZone) -> String {
 
 fn not_a_number(value: &Value) -> Error {
     mismatch(value, "a number", "convert it to a number or to null first")
+}
+
+fn not_a_time(value: &Value) -> Error {
+    mismatch(value, "a time", "write it as 14:30:00, or write `SEC_TO_TIME(?)` for seconds")
 }
 
 fn mismatch(value: &Value, expected: &str, hint: &str) -> Error {

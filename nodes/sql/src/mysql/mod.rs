@@ -30,8 +30,11 @@ use crate::{
 ///
 /// Without `autocommit`, or with chained transactions, a write is never committed. Without the strict mode, a value that
 /// does not fit is cut or replaced by 0. After `net_write_timeout`, the server ends a stream whose reader has paused.
+///
+/// MySQL 8 would round a fraction of a second, even into the next day. MariaDB drops it, and skips that comment.
 const SESSION_SETTINGS: &str = "SET SESSION autocommit = 1, completion_type = 0, net_write_timeout = 86400, \
-                                sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES')";
+                                sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES' \
+                                /*!80000 , 'TIME_TRUNCATE_FRACTIONAL' */)";
 
 /// The first words of statements after which the cached descriptions of tables and results may be wrong.
 const SCHEMA_VERBS: [&str; 4] = ["create", "alter", "drop", "rename"];

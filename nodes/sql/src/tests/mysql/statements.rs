@@ -73,12 +73,15 @@ mod needs_mariadb {
         let reader = db.node(value!({"read_only": true}));
         for query in [
             "SET SESSION TRANSACTION READ WRITE",
-            "/*M! SET STATEMENT tx_read_only = 0 FOR */ INSERT INTO t VALUES (1)",
+            "/*! SET STATEMENT tx_read_only = 0 FOR */ INSERT INTO t VALUES (1)",
             "EXECUTE IMMEDIATE 'SET STATEMENT tx_read_only = 0 FOR INSERT INTO t VALUES (1)'",
             "TRUNCATE t",
         ] {
             assert_blames_item(&reader.run(value!({"query": query})).await.unwrap_err(), "sql.read_only");
         }
+
+        let hidden = "/*M!999999 SELECT */ SET STATEMENT tx_read_only = 0 FOR INSERT INTO t VALUES (1)";
+        assert_blames_item(&reader.run(value!({"query": hidden})).await.unwrap_err(), "sql.statement");
 
         // Both nodes use the same connection.
         reader.run(value!({"query": "SELECT 1"})).await.unwrap();

@@ -12,6 +12,9 @@ mod needs_mariadb {
         let cases = [
             ("BIGINT UNSIGNED", value!(u64::MAX), value!(u64::MAX)),
             ("BIGINT", value!("-9223372036854775807"), value!(-i64::MAX)),
+            ("BIGINT", value!("9007199254740993.00"), value!(9_007_199_254_740_993_i64)),
+            ("DATE", value!("20260302"), value!("2026-03-02")),
+            ("TIME", value!("23:59:59.9"), value!("23:59:59")),
             ("INT UNSIGNED", value!(4_000_000_000_u32), value!(4_000_000_000_u32)),
             ("MEDIUMINT", value!(-8_388_608), value!(-8_388_608)),
             ("TINYINT(1) UNSIGNED", value!(200), value!(200)),
@@ -65,7 +68,8 @@ mod needs_mariadb {
     async fn value_that_would_change_is_a_fault_of_the_item() {
         let db = TestDatabase::mariadb().await;
         db.execute_all([
-            "CREATE TABLE t (n TINYINT UNSIGNED, x DOUBLE, day DATE, name VARCHAR(3) CHARACTER SET latin1)",
+            "CREATE TABLE t (n TINYINT UNSIGNED, x DOUBLE, day DATE, name VARCHAR(3) CHARACTER SET latin1, \
+             big BIGINT, span TIME)",
         ])
         .await;
 
@@ -78,6 +82,11 @@ mod needs_mariadb {
             ("day", value!("02.03.26")),
             ("day", value!("2026-02-30")),
             ("day", value!(1_701_011_200)),
+            ("day", value!("020326")),
+            ("span", value!(3600)),
+            ("span", value!("3600")),
+            ("big", value!("9007199254740993.5")),
+            ("t.n", value!(1.5)),
             ("name", value!("four")),
             ("name", value!("🌡")),
         ] {
