@@ -118,7 +118,7 @@ impl TableRowReader {
         while !self.is_skipping
             && let Some(warning) = self.table.take_header_warning(line)
         {
-            self.cx.warn("table.header", 1, || warning);
+            self.cx.warn(warning.code(), 1, || warning.clone());
         }
         Ok(())
     }

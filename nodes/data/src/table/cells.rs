@@ -99,9 +99,30 @@ impl CellBuffer {
         }
     }
 
-    /// Removes the rows from `row` on, and returns them.
+    /// Removes the rows from `row` on, and returns them. Only the rows above are copied, because the rest may be split
+    /// many more times.
     pub(super) fn split_off(&mut self, row: usize) -> Self {
-        Self { text: self.text.clone(), cells: self.cells.clone(), rows: self.rows.split_off(row) }
+        let head = self.copy_first(row);
+        self.rows.drain(..row);
+        std::mem::replace(self, head)
+    }
+
+    /// Returns a copy of the first `count` rows, with only their text.
+    pub(super) fn copy_first(&self, count: usize) -> Self {
+        let mut copy = Self::default();
+        for row in 0..count {
+            let Range { start, end } = self.row_range(row);
+            let offset = copy.text.len();
+            copy.text.extend_from_slice(self.text.get(start..end.min(self.text.len())).unwrap_or_default());
+            copy.text.push(b'\n');
+
+            let moved = |position: u32| offset + (position as usize).saturating_sub(start);
+            copy.start_row(self.line(row));
+            for cell in self.row(row) {
+                copy.push(moved(cell.start)..moved(cell.end), cell.is_quoted);
+            }
+        }
+        copy
     }
 
     /// Starts a row on `line`.
@@ -167,5 +188,27 @@ impl CellBuffer {
     pub(super) fn is_last_empty(&self) -> bool {
         let cells = self.rows.len().checked_sub(1).map_or(&[][..], |last| self.row(last));
         cells.iter().all(|cell| !cell.is_quoted && self.bytes(*cell).trim_ascii().is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn split_copies_only_the_rows_above() {
+        let mut cells = CellBuffer { text: b"a\n\"b\"\nc\n".to_vec(), ..CellBuffer::default() };
+        for (line, range, is_quoted) in [(1, 0..1, false), (2, 3..4, true), (3, 6..7, false)] {
+            cells.start_row(line);
+            cells.push(range, is_quoted);
+        }
+
+        let mut middle = cells.split_off(1);
+        let last = middle.split_off(1);
+
+        assert_eq!(middle.text, b"\"b\"\n");
+        assert_eq!(middle.cell_bytes(0, 0), b"b");
+        assert_eq!(middle.line(0), 2);
+        assert_eq!(last.cell_bytes(0, 0), b"c");
     }
 }

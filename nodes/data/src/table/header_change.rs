@@ -65,6 +65,12 @@ impl HeaderDetector {
         Self::new(scope, &names, cells).role_of(cells, 1) == RowRole::Header
     }
 
+    /// Returns whether a repetition of the header with which `cells` begin would be taken for a header.
+    pub(super) fn recognizes_repetitions(&self, cells: &CellBuffer) -> bool {
+        let is_quoted = cells.row(0).iter().any(|cell| cell.is_quoted);
+        self.scope == LaterHeaders::Anywhere && !is_quoted && self.is_header(&self.words(cells, 0))
+    }
+
     pub(super) fn role_of(&mut self, cells: &CellBuffer, row: usize) -> RowRole {
         if cells.line(row) <= self.checked_line {
             return RowRole::Data;
@@ -85,20 +91,16 @@ impl HeaderDetector {
             return RowRole::Data;
         }
 
-        let texts = || cells.row(row).iter().map(|cell| cells.bytes(*cell));
+        let texts = cells.row(row).iter().map(|cell| cells.bytes(*cell));
         // `CSVWriter` quotes a row of data that equals the header.
         let is_quoted = cells.row(row).iter().any(|cell| cell.is_quoted);
-        if texts().eq(self.header.iter().map(Vec::as_slice))
+        if texts.eq(self.header.iter().map(Vec::as_slice))
             && (is_quoted || self.scope != LaterHeaders::Anywhere)
         {
             return RowRole::Data;
         }
 
-        let mut words: Vec<Vec<u8>> = texts().map(plain_name).collect();
-        // Some programs end each row with a delimiter.
-        while words.last().is_some_and(Vec::is_empty) {
-            words.pop();
-        }
+        let words = self.words(cells, row);
         if self.is_header(&words) {
             RowRole::Header
         } else if self.scope == LaterHeaders::Anywhere && self.is_doubtful(&words) {
@@ -108,30 +110,62 @@ impl HeaderDetector {
         }
     }
 
-    fn is_header(&self, words: &[Vec<u8>]) -> bool {
-        if words.len() < 2 || words.iter().skip(1).any(Vec::is_empty) {
-            return false;
+    /// Returns the cells of `row` in the form of names.
+    fn words(&self, cells: &CellBuffer, row: usize) -> Vec<Vec<u8>> {
+        let mut words: Vec<Vec<u8>> =
+            cells.row(row).iter().map(|cell| plain_name(cells.bytes(*cell))).collect();
+        // Some programs end each row with a delimiter. Any further empty cells are missing values.
+        for _ in self.header.iter().rev().take_while(|name| name.trim_ascii().is_empty()) {
+            words.pop_if(|word| word.is_empty());
         }
-        let known: HashSet<_> = words.iter().filter(|word| self.names.contains(*word)).collect();
-        // Numbers alone may equal names by chance.
-        if known.iter().all(|word| starts_like_value(word)) {
-            return false;
-        }
-
-        if self.value_columns.is_empty() {
-            return known.len() >= 2 && known.len() >= words.len().min(self.names.len());
-        }
-        let is_name = |word: &Vec<u8>| known.contains(word) && !starts_like_value(word);
-        let has_name_for_value = self.in_value_columns(words).any(is_name);
-        has_name_for_value || (known.len() >= 2 && 2 * known.len() >= words.len())
+        words
     }
 
-    /// Returns whether the row has the names with another delimiter, or a word of its own in place of each value.
+    /// Requires strong evidence, because a row of data that is taken for a header misnames all rows below it.
+    fn is_header(&self, words: &[Vec<u8>]) -> bool {
+        let [first, others @ ..] = words else { return false };
+        let distinct: HashSet<_> = words.iter().collect();
+        if distinct.len() < words.len() || others.iter().any(Vec::is_empty) {
+            return false;
+        }
+
+        let known = words.iter().filter(|word| self.names.contains(*word)).count();
+        if known < 2 || !words.iter().any(|word| self.is_telling_name(word)) {
+            return false;
+        }
+        // Columns were moved or added.
+        if known == self.names.len() {
+            return true;
+        }
+        if self.value_columns.is_empty() {
+            return known == words.len();
+        }
+
+        // A row of data begins with a key of its own, as `mode,min,max` does below `name,min,max`.
+        self.names.contains(first) && 2 * known > words.len() && self.has_name_for_value(words)
+    }
+
+    /// Returns whether `word` is the name of a column, and not one that a number or an empty cell equals by chance.
+    fn is_telling_name(&self, word: &[u8]) -> bool {
+        !word.is_empty() && !starts_like_value(word) && self.names.contains(word)
+    }
+
+    fn has_name_for_value(&self, words: &[Vec<u8>]) -> bool {
+        self.in_value_columns(words).any(|word| self.is_telling_name(word))
+    }
+
+    /// Returns whether the row has some of the names, also with another delimiter, or a word of its own in place of each
+    /// value.
     fn is_doubtful(&self, words: &[Vec<u8>]) -> bool {
         if let [word] = words {
             let parts = word.split(|byte| b",;\t|".contains(byte));
             return parts.filter(|part| self.names.contains(&plain_name(part))).count() >= 2;
         }
+        let names: HashSet<_> = words.iter().filter(|word| self.is_telling_name(word)).collect();
+        if self.has_name_for_value(words) || (names.len() >= 2 && 2 * names.len() >= words.len()) {
+            return true;
+        }
+
         let is_word = |word: &&Vec<u8>| !is_missing(&String::from_utf8_lossy(word));
         let distinct: HashSet<_> = self.in_value_columns(words).filter(is_word).collect();
         let values = self.value_columns.iter().filter(|is_value| **is_value).count();

@@ -18,6 +18,7 @@ use super::{
     rows::{BodyReader, SAMPLE_BYTES},
     schema::{TableSchema, date_column},
     settings::{ColumnType, Inference, TableSettings, unused_zone},
+    time_column::TimeReader,
     workbook,
 };
 use crate::growth::Growth;
@@ -26,6 +27,9 @@ use crate::growth::Growth;
 const STREAM_INFERENCE_ROWS: usize = 10_000;
 /// With fewer rows, a later header of a growing file may still get its row of units.
 const MIN_HEADER_SAMPLE_ROWS: usize = 8;
+/// A provisional table is read from its start whenever it grows. Beyond this size, fewer lines below a later header must do.
+const LARGE_TABLE_BYTES: u64 = 1 << 20;
+const LARGE_TABLE_SAMPLE_LINES: u64 = 100;
 
 /// An open table.
 pub struct Table {
@@ -38,6 +42,10 @@ pub struct Table {
     path: Arc<Path>,
     /// Whether the layout or the types were detected from fewer rows than a longer file would offer.
     is_provisional: bool,
+    /// The line of the present header, unless that is the first.
+    later_header_line: Option<u64>,
+    /// Reads the times below later headers in advance. It is kept, so that it reads the file only once.
+    lookahead: Option<Box<BodyReader>>,
 }
 
 impl Table {
@@ -94,15 +102,26 @@ impl Table {
         schema.omits_missing = settings.is_plain;
         let length = settings.growth.as_ref().and_then(Growth::length);
         let is_provisional = length.is_some_and(|length| length < SAMPLE_BYTES as u64);
-        let mut table =
-            Self { input, settings, rows, schema: Arc::default(), profiles, format, path, is_provisional };
+        let mut table = Self {
+            input,
+            settings,
+            rows,
+            schema: Arc::default(),
+            profiles,
+            format,
+            path,
+            is_provisional,
+            later_header_line: None,
+            lookahead: None,
+        };
         if !names.is_empty() {
             for (name, _) in &table.settings.types {
                 schema.position(name).map_err(|error| error.at(table.path.display().to_string()))?;
             }
         }
         table.infer(schema)?;
-        table.check_columns();
+        let warnings = table.column_warnings();
+        table.format.warnings.extend(warnings);
         (0..names.len()).try_for_each(|column| table.find_hour_passes(column))?;
         Ok(table)
     }
@@ -189,6 +208,8 @@ impl Table {
     pub(crate) fn adopt_next_header(&mut self) -> Result<bool> {
         let Some(cells) = self.rows.next_header.take() else { return Ok(false) };
         self.is_provisional = cells.len() < MIN_HEADER_SAMPLE_ROWS;
+        let line = cells.line(0);
+        self.later_header_line = Some(line);
         // The format describes the start of the table.
         let names =
             self.rows.start_at_header(cells, &self.path, &self.settings, &mut TableFormat::default())?;
@@ -197,6 +218,16 @@ impl Table {
         self.settings.is_stream = true;
         self.profiles = vec![ColumnProfile::default(); names.len()];
         self.infer(TableSchema::new(&names, self.settings.headers, self.settings.inference))?;
+        self.find_later_hour_passes(line)?;
+
+        // The check must see neither this header nor the rows below the next.
+        if let Some(cells) = self.rows.next(CellBuffer::default(), &self.path)? {
+            self.rows.pending.push_front(cells);
+        }
+        let index = self.rows.warnings.partition_point(|(earlier, _)| *earlier <= line);
+        for warning in self.column_warnings() {
+            self.rows.warnings.insert(index, (line, warning));
+        }
         Ok(true)
     }
 
@@ -234,6 +265,10 @@ impl Table {
     }
 
     pub(crate) fn is_provisional(&self) -> bool {
+        let has_sample = |header: u64| self.rows.scanner.line() > header + LARGE_TABLE_SAMPLE_LINES;
+        if self.bytes_read() > LARGE_TABLE_BYTES && self.later_header_line.is_some_and(has_sample) {
+            return false;
+        }
         self.is_provisional
     }
 
@@ -242,26 +277,43 @@ impl Table {
         self.rows.bytes_read()
     }
 
-    fn check_columns(&mut self) {
-        let Some(cells) = self.rows.pending.front() else { return };
+    fn column_warnings(&self) -> Vec<Error> {
+        let Some(cells) = self.rows.pending.front() else { return Vec::new() };
         let points = ambiguous_points(cells, self.columns(), &self.settings, self.format.delimiter);
         let zones = ignored_zones(cells, self.columns(), &self.settings);
-        for warning in points.into_iter().chain(zones) {
-            self.format.warnings.push(warning.at(self.path.display().to_string()));
-        }
+        points.into_iter().chain(zones).map(|warning| warning.at(self.path.display().to_string())).collect()
     }
 
     /// Reads ahead if `column` has times in a zone with summer time, because the later rows decide a repeated hour.
     fn find_hour_passes(&mut self, column: usize) -> Result<()> {
-        let times =
-            Arc::make_mut(&mut self.schema).columns.get_mut(column).and_then(|column| column.times.as_mut());
+        let times = Arc::make_mut(&mut self.schema)
+            .columns
+            .get_mut(column)
+            .and_then(|column| column.times.as_deref_mut());
         if let Some(times) = times.filter(|times| times.has_transitions() && self.input.can_reopen()) {
             let mut rows = BodyReader::open(&self.input, &self.settings)?.0;
-            // Damage is reported when the rows themselves are read.
-            times.find_passes(std::iter::from_fn(|| {
-                while rows.scanner.invalid.take_up_to(u64::MAX).is_some() {}
-                rows.next(CellBuffer::default(), &self.path).ok().flatten()
-            }));
+            find_passes(&mut [times], &mut rows, &self.path);
+        }
+        Ok(())
+    }
+
+    /// Like [`Table::find_hour_passes`], for all columns of the later header on `line`.
+    fn find_later_hour_passes(&mut self, line: u64) -> Result<()> {
+        let columns = Arc::make_mut(&mut self.schema).columns.iter_mut();
+        let mut times: Vec<_> = columns
+            .filter_map(|column| column.times.as_deref_mut())
+            .filter(|times| times.has_transitions())
+            .collect();
+        if times.is_empty() || !self.input.can_reopen() {
+            return Ok(());
+        }
+
+        let rows = match &mut self.lookahead {
+            Some(rows) => rows,
+            unopened => unopened.insert(Box::new(BodyReader::open(&self.input, &self.settings)?.0)),
+        };
+        if rows.skip_to_header(line, &self.path, &self.settings) {
+            find_passes(&mut times, rows, &self.path);
         }
         Ok(())
     }
@@ -322,6 +374,18 @@ impl Table {
             self.rows = BodyReader::open(&self.input, &self.settings)?.0;
         }
         Ok(())
+    }
+}
+
+/// Shows `times` all `rows` up to the next header.
+fn find_passes(times: &mut [&mut TimeReader], rows: &mut BodyReader, path: &Path) {
+    while let Some(cells) = rows.next_quietly(path) {
+        for column in times.iter_mut() {
+            column.find_passes(&cells);
+        }
+    }
+    for column in times {
+        column.close_passes();
     }
 }
 

@@ -141,20 +141,21 @@ impl BodyReader {
             && HeaderDetector::is_replaced_at_once(settings.later_headers, &cells)
         {
             // Otherwise the two would be joined, like the names of groups and of their columns.
-            let mut first_row = cells.clone();
-            first_row.retain(|_, row| row == 0);
-            names::read(&first_row, settings, format, path)?
+            names::read(&cells.copy_first(1), settings, format, path)?
         } else {
             names::read(&cells, settings, format, path)?
         };
 
+        let detector = detects_headers.then(|| HeaderDetector::new(settings.later_headers, &names, &cells));
+        let is_detectable = HeaderRow::new(&cells, 0).is_detectable()
+            || detector.as_ref().is_some_and(|detector| detector.recognizes_repetitions(&cells));
         self.header.clear();
-        if rows > 0 && !settings.is_plain && HeaderRow::new(&cells, 0).is_detectable() {
+        if rows > 0 && !settings.is_plain && is_detectable {
             self.header = (0..rows.min(cells.len())).map(|row| HeaderRow::new(&cells, row)).collect();
             self.is_annotated = is_influx_header(&cells, 0);
         }
-        if detects_headers && !self.is_annotated {
-            self.detector = Some(HeaderDetector::new(settings.later_headers, &names, &cells));
+        if !self.is_annotated {
+            self.detector = detector;
         }
 
         self.header_rows_left = rows;
@@ -194,6 +195,30 @@ impl BodyReader {
                 return Ok(Some(cells));
             }
         }
+    }
+
+    /// Passes over all rows up to the later header on `line`, and over that header. Returns whether it was found.
+    pub(super) fn skip_to_header(&mut self, line: u64, path: &Path, settings: &TableSettings) -> bool {
+        loop {
+            while self.next_quietly(path).is_some() {}
+            let Some(cells) = self.next_header.take_if(|cells| cells.line(0) <= line) else { return false };
+
+            let is_wanted = cells.line(0) == line;
+            if self.start_at_header(cells, path, settings, &mut TableFormat::default()).is_err() {
+                return false;
+            }
+            if is_wanted {
+                return true;
+            }
+        }
+    }
+
+    /// Like [`BodyReader::next`], for reading ahead. Damage is reported when the rows themselves are read.
+    pub(super) fn next_quietly(&mut self, path: &Path) -> Option<CellBuffer> {
+        while self.scanner.invalid.take_up_to(u64::MAX).is_some() {}
+        self.warnings.clear();
+        self.offsets = None;
+        self.next(CellBuffer::default(), path).ok().flatten()
     }
 
     /// Holds back the rows from another header on.

@@ -96,6 +96,11 @@ impl RowScanner {
         self.bytes
     }
 
+    /// Returns the number of the next line.
+    pub(super) fn line(&self) -> u64 {
+        self.line
+    }
+
     /// Returns whether text followed a closing quote, which suggests a different delimiter.
     pub(super) fn has_odd_quotes(&self) -> bool {
         self.has_odd_quotes

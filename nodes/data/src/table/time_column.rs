@@ -57,18 +57,19 @@ impl TimeReader {
         self.zone == TimeZone::UTC && matches!(self.parse(cell), Some(ParsedTime::Local(_)))
     }
 
-    /// Learns from all rows of the table which pass of a repeated hour each belongs to.
-    pub(super) fn find_passes(&mut self, batches: impl Iterator<Item = CellBuffer>) {
-        for cells in batches {
-            for row in 0..cells.len() {
-                let cell =
-                    |column: usize| std::str::from_utf8(cells.cell_bytes(row, column)).unwrap_or_default();
-                if let Some(ParsedTime::Local(time)) = self.parse(cell) {
-                    let offset = self.zone.to_ambiguous_timestamp(time).offset();
-                    self.passes.add(cells.line(row), time, matches!(offset, AmbiguousOffset::Fold { .. }));
-                }
+    /// Learns from the next rows of the table which pass of a repeated hour each belongs to.
+    pub(super) fn find_passes(&mut self, cells: &CellBuffer) {
+        for row in 0..cells.len() {
+            let cell = |column: usize| std::str::from_utf8(cells.cell_bytes(row, column)).unwrap_or_default();
+            if let Some(ParsedTime::Local(time)) = self.parse(cell) {
+                let offset = self.zone.to_ambiguous_timestamp(time).offset();
+                self.passes.add(cells.line(row), time, matches!(offset, AmbiguousOffset::Fold { .. }));
             }
         }
+    }
+
+    /// Decides the passes of the last rows that [`TimeReader::find_passes`] has seen.
+    pub(super) fn close_passes(&mut self) {
         self.passes.close(None);
     }
 
