@@ -3,7 +3,13 @@
 //! A batch is valid only if the file still matches the fingerprint after the read. Otherwise the file was truncated
 //! during the read, and the cursor searches for its position again, as after a restart.
 
-use std::{fs::File, io, os::unix::fs::MetadataExt, sync::Arc, time::Duration};
+use std::{
+    fs::File,
+    io,
+    os::unix::fs::MetadataExt,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use kailash_core::{Error, Result, node::Context};
 use kailash_nodes_kit::{
@@ -175,8 +181,46 @@ impl<R: RowReader> RotationCursor<R> {
         let chunk = chunk?;
         let rows = self.position.rows + chunk.as_ref().map_or(0, RowChunk::rows);
         let rows = rows.saturating_add_signed(current.rows.take_position_offset());
+        if rows > 0 {
+            position.empty_since = None;
+        } else if self.follows()
+            && chunk.is_none()
+            && !current.rows.holds_row()
+            && position.empty_since.is_none()
+        {
+            position.empty_since = self.last_change(current);
+        }
         self.position = ReadPosition { rows, ..position };
         Ok(chunk.map_or(SegmentRead::End, SegmentRead::Chunk))
+    }
+
+    /// Returns when `current` or one of the files before it was last modified.
+    fn last_change(&self, current: &OpenSegment<R>) -> Option<SystemTime> {
+        let modified = current.file.as_ref()?.metadata().ok()?.modified().ok();
+        if current.segment.is_rotated {
+            return modified;
+        }
+        // A program may write its last rows to the renamed file after the new one has got its header.
+        modified.max(self.segments.last_rotated_change())
+    }
+
+    /// Finds the file of the position, or a copy of it.
+    pub(super) fn locate(&self) -> Result<Option<FileSegment>> {
+        match (&self.position.fingerprint, self.position.empty_since) {
+            (None, _) => Ok(None),
+            (Some(fingerprint), None) => self.segments.find(fingerprint),
+            (Some(fingerprint), Some(since)) => self.segments.find_empty(fingerprint, since),
+        }
+    }
+
+    /// Adds the position at which reading continues in the `located` file.
+    fn with_position(&self, located: FileSegment) -> (FileSegment, ReadPosition) {
+        let is_copy = located.inode != self.position.fingerprint.map(|fingerprint| fingerprint.inode);
+        // What looks like the copy of an empty file may be a finished one that has got late rows.
+        if is_copy && located.is_rotated && self.position.empty_since.is_some() {
+            return self.with_start(located);
+        }
+        (located, self.position)
     }
 
     /// Returns the file and position at which reading resumes.
@@ -189,8 +233,8 @@ impl<R: RowReader> RotationCursor<R> {
             let oldest = self.includes_rotated.then(|| self.segments.oldest()).flatten();
             return Ok(oldest.or(self.segments.after(None)?).map(|first| self.with_start(first)));
         };
-        if let Some(segment) = self.segments.find(fingerprint)? {
-            return Ok(Some((segment, self.position)));
+        if let Some(segment) = self.locate()? {
+            return Ok(Some(self.with_position(segment)));
         }
         // Before the first line, a fingerprint can cover only padding, which that line overwrites.
         if self.follows()
@@ -282,7 +326,7 @@ impl<R: RowReader> RotationCursor<R> {
     fn leave_segment(&mut self) -> Result<Option<(FileSegment, ReadPosition)>> {
         let next = self.next_segment()?;
         if let Some(claims) = &self.segments.claims {
-            claims.finish(self.position);
+            claims.finish(ReadPosition { empty_since: None, ..self.position });
             if next.is_none() && self.is_file_gone()? {
                 self.position = ReadPosition::default();
             }
@@ -301,16 +345,16 @@ impl<R: RowReader> RotationCursor<R> {
 
     /// Returns whether the folder has neither the file of the position nor a copy of it.
     pub(super) fn is_file_gone(&self) -> Result<bool> {
-        self.position.fingerprint.map_or(Ok(true), |file| Ok(self.segments.find(&file)?.is_none()))
+        Ok(self.locate()?.is_none())
     }
 
     /// Returns the file and position that follow the end of the current file.
     pub(super) fn next_segment(&self) -> Result<Option<(FileSegment, ReadPosition)>> {
         let Some(fingerprint) = &self.position.fingerprint else { return Ok(None) };
-        let next = match self.segments.find(fingerprint)? {
+        let next = match self.locate()? {
             // A copy, which may have more rows.
             Some(located) if located.inode != Some(fingerprint.inode) => {
-                return Ok(Some((located, self.position)));
+                return Ok(Some(self.with_position(located)));
             }
             Some(located) if located.is_rotated => self.segments.after(Some(&located))?,
             Some(_) => None,

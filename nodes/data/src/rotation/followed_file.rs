@@ -241,6 +241,7 @@ impl<R: RowReader> FollowedFile<R> {
             self.grown_at = now;
         }
         self.seen_end = end;
+        let has_changed = self.seen_version.is_some_and(|seen| seen != version_of(&metadata));
         self.seen_version = Some(version_of(&metadata));
 
         if end.complete != length {
@@ -256,6 +257,12 @@ impl<R: RowReader> FollowedFile<R> {
                 growth.extend_to(end.complete);
             }
             self.grown_at = now;
+            return Ok(EndAction::ReadOn);
+        }
+
+        // Rows may have come and gone to a copy, and the header may have been written again.
+        if has_changed && has_name && self.cursor.position.empty_since.is_some() {
+            self.cursor.current = None;
             return Ok(EndAction::ReadOn);
         }
 
@@ -298,7 +305,7 @@ impl<R: RowReader> FollowedFile<R> {
     /// Returns whether another file has the rows of the open one, or may be about to get them.
     fn has_copy(&self) -> Result<bool> {
         let Some(file) = self.cursor.position.fingerprint else { return Ok(false) };
-        if let Some(located) = self.cursor.segments.find(&file)? {
+        if let Some(located) = self.cursor.locate()? {
             return Ok(located.inode != Some(file.inode));
         }
         let Some(live) = self.cursor.segments.after(None)? else { return Ok(false) };

@@ -16,6 +16,8 @@ mod followed_file;
 mod followed_set;
 mod following;
 #[cfg(test)]
+mod header_tests;
+#[cfg(test)]
 mod overwrite_tests;
 mod position;
 mod replacement;

@@ -1,5 +1,7 @@
 //! The position of a reader in a file, and its stored form.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use kailash_core::{Value, value};
 use kailash_nodes_kit::fingerprint::Fingerprint;
 
@@ -17,11 +19,16 @@ pub(super) struct ReadPosition {
     pub(super) first_lines: LineHashes,
     /// The hash of a last line that the writer of a followed file is known to overwrite with its next row.
     pub(super) end_mark: Option<u32>,
+    /// Set while a followed file has ended before its first row. Its fingerprint may then cover only a header, which all
+    /// its rotated files share. Those that were last modified up to this time are not copies of it.
+    pub(super) empty_since: Option<SystemTime>,
 }
 
 impl ReadPosition {
     /// Returns the stored form for a followed file. With the `stamp`, a restart opens only the files that have changed.
     pub(super) fn encode(self, stamp: Option<&str>) -> Value {
+        let nanoseconds =
+            |time: SystemTime| u64::try_from(time.duration_since(UNIX_EPOCH).ok()?.as_nanos()).ok();
         value!({
             "rows": (self.rows),
             "fingerprint": (self.fingerprint.map(Fingerprint::to_text)),
@@ -29,6 +36,7 @@ impl ReadPosition {
             "cr": (self.has_cr_endings),
             "lines": (self.first_lines.to_text()),
             "end_mark": (self.end_mark.map(u64::from)),
+            "empty_since": (self.empty_since.and_then(nanoseconds)),
         })
     }
 
@@ -41,6 +49,8 @@ impl ReadPosition {
             has_cr_endings: stored.get("cr") == Some(&Value::Bool(true)),
             first_lines: text("lines").and_then(LineHashes::parse).unwrap_or_default(),
             end_mark: number("end_mark").and_then(|hash| hash.try_into().ok()),
+            empty_since: number("empty_since")
+                .map(|nanoseconds| UNIX_EPOCH + Duration::from_nanos(nanoseconds)),
         }
     }
 }

@@ -153,8 +153,8 @@ impl SegmentFinder {
         }
     }
 
-    /// Finds the file that `fingerprint` was computed from, or a copy of it.
-    pub(super) fn find(&self, fingerprint: &Fingerprint) -> Result<Option<FileSegment>> {
+    /// Returns the file with the configured name if it matches `fingerprint`.
+    fn matching_live(&self, fingerprint: &Fingerprint) -> Result<Option<FileSegment>> {
         let mut live = self.live_if_present()?.filter(|live| live.inode.is_some());
         if let Some(path) = live.as_ref().map(|live| &live.path) {
             // A failed read must not be mistaken for different content.
@@ -164,6 +164,12 @@ impl SegmentFinder {
             };
             live = live.filter(|_| matches);
         }
+        Ok(live)
+    }
+
+    /// Finds the file that `fingerprint` was computed from, or a copy of it.
+    pub(super) fn find(&self, fingerprint: &Fingerprint) -> Result<Option<FileSegment>> {
+        let live = self.matching_live(fingerprint)?;
         let is_original = |segment: &FileSegment| segment.inode == Some(fingerprint.inode);
         if live.as_ref().is_some_and(is_original) {
             return Ok(live);
@@ -174,6 +180,28 @@ impl SegmentFinder {
         // Prefer a renamed file, because its successor may start with the same rows.
         let renamed = newest_first().filter(|segment| is_original(segment)).find_map(matching);
         Ok(renamed.or(live).or_else(|| newest_first().find_map(matching)))
+    }
+
+    /// Like [`SegmentFinder::find`], for a file that had no row at the time `since`. A copy comes before the configured
+    /// file, which may have been truncated and have got the same header again.
+    pub(super) fn find_empty(
+        &self,
+        fingerprint: &Fingerprint,
+        since: SystemTime,
+    ) -> Result<Option<FileSegment>> {
+        let live = self.matching_live(fingerprint)?;
+        let siblings = self.siblings(Some(fingerprint.inode));
+
+        let renamed = siblings.iter().filter(|sibling| sibling.segment.inode == Some(fingerprint.inode));
+        let copies =
+            siblings.iter().filter(|sibling| self.is_rotation(sibling) && sibling.modified > Some(since));
+        Ok(renamed.chain(copies).find_map(|sibling| sibling.segment.matching(fingerprint)).or(live))
+    }
+
+    /// Returns when a rotated file was last modified.
+    pub(super) fn last_rotated_change(&self) -> Option<SystemTime> {
+        let rotated = self.siblings(None).into_iter().filter(|sibling| self.is_rotation(sibling));
+        rotated.filter_map(|sibling| sibling.modified).max()
     }
 
     /// Returns the rotated file that has `inode`, whatever its content is.
@@ -201,14 +229,18 @@ impl SegmentFinder {
         self.rotated().find(|segment| !segment.is_empty())
     }
 
-    /// Lists the files whose name is the configured one with the number or date of a rotation, oldest first.
+    /// Lists the rotated files, oldest first.
     fn rotated(&self) -> impl Iterator<Item = FileSegment> {
+        self.siblings(None)
+            .into_iter()
+            .filter(|sibling| self.is_rotation(sibling))
+            .map(|sibling| sibling.segment)
+    }
+
+    /// Returns whether the name of `sibling` is the configured one with the number or date of a rotation.
+    fn is_rotation(&self, sibling: &SiblingFile) -> bool {
         let name = |path: &Path| path_text::encode(path.file_name().unwrap_or_default()).into_owned();
-        let live_name = name(&self.path);
-        let segments = self.siblings(None).into_iter().map(|sibling| sibling.segment);
-        segments.filter(move |segment| {
-            name(&segment.path).strip_prefix(&live_name).is_some_and(is_rotation_suffix)
-        })
+        name(&sibling.segment.path).strip_prefix(&name(&self.path)).is_some_and(is_rotation_suffix)
     }
 
     /// Lists the siblings whose name starts with the configured file's stem, or that have `inode`, oldest first.
