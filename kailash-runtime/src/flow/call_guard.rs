@@ -32,14 +32,24 @@ impl CallGuard {
 
     fn check_age(&self, now: Timestamp) -> Result<()> {
         let age = now.saturating_since(self.created_at);
-        if age <= self.limits.max_age {
+        // An item from the future shows that a clock is wrong or was set back, so it may have any age.
+        let lead = self.created_at.saturating_since(now);
+        if age.max(lead) <= self.limits.max_age {
             return Ok(());
         }
+
+        let problem = if lead > age {
+            format!(
+                "the item's time is {:.1} s ahead of the clock, so its age is unknown",
+                lead.as_secs_f64()
+            )
+        } else {
+            format!("the item is {:.1} s old", age.as_secs_f64())
+        };
         let cause =
             self.last_failure.as_ref().map(|error| format!("; the last attempt failed: {}", error.message()));
         let message = format!(
-            "not written: the item is {:.1} s old, and `max_age` is {} s{}",
-            age.as_secs_f64(),
+            "not written: {problem}, and `max_age` is {} s{}",
             self.limits.max_age.as_secs_f64(),
             cause.unwrap_or_default()
         );
@@ -104,5 +114,24 @@ impl NodeTask {
         let mut change = StageState::from_iter([(mark.clone(), Value::Null)]);
         change.remove(&mark);
         checkpoints.record_changes(Some(&mut change));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn item_is_stale_if_the_clock_is_far_from_its_time_in_either_direction() {
+        let at = |second: i64| Timestamp::from_unix_millis(1000 * second);
+        let limits = CallLimits { is_repeatable: false, max_age: Duration::from_secs(60) };
+        let guard = CallGuard { limits, created_at: at(1000), mark: None, last_failure: None };
+
+        assert!(guard.check_age(at(1060)).is_ok());
+        assert!(guard.check_age(at(990)).is_ok());
+        assert_eq!(guard.check_age(at(1061)).unwrap_err().code(), "write.stale");
+        assert!(guard.check_age(at(0)).unwrap_err().message().contains("ahead of the clock"));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex,
+        Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -17,11 +17,7 @@ use kailash_core::{
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{
-    FlowControl,
-    scope::{FlowPhase, FlowScope},
-    stats::NodeCounters,
-};
+use super::{FlowControl, scope::FlowPhase, stats::NodeCounters};
 use crate::task::next_tick;
 
 /// The pause between two checks of a peer, and how long one may take. A loss thus shows within ten seconds.
@@ -298,21 +294,27 @@ impl FlowControl {
     }
 }
 
+async fn check_peer(check: &PeerCheck, cx: &Context) {
+    let state = timeout(CHECK_TIMEOUT, check.run(cx.clone())).await.unwrap_or_else(|_| {
+        let message = format!("the peer has not answered for {} s", CHECK_TIMEOUT.as_secs());
+        Err(Error::new(ErrorKind::Unavailable, "flow.peer", message))
+    });
+    cx.report_connection(state.as_ref().copied());
+}
+
 /// Asks the peer of a node every few seconds whether it answers, until the node ends or the flow stops.
-pub(super) async fn watch_peer(
-    flow: Arc<FlowScope>,
-    index: usize,
-    check: Arc<PeerCheck>,
-    cx: Context,
-) -> Result<()> {
+pub(super) async fn watch_peer(control: FlowControl, index: usize, cx: Context) -> Result<()> {
+    let flow = &control.scope;
+    let Some(node) = control.reloaders.iter().find(|node| node.node_index == index) else { return Ok(()) };
+
     let watch = async {
         flow.wait_for_setup(None).await;
         while !flow.counters[index].has_ended() {
-            let state = timeout(CHECK_TIMEOUT, check.run(cx.clone())).await.unwrap_or_else(|_| {
-                let message = format!("the peer has not answered for {} s", CHECK_TIMEOUT.as_secs());
-                Err(Error::new(ErrorKind::Unavailable, "flow.peer", message))
-            });
-            cx.report_connection(state.as_ref().copied());
+            // A reload may have given the node another peer, and the check of the old one would keep its connection.
+            let check = node.plan().peer_check.clone();
+            if let Some(check) = check {
+                check_peer(&check, &cx).await;
+            }
             next_tick(CHECK_INTERVAL).await;
         }
     };

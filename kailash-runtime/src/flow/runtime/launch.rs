@@ -149,10 +149,8 @@ impl FlowRuntime {
         for task in nodes {
             let index = task.node_index;
             let name = scope.names[task.slot].clone();
-            if let Some(check) =
-                members[index].peer_check.clone().filter(|_| task.replica == 0 && self.runs_live())
-            {
-                links.spawn(watch_peer(Arc::clone(&scope), index, check, task.cx.clone()));
+            if members[index].peer_check.is_some() && task.replica == 0 && self.runs_live() {
+                links.spawn(watch_peer(control.clone(), index, task.cx.clone()));
             }
             let node = self.drive(&scope, task)?;
             tasks.spawn(async move { (index, name, node.await) });

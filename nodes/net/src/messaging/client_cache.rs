@@ -84,6 +84,11 @@ impl<K: Clone + Eq + Hash + Send + 'static, T: CachedClient> ClientCache<K, T> {
         self.guard(key, entry)
     }
 
+    /// Closes the unused clients whose keys `matches`, without waiting for their idle time.
+    pub(crate) fn evict_unused(&self, matches: impl Fn(&K) -> bool) {
+        self.0.locked().retain(|key, entry| entry.users > 0 || !matches(key));
+    }
+
     fn guard(&self, key: &K, entry: &mut ClientEntry<T>) -> ClientGuard<K, T> {
         entry.users += 1;
         ClientGuard { client: Arc::clone(&entry.client), key: key.clone(), cache: self.clone() }
@@ -187,5 +192,16 @@ mod tests {
         assert!(!Arc::ptr_eq(&broken.client, &other.client));
         drop(broken);
         assert_eq!(cache.count(), 1, "releasing the broken client does not affect its replacement");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_an_unused_client_is_evicted_early() {
+        let cache = ClientCache::<u8, TestClient>::default();
+        let _used = cache.get_or_insert_with(&1, TestClient::default);
+        drop(cache.get_or_insert_with(&2, TestClient::default));
+
+        cache.evict_unused(|_| true);
+        assert!(cache.get(&1).is_some());
+        assert!(cache.get(&2).is_none());
     }
 }

@@ -36,6 +36,16 @@ impl MqttClients {
         if Handle::try_current().is_err() {
             return Err(Error::internal("MQTT needs a tokio runtime"));
         }
+
+        // After a change of the settings, the old connection and the new one would take the id from each other in turn.
+        if settings.client_id.is_some() {
+            self.0.evict_unused(|other| {
+                other != settings
+                    && other.client_id == settings.client_id
+                    && other.address == settings.address
+            });
+        }
+
         let session = SessionOptions { expiry: SESSION_EXPIRY, persistent: false };
         Ok(self.0.get_or_insert_with(settings, || MqttConnection::open(options, session, None)))
     }

@@ -4,6 +4,7 @@ mod files;
 #[cfg(feature = "opcua")]
 mod needs_asyncua;
 mod needs_mariadb;
+mod needs_mosquitto;
 mod needs_peers;
 mod needs_seaweedfs;
 mod notifying;
