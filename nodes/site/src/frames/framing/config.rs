@@ -15,6 +15,8 @@ use super::{
     checksum::{Checksum, ChecksumAlgorithm, ChecksumCoverage},
 };
 
+const BOUNDARY_KEYS: [&str; 4] = ["delimiter", "length", "length_prefix", "pause"];
+
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 enum FramingName {
@@ -151,6 +153,13 @@ impl JsonSchema for Framing {
     }
 
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "anyOf": [FramingName::json_schema(generator), FramingParts::json_schema(generator)] })
+        // A map names one way in which a frame ends, or none for a line.
+        let ends = BOUNDARY_KEYS.map(|key| json_schema!({ "required": [key] }));
+        let mut forms = ends.to_vec();
+        forms.push(json_schema!({ "not": { "anyOf": ends } }));
+
+        let mut parts = FramingParts::json_schema(generator);
+        parts.insert("oneOf".to_owned(), forms.into());
+        json_schema!({ "anyOf": [FramingName::json_schema(generator), parts] })
     }
 }
