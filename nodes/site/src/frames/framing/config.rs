@@ -159,7 +159,7 @@ impl JsonSchema for Framing {
         forms.push(json_schema!({ "not": { "anyOf": ends } }));
 
         let mut parts = FramingParts::json_schema(generator);
-        parts.insert("oneOf".to_owned(), forms.into());
+        parts.insert("allOf".to_owned(), vec![json_schema!({ "oneOf": forms })].into());
         json_schema!({ "anyOf": [FramingName::json_schema(generator), parts] })
     }
 }
