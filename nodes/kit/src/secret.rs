@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt, path::PathBuf};
 
 use kailash_core::{
-    Error, Result, Text,
+    DeclaredValue, Error, Result, Text, Workflow,
     node::{Context, Role},
     secrets,
 };
@@ -124,6 +124,49 @@ pub fn read_environment(
         None => Ok((name.clone(), value.clone())),
     };
     environment.iter().map(read).collect()
+}
+
+/// Reads the secrets that the configs in `workflow` refer to, so that they are masked before a node has used them. The
+/// stored state and items of a flow may hold them from an earlier start. Blocks while it reads a file.
+pub fn register_secrets_of(workflow: &Workflow) {
+    for (index, node) in workflow.nodes().iter().enumerate() {
+        let config = workflow.config_of(index);
+        for (name, value) in config {
+            let Some(roles) = node.registered.roles().entry(name) else { continue };
+            drop(roles.visit(value, Some(config), &mut |declared| {
+                register_references(declared);
+                Ok(())
+            }));
+        }
+
+        if let Some(scope) = node.config.scope() {
+            register_secrets_of(&scope.workflow);
+        }
+    }
+}
+
+fn register_references(declared: DeclaredValue<'_>) {
+    let texts: Vec<&str> = match (declared.role, declared.value.as_map()) {
+        (Role::Secret | Role::SecretUrl | Role::Database, _) => declared.texts().collect(),
+        (Role::Environment, Some(variables)) => {
+            variables.values().filter_map(|value| value.as_str()).collect()
+        }
+        _ => return,
+    };
+
+    for secret in texts.into_iter().filter_map(SecretRef::parse) {
+        // A pipe would block, and gives its secret only once.
+        if matches!(&secret, SecretRef::File(path) if !path.is_file()) {
+            continue;
+        }
+
+        // The node reports a secret that cannot be read, when it needs it.
+        if declared.role == Role::Database {
+            drop(secret.read_address_blocking("config.secret"));
+        } else {
+            drop(secret.read_blocking("config.secret"));
+        }
+    }
 }
 
 impl fmt::Display for SecretRef {

@@ -65,6 +65,28 @@ fn keys_that_are_secrets_are_listed_only_for_the_scope_manage() {
 }
 
 #[test]
+fn secret_in_the_state_is_masked_before_a_node_has_used_it() {
+    const UNUSED_REQUEST: &str = r#"
+  none: {type: Filter, from: read, config: {condition: "false"}}
+  post:
+    type: HTTPRequest
+    from: none
+    config: {url: "http://127.0.0.1:9", body: "{{ item.press }}", auth: {bearer: "file:token"}}
+"#;
+    let folder = Folder::with("flow.yaml", &(TOTALS.replace("state + 1", "item.note") + UNUSED_REQUEST));
+    folder.write("token", "token-of-an-earlier-start");
+    folder
+        .write("in.jsonl", format!("{}\n", json!({"press": "a1", "note": "got token-of-an-earlier-start"})));
+    let host = HostProcess::serve(&folder, &folder.command(&SERVE));
+
+    host.ok("flow deploy flow.yaml");
+    host.wait_for("flow keys totals total", "a1");
+
+    let keys = host.ok("flow keys totals total");
+    assert!(keys.contains("got ***"), "{keys}");
+}
+
+#[test]
 fn items_for_another_replica_do_not_count_as_waiting() {
     let (folder, host) = host_with_three_keys();
     let mut file = std::fs::File::options().append(true).open(folder.path("in.jsonl")).unwrap();

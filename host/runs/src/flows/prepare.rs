@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, locks::MutexExt, workflow::Params};
 use kailash_host_base::caller_params::{self, InputRights};
+use kailash_nodes_kit::secret::register_secrets_of;
 use kailash_runtime::FlowRuntime;
 
 use super::{
@@ -115,9 +116,10 @@ pub fn invalid_flow(error: &Error) -> Error {
     }
 }
 
-/// Builds the definition of a flow that runs `version` with `deployment`.
+/// Builds the definition of a flow that runs `version` with `deployment`. From then on, its secrets are masked.
 pub(super) fn definition_of(version: &Version, deployment: Deployment) -> Result<FlowDefinition> {
     let params = params_of(version, &deployment)?;
+    register_secrets_of(&version.workflow);
     Ok(FlowDefinition { deployment, workflow: Some((version.workflow.clone(), params)) })
 }
 

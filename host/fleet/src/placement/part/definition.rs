@@ -9,6 +9,7 @@ use kailash_edge::orchestration::FlowSpec;
 use kailash_host_base::caller_params::{self, InputRights};
 use kailash_host_runs::{flows::invalid_flow, workflows::Workflows};
 use kailash_nodes_kit::artifacts::NodeArtifacts;
+use kailash_nodes_kit::secret::register_secrets_of;
 use kailash_runtime::{DeadLetters, FlowChange, FlowRuntime, NodeHealth, NodeStats, standby::MovablePart};
 
 use super::super::conflict;
@@ -25,6 +26,8 @@ impl PartDefinition {
     /// Builds the nodes of `part`. Blocks.
     pub(super) fn new(builder: &FlowBuilder, flow: &FlowSpec, part: &Text) -> Result<Self> {
         let (workflow, params) = builder.build(&flow.document, flow.parameters.clone())?;
+        register_secrets_of(&workflow);
+
         let nodes =
             &flow.parts.get(part).ok_or_else(|| Error::internal("a flow lacks one of its parts"))?.nodes;
         let mut planned = builder.plan(&workflow, &params, nodes)?;
