@@ -2,13 +2,14 @@
 
 use std::{borrow::Cow, cmp::Reverse, collections::HashSet};
 
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use kailash_core::{
     Error, ErrorKind, Map, Result, Text, Value,
     secrets::{self, MASK, MIN_SECRET_BYTES, is_secret_name},
 };
 use reqwest::{
     Url,
-    header::{HeaderMap, HeaderValue},
+    header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHORIZATION},
 };
 use url::form_urlencoded;
 
@@ -32,11 +33,11 @@ impl SentSecrets {
         // A pipeline masks its known secrets itself, and must find them whole.
         let headers =
             headers.filter(|(_, value)| !value.to_str().is_ok_and(|text| request.holds_secret(text)));
-        let values = auth.map(|(_, value)| value).into_iter().chain(headers.map(|(_, value)| value));
-        let mut tokens: Vec<String> = values.filter_map(token_of).chain(others).take(MAX_TOKENS).collect();
+        let headers = auth.map(|(name, value)| (name, value)).into_iter().chain(headers);
+        let tokens = headers.flat_map(|(name, value)| tokens_of(name, value));
+        let mut tokens: Vec<String> = tokens.chain(others).take(MAX_TOKENS).collect();
+        tokens.extend(auth.and_then(|(_, value)| basic_password(value)));
         tokens.extend(request.signer.as_ref().and_then(|signer| signer.session_token.clone()));
-        // One token may contain another.
-        tokens.sort_by_key(|token| Reverse(token.len()));
         Self(tokens)
     }
 
@@ -54,10 +55,10 @@ pub(super) fn mask_repeated_secrets(
 ) {
     let is_data = response.status.is_success();
     let min_bytes = if is_data { MIN_SECRET_BYTES_IN_DATA } else { MIN_SECRET_BYTES };
-    let auth_token = auth.and_then(|(_, value)| token_of(value));
+    let auth_tokens = auth.map(|(name, value)| tokens_of(name, value)).unwrap_or_default();
     // Headers lose only this token, because servers return a session token in them for the next request.
     for value in response.headers.values_mut() {
-        let masked = mask_tokens(value.as_bytes(), auth_token.as_slice(), min_bytes);
+        let masked = mask_tokens(value.as_bytes(), &auth_tokens, min_bytes);
         if let Some(masked) = masked.and_then(|text| HeaderValue::try_from(text).ok()) {
             *value = masked;
         }
@@ -94,10 +95,22 @@ fn secret_fields(request: &PreparedRequest) -> Vec<String> {
     fields
 }
 
-/// Returns the value of a header without its scheme, such as `Bearer`.
-fn token_of(value: &HeaderValue) -> Option<String> {
-    let text = std::str::from_utf8(value.as_bytes()).ok()?;
-    Some(text.split_once(' ').map_or(text, |(_, token)| token).to_owned())
+/// Returns the value of a header without its scheme, such as `Bearer`. Only a standard header is sure to have a scheme,
+/// so any other value also counts as a whole.
+fn tokens_of(name: &HeaderName, value: &HeaderValue) -> Vec<String> {
+    let Ok(text) = std::str::from_utf8(value.as_bytes()) else { return Vec::new() };
+    match text.split_once(' ') {
+        Some((_, token)) if [AUTHORIZATION, PROXY_AUTHORIZATION].contains(name) => vec![token.to_owned()],
+        Some((_, token)) => vec![text.to_owned(), token.to_owned()],
+        None => vec![text.to_owned()],
+    }
+}
+
+/// Returns the password of a basic authentication, which a server decodes before it repeats it.
+fn basic_password(value: &HeaderValue) -> Option<String> {
+    let pair = BASE64.decode(value.as_bytes().strip_prefix(b"Basic ")?).ok()?;
+    let (_, password) = std::str::from_utf8(&pair).ok()?.split_once(':')?;
+    Some(password.to_owned())
 }
 
 /// Returns `content` with masks, if it is text that holds a token of at least `min_bytes`.
@@ -105,9 +118,14 @@ fn mask_tokens(content: &[u8], tokens: &[String], min_bytes: usize) -> Option<St
     let mut tokens = tokens.iter().filter(|token| token.len() >= min_bytes).peekable();
     tokens.peek()?;
     let original = std::str::from_utf8(content).ok()?;
+
+    // One spelling may contain another.
+    let mut spellings: Vec<String> = tokens.flat_map(|token| secrets::spellings(token)).collect();
+    spellings.sort_by(|a, b| (Reverse(a.len()), a).cmp(&(Reverse(b.len()), b)));
+    spellings.dedup();
+
     let mut masked: Option<String> = None;
-    // JSON may escape a slash, which tokens in base64 have.
-    for spelling in tokens.flat_map(|token| [token.clone(), token.replace('/', "\\/")]) {
+    for spelling in spellings {
         let text = masked.as_deref().unwrap_or(original);
         if text.contains(&spelling) {
             masked = Some(text.replace(&spelling, MASK));
@@ -188,6 +206,26 @@ mod tests {
             assert!(has_secret_field(&body.replace("NAME", "password")), "{body}");
             assert!(!has_secret_field(&body.replace("NAME", "note")), "{body}");
         }
+    }
+
+    #[test]
+    fn key_with_a_space_is_masked_whole_in_each_spelling() {
+        let tokens =
+            tokens_of(&HeaderName::from_static("x-api-key"), &HeaderValue::from_static("Key/of+4711 b"));
+
+        for echo in ["Key/of+4711 b", r"Key\/of+4711 b", "Key%2Fof%2B4711%20b", "S2V5L29mKzQ3MTEgYg"] {
+            assert_eq!(
+                mask_tokens(echo.as_bytes(), &tokens, MIN_SECRET_BYTES).as_deref(),
+                Some(MASK),
+                "{echo}"
+            );
+        }
+    }
+
+    #[test]
+    fn password_is_taken_from_a_basic_header() {
+        let header = HeaderValue::try_from(format!("Basic {}", BASE64.encode("ada:open:sesame"))).unwrap();
+        assert_eq!(basic_password(&header).as_deref(), Some("open:sesame"));
     }
 
     #[test]
