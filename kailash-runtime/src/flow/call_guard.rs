@@ -5,9 +5,11 @@
 //! ```
 //! An item that arrives with its mark was being attempted when the process ended.
 
+use std::time::Duration;
+
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Text, Value,
-    exec::Timestamp,
+    exec::{Monotonic, Timestamp},
     node::{CallLimits, Item, StageState},
 };
 
@@ -18,6 +20,8 @@ use crate::run::{in_doubt_error, limit_retry};
 pub(super) struct CallGuard {
     limits: CallLimits,
     created_at: Timestamp,
+    /// When the node took the item. No step of the wall clock shortens the time since then.
+    taken_at: Monotonic,
     /// The state key of the mark, if the item would come again after a crash and must not be repeated.
     mark: Option<Text>,
     last_failure: Option<Error>,
@@ -30,8 +34,9 @@ impl CallGuard {
         limit_retry(error, self.limits)
     }
 
-    fn check_age(&self, now: Timestamp) -> Result<()> {
-        let age = now.saturating_since(self.created_at);
+    /// Checks the age of an item that the node has held for `held`.
+    fn check_age(&self, now: Timestamp, held: Duration) -> Result<()> {
+        let age = now.saturating_since(self.created_at).max(held);
         // An item from the future shows that a clock is wrong or was set back, so it may have any age.
         let lead = self.created_at.saturating_since(now);
         if age.max(lead) <= self.limits.max_age {
@@ -79,7 +84,7 @@ impl NodeTask {
             let id = item.origin.map_or(0, |origin| origin.id);
             format!("\0attempt/{id}/{}", hash_of(&value.to_json().unwrap_or_default())).into()
         });
-        CallGuard { limits, created_at, mark, last_failure: None }
+        CallGuard { limits, created_at, taken_at: self.flow.clock.monotonic(), mark, last_failure: None }
     }
 
     /// Stores that an attempt begins. The inner error says why there must be none.
@@ -91,7 +96,9 @@ impl NodeTask {
         if marked.as_ref().is_some_and(|(mark, checkpoints)| checkpoints.entry(mark).is_some()) {
             return Ok(Err(in_doubt_error("the flow ended during the attempt")));
         }
-        let is_fresh = guard.check_age(self.flow.clock.now());
+
+        let held = self.flow.clock.monotonic().saturating_since(guard.taken_at);
+        let is_fresh = guard.check_age(self.flow.clock.now(), held);
         if let Some((mark, checkpoints)) = marked.filter(|_| is_fresh.is_ok()) {
             checkpoints.commit_entry(mark, Some(true.into()))?;
             checkpoints.flush().await?;
@@ -119,19 +126,28 @@ impl NodeTask {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
+
+    /// Checks an item of the second 1000 with a `max_age` of a minute.
+    fn check(now_s: i64, held_s: u64) -> Result<()> {
+        let at = |second: i64| Timestamp::from_unix_millis(1000 * second);
+        let limits = CallLimits { is_repeatable: false, max_age: Duration::from_secs(60) };
+        let taken_at = Monotonic::default();
+        let guard = CallGuard { limits, created_at: at(1000), taken_at, mark: None, last_failure: None };
+        guard.check_age(at(now_s), Duration::from_secs(held_s))
+    }
 
     #[test]
     fn item_is_stale_if_the_clock_is_far_from_its_time_in_either_direction() {
-        let at = |second: i64| Timestamp::from_unix_millis(1000 * second);
-        let limits = CallLimits { is_repeatable: false, max_age: Duration::from_secs(60) };
-        let guard = CallGuard { limits, created_at: at(1000), mark: None, last_failure: None };
+        assert!(check(1060, 0).is_ok());
+        assert!(check(990, 0).is_ok());
+        assert_eq!(check(1061, 0).unwrap_err().code(), "write.stale");
+        assert!(check(0, 0).unwrap_err().message().contains("ahead of the clock"));
+    }
 
-        assert!(guard.check_age(at(1060)).is_ok());
-        assert!(guard.check_age(at(990)).is_ok());
-        assert_eq!(guard.check_age(at(1061)).unwrap_err().code(), "write.stale");
-        assert!(guard.check_age(at(0)).unwrap_err().message().contains("ahead of the clock"));
+    #[test]
+    fn time_in_the_node_counts_although_the_clock_was_set_back() {
+        assert!(check(1010, 60).is_ok());
+        assert!(check(1010, 61).unwrap_err().message().contains("61.0 s old"));
     }
 }
