@@ -3,6 +3,7 @@
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use kailash_core::{
@@ -16,6 +17,7 @@ use kailash_nodes_kit::{policy::FileAccess, seconds::Seconds};
 use kailash_nodes_site::machine_write::{WritePolicy, default_max_age, named_values};
 use opcua_client::{UARequest, services::Write};
 use opcua_types::{AttributeId, DataValue, Error as UaError, ReadValueId, StatusCode, WriteValue};
+use tokio::{task::JoinSet, time::sleep};
 
 use crate::{
     config::{ServerParameters, opcua_config},
@@ -26,6 +28,9 @@ use crate::{
     variable::{PortableId, parse_variables},
     write_target::WriteTarget,
 };
+
+/// How long an unused session stays open: until a flow's next check has ended, but not for long after the flow has stopped.
+const HOLD_TIME: Duration = Duration::from_secs(10);
 
 /// The answers after which nothing is written, and another attempt would not help.
 const REFUSALS: &[StatusCode] = &[
@@ -139,7 +144,7 @@ impl NodeType for OpcUaWrite {
             link: ServerLink::new(server, cx)?,
             ids: self.ids()?,
             policy: self.write_policy(),
-            kept_session: Mutex::default(),
+            holder: Mutex::default(),
         });
 
         let checked = Arc::clone(&writer);
@@ -155,17 +160,27 @@ struct VariableWriter {
     link: ServerLink,
     ids: HashMap<Text, PortableId>,
     policy: WritePolicy,
-    /// A flow keeps its session between two items.
-    kept_session: Mutex<Option<Arc<ServerSession>>>,
+    /// The task that keeps the session of a flow between two items.
+    holder: Mutex<JoinSet<()>>,
 }
 
 impl VariableWriter {
+    /// Holds `session` for a while from now. The node itself must not hold it, because it outlives a stopped flow.
+    fn keep(&self, session: Arc<ServerSession>) {
+        let mut holder = JoinSet::new();
+        holder.spawn(async move {
+            sleep(HOLD_TIME).await;
+            drop(session);
+        });
+        *self.holder.locked() = holder;
+    }
+
     /// Checks that the server answers in the session for the next write.
     async fn check(self: Arc<Self>, cx: Context) -> Result<()> {
         // A flow may give the check up before `timeout`. Its task continues, and so still abandons a silent session.
         let check = tokio::spawn(async move {
             let lease = SessionLease::take(&self.link, &cx).await?;
-            *self.kept_session.locked() = Some(lease.session);
+            self.keep(lease.session);
             Ok(())
         });
         check.await.map_err(|_| Error::internal("the task that checks the server has ended"))?
@@ -187,7 +202,7 @@ impl VariableWriter {
         let written = written.await;
 
         if is_in_flow {
-            *self.kept_session.locked() = Some(lease.session);
+            self.keep(lease.session);
         } else {
             lease.release().await;
         }
