@@ -285,10 +285,10 @@ fn sync_engine_builds_without_raft_and_without_a_network_stack() {
 
 /// A library user of core and the local runtime compiles few crates.
 #[test]
-fn core_and_local_runtime_depend_on_at_most_72_crates() {
+fn core_and_local_runtime_depend_on_at_most_66_crates() {
     let crates = crates_of("kailash-runtime", "");
     let count: usize = crates.values().map(BTreeSet::len).sum();
-    assert!(crates.contains_key("kailash-core") && count <= 72, "{count} crates: {crates:?}");
+    assert!(crates.contains_key("kailash-core") && count <= 66, "{count} crates: {crates:?}");
 }
 
 #[test]

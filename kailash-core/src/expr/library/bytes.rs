@@ -5,7 +5,6 @@ use base64::{
     engine::general_purpose::{STANDARD, STANDARD_NO_PAD},
 };
 use minijinja::{Error, Value, value::ValueKind};
-use sha2::{Digest, Sha256};
 
 use super::{Arguments, bad_value, bind, formats, numbers};
 use crate::expr::operators::invalid_operation;
@@ -49,8 +48,17 @@ pub(in crate::expr) fn from_hex(text: &str) -> Result<Value, Error> {
 }
 
 /// Returns hex digits, as `sha256sum` and the filter of Home Assistant do.
+#[cfg(feature = "sha256")]
 pub(in crate::expr) fn sha256(value: &Value) -> Result<String, Error> {
+    use sha2::{Digest, Sha256};
+
     Ok(hex::encode(Sha256::digest(of(value)?)))
+}
+
+/// Keeps the name known in a small build, so that the error can name the way out.
+#[cfg(not(feature = "sha256"))]
+pub(in crate::expr) fn sha256(_: &Value) -> Result<String, Error> {
+    Err(invalid_operation("`sha256` needs the feature `sha256` of kailash-core".to_owned()))
 }
 
 fn check_encoding(name: Option<&str>) -> Result<(), Error> {
