@@ -31,8 +31,8 @@ const RESOURCES: FormatVersion = FormatVersion::new(1, 0);
 const WARMING: FormatVersion = FormatVersion::new(1, 1);
 const ARTIFACTS: FormatVersion = FormatVersion::new(1, 0);
 /// 1.1 adds unproven versions, and the marks of removed flows; 1.2 adds sets; 1.3 their functions, and the mark
-/// of a hub.
-const ROLLOUTS: FormatVersion = FormatVersion::new(1, 4);
+/// of a hub; 1.4 the entry of a function; 1.5 the outages of a step, and the version of a set's program.
+const ROLLOUTS: FormatVersion = FormatVersion::new(1, 5);
 /// 1.1 adds `overlap` and `missed`. An earlier release does not run a schedule that has one of them.
 const SCHEDULES: FormatVersion = FormatVersion::new(1, 1);
 /// 1.1 tells a backup from a copy, and marks flows and replicas too.

@@ -1,11 +1,11 @@
 //! The leader's side of rollouts: collects reports, and writes each decision with one compare-and-set.
 //!
-//! It keeps no state of its own, so a new leader continues from the records. Two controllers at once are harmless.
+//! Its decisions follow from the records, so a new leader continues them. Two controllers at once are harmless.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use kailash_core::Result;
+use kailash_core::{Result, exec::Timestamp};
 use kailash_edge::desired::{RolloutState, is_stale_write};
 use tokio::time::{Instant, sleep};
 
@@ -23,11 +23,31 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often a cluster with rollouts compares their hosts with their selectors, and checks who leads.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A longer time between two decisions means that the host was frozen, or that its clock has jumped.
+const MAX_DECISION_GAP: Duration = Duration::from_secs(15);
+
+/// Measures for how long the controller has run without an outage.
+struct AwakeTime {
+    since: Instant,
+    /// `None` while there is nothing to decide.
+    last_decision: Option<Timestamp>,
+}
+
+impl AwakeTime {
+    fn at_decision(&mut self, now: Timestamp) -> Duration {
+        if self.last_decision.replace(now).is_some_and(|last| now.saturating_since(last) > MAX_DECISION_GAP) {
+            self.since = Instant::now();
+        }
+        self.since.elapsed()
+    }
+}
+
 impl RolloutService {
     pub(super) async fn control(self: Arc<Self>) -> Result<Infallible> {
         let mut views = self.store.views.subscribe();
         let mut interval = MIN_POLL_INTERVAL;
         let mut followed = None::<Instant>;
+        let mut awake = AwakeTime { since: Instant::now(), last_decision: None };
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             let active = view.rollouts.iter().filter(|(_, record)| {
@@ -41,7 +61,9 @@ impl RolloutService {
             let is_unbalanced = (is_due || is_renamed) && self.has_hosts_to_change(&view);
             let controls =
                 view.is_current && (is_unbalanced || !active.is_empty()) && self.is_controller().await;
-            if controls && let Err(error) = self.decide(&view, &active, is_unbalanced).await {
+            if !controls {
+                awake.last_decision = None;
+            } else if let Err(error) = self.decide(&view, &active, is_unbalanced, &mut awake).await {
                 tracing::warn!(
                     target: "kailash::host::rollouts::controller",
                     %error,
@@ -79,10 +101,17 @@ impl RolloutService {
         view.rollouts.values().any(|record| hosts_to_follow(&record.value.rollout, &hosts).is_some())
     }
 
-    async fn decide(&self, view: &RolloutView, active: &[SubjectKey], is_unbalanced: bool) -> Result<()> {
+    async fn decide(
+        &self,
+        view: &RolloutView,
+        active: &[SubjectKey],
+        is_unbalanced: bool,
+        awake: &mut AwakeTime,
+    ) -> Result<()> {
         let reports = self.collect_reports(view, active).await;
         // The records may have changed while the hosts answered.
         let now = self.store.now().await?;
+        let awake = awake.at_decision(now);
         let view = self.store.view();
         let mut changes = Vec::new();
         for (key, reports) in active.iter().zip(reports) {
@@ -94,7 +123,7 @@ impl RolloutService {
             let has_failed = return_failure(&record.rollout, &reports)
                 .is_some_and(|(host, problem)| record.rollout.fail_rollback(host, problem, now));
             let reports = reports.into_iter().map(|(host, report)| (host, report.progress)).collect();
-            if has_failed || record.rollout.step(&reports, now) {
+            if has_failed || record.rollout.excuse_outage(awake, now) || record.rollout.step(&reports, now) {
                 if record.rollout.state() == RolloutState::Completed
                     && !stored.value.rollout.state().has_ended()
                 {

@@ -30,7 +30,9 @@ pub(super) enum RolloutPhase {
     RolledBack,
 }
 
-const UNDONE_ON_REQUEST: &str = "undone on request";
+/// The reason of a rollout that no failure has taken back.
+#[doc(hidden)]
+pub const UNDONE_ON_REQUEST: &str = "undone on request";
 
 /// What the gates need to judge a version that has completed its rollout with too few calls.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -82,6 +84,9 @@ pub struct FleetRollout<V> {
     pub(super) phase_started: Timestamp,
     /// When hosts last switched.
     pub(super) step_started: Timestamp,
+    /// How often the current step has started again after an outage.
+    #[serde(default)]
+    pub(super) outages: u32,
     pub(super) reason: Option<Text>,
     pub(super) failed_hosts: Vec<Text>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -94,7 +99,7 @@ pub struct FleetRollout<V> {
 impl<V> FleetRollout<V> {
     /// Starts the rollout of a first version to `targets`, which switch in this order.
     ///
-    /// Every `now` of a rollout must come from one clock that does not jump.
+    /// Every `now` of a rollout must come from one clock. If that may jump, see [`excuse_outage`](Self::excuse_outage).
     ///
     /// # Errors
     /// Code `rollout.options`.
@@ -120,6 +125,7 @@ impl<V> FleetRollout<V> {
             is_paused: false,
             phase_started: now,
             step_started: now,
+            outages: 0,
             reason: None,
             failed_hosts: Vec::new(),
             unproven: None,
@@ -296,6 +302,7 @@ impl<V> FleetRollout<V> {
                 now,
             );
             self.step_started = now;
+            self.outages = 0;
         }
         if self.is_advancing() { Ok(()) } else { Err(self.wrong_state("resumed")) }
     }

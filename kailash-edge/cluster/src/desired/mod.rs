@@ -15,13 +15,14 @@ mod record;
 mod rollout;
 mod rollout_gates;
 mod rollout_options;
+mod rollout_outage;
 mod rollout_protocol;
 mod rollout_state;
 mod rollout_step;
 mod store;
 
 pub use cluster_store::{ClusterStore, DESIRED_PREFIX};
-pub use fleet_rollout::FleetRollout;
+pub use fleet_rollout::{FleetRollout, UNDONE_ON_REQUEST};
 pub use local_store::{LocalStore, LocalStoreSettings};
 pub use reconcile::{Reconciler, reconcile};
 pub use record::{DesiredRecord, DesiredState, DesiredTarget, RecordKey, Revised};

@@ -80,6 +80,8 @@ pub(super) struct HealthGates<'o> {
     pub(super) options: &'o RolloutOptions,
     /// The calls of the previous version. Without any, its error rate counts as 0 and latency is not judged.
     pub(super) baseline: CallSample,
+    /// The items of a flow age while its host is down, so their latency then says nothing about the version.
+    pub(super) had_outage: bool,
 }
 
 impl HealthGates<'_> {
@@ -142,6 +144,10 @@ impl HealthGates<'_> {
 
     /// Failed calls have no latency, so a version that fails every call sets no limit for its repair.
     fn check_latency(&self, sample: CallSample) -> Option<String> {
+        if self.had_outage && sample.is_stream {
+            return None;
+        }
+
         let is_comparable =
             sample.timed_calls().min(self.baseline.timed_calls()) >= self.representative_calls();
         is_comparable.then(|| self.compare_latency(sample)).flatten()

@@ -9,6 +9,7 @@ use super::{
     RolloutStep, RolloutStrategy, VersionRole,
     fleet_rollout::{PendingVerdict, RolloutPhase},
     rollout_gates::{GatePatience, HealthGates},
+    rollout_outage::MAX_OUTAGES,
 };
 
 /// How long a rollback waits for a host that does not report. That host follows the record when it returns.
@@ -90,6 +91,10 @@ impl<V> FleetRollout<V> {
             let hosts = self.targets.iter().filter(|host| failure_of(host).is_some());
             return Err(StepFailure::new(hosts.cloned().collect(), failure));
         }
+        if self.outages >= MAX_OUTAGES {
+            let problem = format!("was down {MAX_OUTAGES} times before the new version had passed");
+            return Err(StepFailure::new(self.targets.clone(), problem));
+        }
         self.check_error_rates(reports)?;
         if self.is_paused {
             return Ok(false);
@@ -132,7 +137,11 @@ impl<V> FleetRollout<V> {
             report.serving != Some(VersionRole::Candidate) && !self.switched.contains_key(**host)
         });
         let samples = waiting.map(|(_, report)| report.sample).chain(self.switched.values().copied());
-        HealthGates { options: &self.options, baseline: CallSample::merge(samples) }
+        HealthGates {
+            options: &self.options,
+            baseline: CallSample::merge(samples),
+            had_outage: self.outages > 0,
+        }
     }
 
     fn candidate_reports<'r>(&self, reports: &CurrentReports<'r>) -> Vec<(&'r Text, &'r HostReport)> {
@@ -225,7 +234,8 @@ impl<V> FleetRollout<V> {
         now: Timestamp,
     ) -> Result<bool, StepFailure> {
         let Some(mut pending) = self.unproven else { return Ok(false) };
-        let gates = HealthGates { options: &self.options, baseline: pending.baseline };
+        let gates =
+            HealthGates { options: &self.options, baseline: pending.baseline, had_outage: self.outages > 0 };
         let serving = self.candidate_reports(reports);
         let total = CallSample::merge(serving.iter().map(|(_, report)| report.sample));
         if total.calls.saturating_add(total.running) >= gates.representative_calls() {
@@ -284,6 +294,7 @@ impl<V> FleetRollout<V> {
             self.switched.insert(host.clone(), report.map(|report| report.sample).unwrap_or_default());
         }
         self.step_started = now;
+        self.outages = 0;
         self.enter(RolloutPhase::Switching, now);
     }
 

@@ -472,3 +472,20 @@ fn failed_items_are_held_until_the_verdict_unless_errors_are_accepted() {
         assert!(!fleet.rollout.assignment("h0").holds_failed_items);
     }
 }
+
+#[test]
+fn outages_restart_the_observation_until_they_look_like_a_crash_loop() {
+    for (outages, state) in [(9, RolloutState::Completed), (10, RolloutState::RolledBack)] {
+        let mut fleet =
+            SimulatedFleet::new(1, Some(Build::Old), Build::Good, options(DeploymentStrategy::Canary));
+        fleet.run_until(|fleet| fleet.count(Build::Good) == 1);
+
+        for _ in 0..outages {
+            fleet.now = fleet.now.after(TICK * 3600);
+            fleet.hosts.insert(host(0), SimulatedHost::default());
+            fleet.rollout.excuse_outage(Duration::ZERO, fleet.now);
+            fleet.tick();
+        }
+        assert_eq!(fleet.finish(), state);
+    }
+}
