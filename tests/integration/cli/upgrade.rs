@@ -152,7 +152,7 @@ fn device_keeps_its_program_without_consent_and_after_a_failed_trial() {
     assert_fails(&hub, 1, "apply cold", "exit status: 3");
     // It starts, but cannot sync.
     pack_script(&hub.folder, &later(), "export KAILASH_EDGE__API_KEY=wrong");
-    assert_fails(&hub, 1, "apply cold --deadline 3", "was not ready within 3 s");
+    assert_fails(&hub, 1, "apply cold --deadline 1", "was not ready within 1 s");
     assert!(is_original(&installation.program));
     van.ticks_on();
 }

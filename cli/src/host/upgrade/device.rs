@@ -16,7 +16,7 @@ use std::{
     sync::OnceLock,
 };
 
-use kailash_core::{Error, Result, Text, artifact::ArtifactHash};
+use kailash_core::{Error, Result, Retry, Text, artifact::ArtifactHash};
 use kailash_host::{
     lifecycle::Host,
     sets::devices::{ProgramInstaller, ProgramOrder},
@@ -155,8 +155,18 @@ async fn try_and_restart(data: &Path, set: &str) -> anyhow::Result<ExitCode> {
         let options = if record.is_returning { RolloutOptions::default() } else { record.options.clone() };
         let verdict = try_staged(&program, &options, &mut signals).await;
         if signals.has_received() {
+            // An orderly shutdown says nothing about the program.
+            record.trials = record.trials.saturating_sub(1);
+            drop(UpgradeRecords::save(data, set, record));
             return Ok(ExitCode::SUCCESS);
         }
+
+        // The former program repeats the trial, and does that only once it has reached the hub itself.
+        let is_undecided = verdict.as_ref().is_err_and(|error| error.retry() == Retry::Now);
+        if is_undecided && record.trials < MAX_TRIALS {
+            return Err(replace_process(&mut same_command(&program)));
+        }
+
         let runs_former = verdict.is_ok() == record.is_returning;
         if runs_former {
             record.program = None;

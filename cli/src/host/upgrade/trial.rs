@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use kailash_core::{Result, Text};
+use kailash_core::{Result, Retry, Text};
 use kailash_host::lifecycle::Host;
 use kailash_host_fleet::rollouts::{RolloutOptions, describe_failure};
 use rustix::process::{Pid, Signal, kill_process};
@@ -26,6 +26,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Passes if `command` is ready by the deadline, and then runs for the observation. It has ended when this returns.
+/// A failure that may have another cause than the program allows an immediate retry.
 pub(super) async fn run(
     command: &mut Command,
     options: &RolloutOptions,
@@ -61,7 +62,9 @@ async fn observe(socket: UnixDatagram, options: &RolloutOptions) -> Result<()> {
     };
     if !matches!(timeout(options.deadline(), readiness).await, Ok(Ok(()))) {
         let seconds = options.deadline().as_secs_f64();
-        return Err(failure(format!("the new program was not ready within {seconds} s{obstacle}")));
+        let error = failure(format!("the new program was not ready within {seconds} s{obstacle}"));
+        // The hub may be what is down, or a sign-in page may hide it.
+        return Err(error.with_retry(Retry::Now));
     }
     sleep(options.observation()).await;
     Ok(())
