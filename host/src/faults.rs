@@ -134,7 +134,11 @@ impl FaultWatcher {
 }
 
 pub(crate) fn rollout_fault((name, state): (Text, RolloutState)) -> (Text, String) {
-    let outcome = if state == RolloutState::RolledBack { "was rolled back" } else { "has failed" };
+    let outcome = match state {
+        RolloutState::RolledBack => "was rolled back",
+        RolloutState::Paused => "waits for a silent canary",
+        _ => "has failed",
+    };
     let message = format!("the rollout `{name}` {outcome}");
     (name, message)
 }

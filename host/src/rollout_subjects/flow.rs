@@ -126,8 +126,13 @@ impl RolloutSubject for FlowSubject {
 
     fn observed(&self, name: &str) -> CallSample {
         let counts = self.flows.counts(name);
+        let is_stopped =
+            !counts.is_running && self.flows.get(name).is_ok_and(|flow| flow.standing == FlowStatus::Stopped);
+
         match self.samplers().get_mut(name) {
             Some(sampler) => sampler.sample(&counts, Instant::now()),
+            // Its items have aged since it was released, so its former latency is no measure for the next version.
+            None if is_stopped => CallSample::default(),
             None => VersionSampler::default().sample(&counts, Instant::now()),
         }
     }

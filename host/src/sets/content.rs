@@ -78,6 +78,8 @@ pub(super) struct HubMark {
     pub(super) attempt: i64,
     /// The program that it names.
     pub(super) program: Option<ArtifactHash>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) program_version: Option<Text>,
     /// The folders of its files.
     pub(super) groups: BTreeSet<Text>,
 }

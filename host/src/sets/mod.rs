@@ -114,6 +114,11 @@ impl Sets {
         self.apply_marked(name, request, None).await
     }
 
+    /// Refuses a set from the hub if the device has one of its own under that `name`.
+    async fn check_takes_from_hub(&self, name: &str) -> Result<()> {
+        check_origin(name, self.rollouts.stable_set(name).await?.as_ref(), true)
+    }
+
     async fn apply_marked(
         &self,
         name: &str,

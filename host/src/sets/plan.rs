@@ -80,6 +80,28 @@ impl Sets {
         let needs_rollout = changes.iter().any(SetChange::has_effect) || next.vars != current.vars;
         Ok(SetPlan { content: next, changes, needs_rollout })
     }
+
+    /// Returns a source without a limit, if `workflow` has one and nothing schedules or calls it.
+    pub(super) fn unused_endless_source<'w>(
+        &self,
+        content: &SetContent,
+        workflow: &'w Workflow,
+    ) -> Option<&'w Text> {
+        let name = workflow.name();
+        let source = workflow.endless_source().filter(|_| !workflow.has_signature())?;
+        let is_scheduled =
+            content.schedules.values().any(|schedule| schedule.workflow.as_ref() == Some(name));
+        let is_called_in_set =
+            content.documents.values().any(|member| starts_runs_of(&member.document, name));
+
+        let mut stored =
+            self.workflows.names().into_iter().filter_map(|other| self.workflows.newest(&other).ok());
+        let is_called = stored.any(|other| {
+            write(other.workflow.document(), Dialect::Own)
+                .is_ok_and(|document| starts_runs_of(&document, name))
+        });
+        (!is_scheduled && !is_called_in_set && !is_called).then_some(source)
+    }
 }
 
 impl Planner<'_> {
@@ -209,8 +231,10 @@ impl Planner<'_> {
             }
             self.next.step.changed.insert(name.clone());
         }
-        if let Some(source) =
-            self.unused_endless_source(name, &workflow).filter(|_| member.kind == MemberKind::Workflow)
+        if let Some(source) = self
+            .sets
+            .unused_endless_source(&self.next, &workflow)
+            .filter(|_| member.kind == MemberKind::Workflow)
         {
             change.details.push(format!(
                 "warning: nothing runs it, although `{source}` has no limit; list it under `flows` in kailash.yaml"
@@ -239,27 +263,6 @@ impl Planner<'_> {
         former.filter(|former| self.sets.has_flow(former))
     }
 
-    /// Returns a source without a limit, if `workflow` has one and nothing schedules or calls it.
-    fn unused_endless_source<'w>(&self, name: &Text, workflow: &'w Workflow) -> Option<&'w Text> {
-        let source = workflow.endless_source().filter(|_| !workflow.has_signature())?;
-        let is_scheduled =
-            self.next.schedules.values().any(|schedule| schedule.workflow.as_ref() == Some(name));
-        let is_called_in_set =
-            self.next.documents.values().any(|member| starts_runs_of(&member.document, name));
-
-        let mut stored = self
-            .sets
-            .workflows
-            .names()
-            .into_iter()
-            .filter_map(|other| self.sets.workflows.newest(&other).ok());
-        let is_called = stored.any(|other| {
-            write(other.workflow.document(), Dialect::Own)
-                .is_ok_and(|document| starts_runs_of(&document, name))
-        });
-        (!is_scheduled && !is_called_in_set && !is_called).then_some(source)
-    }
-
     fn kind_of(&self, name: &Text, workflow: &Workflow) -> Result<MemberKind> {
         let before = self.current.documents.get(name).map(|member| member.kind);
         let is_new = before.is_none() && self.sets.workflows.newest(name).is_err();
@@ -267,7 +270,7 @@ impl Planner<'_> {
             || before.map_or_else(|| self.sets.has_flow(name), |kind| kind != MemberKind::Workflow)
             || self.sets.runs.check_not_flow(workflow, &Params::default()).is_err()
             || before.is_none() && self.continued_flow(name, workflow).is_some()
-            || is_new && self.unused_endless_source(name, workflow).is_some();
+            || is_new && self.sets.unused_endless_source(&self.next, workflow).is_some();
         let kind = match (is_flow, workflow.document().place.is_some()) {
             (false, _) => MemberKind::Workflow,
             (true, false) => MemberKind::Flow,

@@ -214,6 +214,14 @@ impl RolloutSubject for SetSubject {
         shared.switch(&left, &wanted, is_undo).await
     }
 
+    async fn start_schedules(&self, candidate: &SubjectVersion) -> Result<()> {
+        let Some(shared) = self.shared.upgrade() else { return Ok(()) };
+        for (name, definition) in &SetContent::decode(candidate)?.schedules {
+            shared.schedules.set(name, definition).await?;
+        }
+        Ok(())
+    }
+
     fn serves_own_version(&self, set: &str) -> bool {
         self.judged(set).any(|(name, subject)| subject.serves_own_version(&name))
     }

@@ -35,7 +35,7 @@ NOT_CODES = {
     "files": """*.css *.jpg *.js *.svg *.xml addresses.json audit.jsonl catalog.json clock.json credentials.json cursor.json
         app.py function.toml function.wasm function.wat hub.db unfinished.tmp formats.json index.html keys.json
         kailash.toml models.sqlite tokenizer.json sensors.csv source.yaml today.jsonl workflow.test.yaml workflow.yaml cpu.cfs_* memory.current memory.max memory.stat
-        compose.*yaml host.toml kubernetes.yaml own.der own.key requirements.txt upgrades.json""",
+        compose.*yaml downloads.json host.toml kubernetes.yaml own.der own.key requirements.txt upgrades.json""",
     "settings": """*.tls.* audit.max_bytes columns.clear columns.f* columns.limit columns.rule columns.when
         devices.ke*_days devices.max_* flows.max_memory_bytes host.data host.drain_s host.folder http.*_timeout_s
         http.listen http.max_body_bytes http.max_connections http.max_requests http.max_streams_per_client http.rate_per_s

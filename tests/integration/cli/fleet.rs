@@ -35,7 +35,7 @@ pub(crate) struct Van {
 }
 
 impl Van {
-    fn enrol(hub: &HostProcess, name: &str, config: &str) -> Self {
+    pub(crate) fn enrol(hub: &HostProcess, name: &str, config: &str) -> Self {
         Self::enrol_program(hub, name, config, Path::new(env!("CARGO_BIN_EXE_kailash")))
     }
 
@@ -51,7 +51,7 @@ impl Van {
         Self { folder, process }
     }
 
-    fn kailash(&self, line: &str) -> CommandOutput {
+    pub(crate) fn kailash(&self, line: &str) -> CommandOutput {
         self.process.kailash_with_url(&Vec::from_iter(line.split(' ')))
     }
 
@@ -105,12 +105,18 @@ fn device_gets_functions_and_files_and_keeps_them_without_its_hub() {
     van.folder.write("ticks.yaml", TICKS);
     assert!(van.kailash("flow deploy ticks.yaml").err.contains("the hub assigns the set"));
 
-    let groups = std::fs::read_dir(van.folder.path("hub-files/cold")).unwrap();
-    let mut files = groups.map(|group| group.unwrap().path().join("name.txt"));
-    let written = files.find(|file| std::fs::read(file).unwrap().ends_with(b"Bo")).unwrap();
-    std::fs::remove_file(&written).and_then(|()| std::fs::write(&written, "a result")).unwrap();
-    assert_fails(&hub, 1, "apply cold --observe 0", "was changed on the device");
-    assert_eq!(std::fs::read(&written).unwrap(), b"a result");
+    // The undo has deleted the file of the second version.
+    let folder = van.folder.path("hub-files/cold");
+    let groups = Vec::from_iter(std::fs::read_dir(&folder).unwrap().map(|group| group.unwrap().file_name()));
+    assert_eq!(groups.len(), 1);
+
+    let written = Path::new(&groups[0]).join("name.txt");
+    std::fs::remove_file(folder.join(&written)).unwrap();
+    std::fs::write(folder.join(&written), "a result").unwrap();
+    hub.folder.write("cold/files/name.txt", " ".repeat(200_000) + "Ada");
+    hub.folder.write("cold/greet.py", "def handler(name): return 'hello ' + name.lstrip()");
+    assert!(hub.expect(0, "apply cold --observe 0").err.contains("hub-files/cold/set-aside"));
+    assert_eq!(std::fs::read(folder.join("set-aside/1").join(&written)).unwrap(), b"a result");
 
     drop(hub);
     van.process.restart();
@@ -183,7 +189,7 @@ fn folder_that_reaches_no_device_or_holds_a_secret_is_refused() {
 }
 
 #[test]
-fn devices_keep_a_halted_first_version_when_its_successor_fails() {
+fn devices_keep_a_version_that_one_has_refused_when_its_successor_fails() {
     let hub = hub();
     let canary = Van::enrol(&hub, "a", "");
     let _strict = Van::enrol(&hub, "b", "[nodes]");

@@ -19,6 +19,7 @@ mod editor_schema;
 mod expressions;
 mod files;
 mod fleet;
+mod fleet_pasts;
 mod flow;
 mod flow_changes;
 mod flow_documents;

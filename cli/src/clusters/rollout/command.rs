@@ -17,7 +17,7 @@ use super::{
     report::RolloutReport,
 };
 use crate::{
-    client::remote::{HostClient, HostOptions},
+    client::remote::{HostClient, HostOptions, encode_segment},
     local::{executor::block_on, load::HostDocument},
     terminal::{
         params::ParamArgs,
@@ -35,6 +35,7 @@ Examples:
   kailash rollout status                              list all rollouts
   kailash rollout status workflow/price --wait        follow one to its end
   kailash rollout undo workflow/price                 return to the previous version
+  kailash rollout skip devices/cold van-7             continue without a broken device
 
 `kailash fn deploy` starts the rollout of a function.
 Exit status with --wait: 0 the rollout completed or was undone as requested, 1 it did not, 2 the host refused.";
@@ -65,6 +66,10 @@ enum RolloutCommand {
     Resume(TargetArgs),
     /// Return all hosts to the previous version
     Undo(TargetArgs),
+    /// Leave a device out of this and later rollouts of a set; it keeps what it runs
+    Skip(RolloutDeviceArgs),
+    /// Let a device that has failed or was skipped try again
+    Retry(RolloutDeviceArgs),
     /// Delete a rollout: each host returns to what it had before the first one
     #[command(alias = "rm", alias = "delete")]
     Remove {
@@ -119,6 +124,17 @@ struct TargetArgs {
 }
 
 #[derive(Debug, clap::Args)]
+struct RolloutDeviceArgs {
+    /// Rollout to devices, such as devices/cold
+    #[arg(value_name = "KIND/NAME", value_parser = parse_target)]
+    rollout: (String, String),
+    /// Name of the device
+    device: String,
+    #[command(flatten)]
+    output: OutputFlags,
+}
+
+#[derive(Debug, clap::Args)]
 struct OutputFlags {
     /// Report the progress until the rollout has ended or is paused
     #[arg(long)]
@@ -148,9 +164,11 @@ pub(crate) fn main(args: &Args) -> Result<ExitCode> {
             let status = block_on(client.get_json(&path_of(kind, name), &[]))?.map_err(Refusal::from)?;
             show(&client, status, output, &["completed"])
         }
-        RolloutCommand::Pause(args) => steer(args, "pause", &["paused"]),
-        RolloutCommand::Resume(args) => steer(args, "resume", &["completed"]),
-        RolloutCommand::Undo(args) => steer(args, "undo", &["rolled_back"]),
+        RolloutCommand::Pause(args) => steer(&args.rollout, &args.output, "pause", &["paused"]),
+        RolloutCommand::Resume(args) => steer(&args.rollout, &args.output, "resume", &["completed"]),
+        RolloutCommand::Undo(args) => steer(&args.rollout, &args.output, "undo", &["rolled_back"]),
+        RolloutCommand::Skip(args) => steer_device(args, "skip"),
+        RolloutCommand::Retry(args) => steer_device(args, "retry"),
         RolloutCommand::Remove { rollout: (kind, name), host } => {
             let client = host.client()?;
             block_on(client.send_empty(Method::DELETE, &path_of(kind, name)))?.map_err(Refusal::from)?;
@@ -184,12 +202,21 @@ fn start(args: &StartRolloutArgs) -> Result<ExitCode> {
     show(&client, status, &args.output, &["completed"])
 }
 
-fn steer(args: &TargetArgs, action: &str, goals: &[&str]) -> Result<ExitCode> {
-    let client = args.output.host.client()?;
-    let (kind, name) = &args.rollout;
+fn steer(
+    (kind, name): &(String, String),
+    output: &OutputFlags,
+    action: &str,
+    goals: &[&str],
+) -> Result<ExitCode> {
+    let client = output.host.client()?;
     let path = format!("{}/{action}", path_of(kind, name));
     let status = block_on(client.call(Method::POST, &path))?.map_err(Refusal::from)?;
-    show(&client, status, &args.output, goals)
+    show(&client, status, output, goals)
+}
+
+fn steer_device(args: &RolloutDeviceArgs, action: &str) -> Result<ExitCode> {
+    let action = format!("{action}/{}", encode_segment(&args.device));
+    steer(&args.rollout, &args.output, &action, &["completed"])
 }
 
 /// Prints a rollout. With `--wait`, follows it first, and fails unless it ends in one of the states `goals`.

@@ -95,9 +95,20 @@ impl RolloutReport {
             if self.hosts.is_empty() { Vec::new() } else { aligned([header].into_iter().chain(rows)) };
         let device =
             self.reason.as_ref().and_then(|reason| reason.strip_prefix("device `")?.split('`').next());
-        let hint = device
-            .map(|name| format!("hint: `kailash hub events {} --json` has its warnings", sanitize(name)));
-        reason.chain(hint).chain(table).chain(self.notes()).collect()
+        let hints = device.into_iter().flat_map(|device| self.hints(device));
+        reason.chain(hints).chain(table).chain(self.notes()).collect()
+    }
+
+    /// Returns what an operator can do about the `device` that has stopped the rollout.
+    fn hints(&self, device: &str) -> [String; 2] {
+        let device = sanitize(device);
+        let skip = format!("kailash rollout skip {DEVICES_KIND}/{} {device}", sanitize(&self.name));
+        let next =
+            if self.state == "rolled_back" { ", and apply again" } else { ", or `retry` after its repair" };
+        [
+            format!("hint: `kailash hub events {device} --json` has its warnings"),
+            format!("hint: if the device is at fault, run `{skip}`{next}"),
+        ]
     }
 
     /// Returns a line for each device that is away, busy or has failed, unless the reason names it.

@@ -9,6 +9,7 @@ use kailash_host::{
         devices::{DeviceSets, DeviceTarget},
     },
 };
+use kailash_host_devices::hub::sets::DeviceRollout;
 use kailash_host_fleet::rollouts::RolloutStatus;
 
 use super::RolloutAction;
@@ -34,11 +35,23 @@ pub(super) async fn list(host: &Host) -> Result<Vec<RolloutStatus>> {
 
 pub(super) async fn act(host: &Host, name: &str, action: RolloutAction) -> Result<RolloutStatus> {
     let publisher = hub_of(host)?.sets();
-    match action {
-        RolloutAction::Show => {}
-        RolloutAction::Pause => publisher.steer(name, |rollout, _| rollout.pause()).boxed().await?,
-        RolloutAction::Resume => publisher.steer(name, |rollout, now| rollout.resume(now)).boxed().await?,
-        RolloutAction::Undo => publisher.steer(name, |rollout, _| rollout.undo()).boxed().await?,
+    if let RolloutAction::Skip(device) | RolloutAction::Retry(device) = &action {
+        publisher.check_involved(name, device).boxed().await?;
+    }
+
+    let change = |rollout: &mut DeviceRollout, now| {
+        match &action {
+            RolloutAction::Show => {}
+            RolloutAction::Pause => rollout.pause()?,
+            RolloutAction::Resume => rollout.resume(now)?,
+            RolloutAction::Undo => rollout.undo()?,
+            RolloutAction::Skip(device) => rollout.skip(device),
+            RolloutAction::Retry(device) => rollout.retry(device, now),
+        }
+        Ok(())
+    };
+    if !matches!(action, RolloutAction::Show) {
+        publisher.steer(name, &change).boxed().await?;
     }
     sets_of(host)?.status(name).await
 }

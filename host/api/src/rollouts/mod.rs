@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::{
-    access::Visibility::ByWorkflow,
+    access::Visibility::{ByWorkflow, WholeHost},
     caller::Caller,
     listing::Unreadable,
     openapi::{Operation, workflow_name},
@@ -67,7 +67,17 @@ fn routes() -> Vec<Route> {
         Route::post("/rollouts/{kind}/{name}/undo", undo).access(Manage, ByWorkflow).describe(|api| {
             api.named("undoRollout", "Return all hosts to the previous version").with(returns_status)
         }),
+        Route::post("/rollouts/{kind}/{name}/skip/{device}", skip).access(Manage, WholeHost).describe(
+            |api| api.named("skipDevice", "Leave a device out of the rollouts of a set").with(acts_on_device),
+        ),
+        Route::post("/rollouts/{kind}/{name}/retry/{device}", retry).access(Manage, WholeHost).describe(
+            |api| api.named("retryDevice", "Let a failed or skipped device try again").with(acts_on_device),
+        ),
     ]
+}
+
+fn acts_on_device(api: Operation) -> Operation {
+    api.with(returns_status).path::<String>("device", "The name of the device.")
 }
 
 fn rollout_in_path(api: Operation) -> Operation {
@@ -117,12 +127,16 @@ pub struct PlacedFlowVersion {
 /// The kind and the name in a path.
 type RolloutPath = PathParams<(String, String)>;
 
-#[derive(Clone, Copy)]
+/// The same, and a device.
+type RolloutDevicePath = PathParams<(String, String, String)>;
+
 enum RolloutAction {
     Show,
     Pause,
     Resume,
     Undo,
+    Skip(String),
+    Retry(String),
 }
 
 async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Problem> {
@@ -170,6 +184,16 @@ async fn undo(caller: Caller, State(app): State<App>, path: RolloutPath) -> Resu
     act(&app, &caller, path, RolloutAction::Undo).await
 }
 
+async fn skip(caller: Caller, State(app): State<App>, path: RolloutDevicePath) -> Result<Response, Problem> {
+    let PathParams((kind, name, device)) = path;
+    act(&app, &caller, PathParams((kind, name)), RolloutAction::Skip(device)).await
+}
+
+async fn retry(caller: Caller, State(app): State<App>, path: RolloutDevicePath) -> Result<Response, Problem> {
+    let PathParams((kind, name, device)) = path;
+    act(&app, &caller, PathParams((kind, name)), RolloutAction::Retry(device)).await
+}
+
 async fn act(
     app: &App,
     caller: &Caller,
@@ -189,6 +213,10 @@ async fn act(
         RolloutAction::Pause => host.rollouts.pause(&kind, &name).await,
         RolloutAction::Resume => host.rollouts.resume(&kind, &name).await,
         RolloutAction::Undo => host.rollouts.undo(&kind, &name).await,
+        RolloutAction::Skip(device) | RolloutAction::Retry(device) => {
+            let message = format!("a rollout of the kind {kind:?} has no device {device:?}");
+            Err(Error::missing("rollout.not_found", message).with_hint("name the rollout as `devices/SET`"))
+        }
     };
     respond(status?, caller)
 }

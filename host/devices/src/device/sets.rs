@@ -85,9 +85,9 @@ pub struct SetDownloader {
 }
 
 impl SetDownloader {
-    /// Returns a version of a set.
-    pub async fn release(&self, set: &Text, version: &Text) -> Result<ReleaseReply> {
-        let request = uplink::encode(&ReleaseRequest { set: set.clone(), version: version.clone() })?;
+    /// Returns a version of a set, of which the device has the version `stable`.
+    pub async fn release(&self, set: &Text, version: &Text, stable: Option<Text>) -> Result<ReleaseReply> {
+        let request = uplink::encode(&ReleaseRequest { set: set.clone(), version: version.clone(), stable })?;
         self.client.exchange(uplink::RELEASE_PATH, &self.key, request).boxed().await
     }
 

@@ -165,8 +165,13 @@ impl ContactBuffer {
 }
 
 fn online_until(contact: Timestamp, interval_s: u64) -> Timestamp {
+    contact.after(online_window(interval_s))
+}
+
+/// Returns for how long a device with this sync interval counts as online after a contact.
+pub(super) fn online_window(interval_s: u64) -> Duration {
     let seconds = interval_s.saturating_mul(ONLINE_INTERVALS).clamp(MIN_ONLINE_SECONDS, MAX_ONLINE_SECONDS);
-    contact.after(Duration::from_secs(seconds))
+    Duration::from_secs(seconds)
 }
 
 /// Cuts a report down to a size that the hub can keep for every device.

@@ -41,7 +41,7 @@ pub struct SetReport {
     pub attempt: i64,
     /// How far the device has come.
     pub phase: SetPhase,
-    /// The cause of a failure, or what the device waits for.
+    /// The cause of a failure, what the device waits for, or what it has set aside.
     pub detail: Option<Text>,
     /// Whether the gates still wait for enough calls.
     pub unproven: bool,
@@ -74,6 +74,9 @@ pub struct ReleaseRequest {
     pub set: Text,
     /// The version.
     pub version: Text,
+    /// The version that has last passed the gates of the device.
+    #[serde(default)]
+    pub stable: Option<Text>,
 }
 
 /// A version of a set.
@@ -84,6 +87,9 @@ pub struct ReleaseReply {
     pub content: Value,
     /// The gates that the device applies.
     pub options: RolloutOptions,
+    /// Whether the device comes from another version than the one that this was written to follow.
+    #[serde(default)]
+    pub is_catching_up: bool,
 }
 
 /// Asks for a part of an artifact of an assigned set.

@@ -1,6 +1,7 @@
 //! Measures the load of this host on demand: CPU, memory, and the free space for its data.
 
 use std::{
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -107,18 +108,26 @@ fn usage(readings: &[Reading], resource: &str) -> Option<f64> {
 }
 
 /// The size of a file system, and the part of it that an unprivileged process can still use.
-pub(super) struct DiskSpace {
-    pub(super) total_bytes: u64,
-    free_bytes: u64,
+pub struct DiskSpace {
+    /// Tells one file system from another.
+    pub device: u64,
+    /// Its size.
+    pub total_bytes: u64,
+    /// The part that is free.
+    pub free_bytes: u64,
 }
 
 impl DiskSpace {
     /// Measures the file system that holds `folder`, or will hold it once it is created. Blocks.
-    pub(super) fn of(folder: &Path) -> Option<Self> {
+    #[must_use]
+    pub fn of(folder: &Path) -> Option<Self> {
         let folder = std::path::absolute(folder).ok()?;
-        let stat = folder.ancestors().find_map(|path| rustix::fs::statvfs(path).ok())?;
+        let existing = folder.ancestors().find(|path| path.exists())?;
+        let device = existing.metadata().ok()?.dev();
+
+        let stat = rustix::fs::statvfs(existing).ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
-        Some(Self { total_bytes: bytes(stat.f_blocks), free_bytes: bytes(stat.f_bavail) })
+        Some(Self { device, total_bytes: bytes(stat.f_blocks), free_bytes: bytes(stat.f_bavail) })
     }
 }
 

@@ -7,5 +7,6 @@ mod mdns;
 mod own_profile;
 
 pub(crate) use discovery::Discovery;
+pub use load::DiskSpace;
 pub(crate) use load::LoadProbe;
 pub use own_profile::profile;

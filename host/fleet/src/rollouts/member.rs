@@ -56,6 +56,10 @@ impl MemberState {
         Self { is_installed: true, recorded: version.map(Arc::new), is_restoring: true, ..Self::default() }
     }
 
+    pub(super) fn has_failed(&self) -> bool {
+        self.error.is_some()
+    }
+
     fn served(&self) -> Option<&SubjectVersion> {
         self.serving.as_ref().map(|(version, _)| &**version)
     }

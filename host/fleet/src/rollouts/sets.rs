@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use kailash_core::{Result, Retry, Text};
+use kailash_core::{Result, Retry, Text, locks::MutexExt};
 use kailash_edge::{
     desired::{RolloutOptions, RolloutState, VersionRole, is_stale_write},
     fleet::HostSelector,
@@ -106,6 +106,16 @@ impl Rollouts {
         Ok(sets)
     }
 
+    /// Returns whether this host is still stopping the members of a set that was removed.
+    #[doc(hidden)]
+    pub fn is_removing_set(&self) -> bool {
+        let view = self.0.store.view();
+        let is_removed =
+            |key: &SubjectKey| !view.rollouts.contains_key(key) && !view.unreadable.contains_key(key);
+        let members = self.0.members.locked();
+        members.iter().any(|(key, member)| key.kind == SET_KIND && is_removed(key) && !member.has_failed())
+    }
+
     /// Returns whether there is a rollout of this kind and name, as far as this host knows.
     #[doc(hidden)]
     pub fn exists(&self, kind: &str, name: &str) -> bool {
@@ -121,6 +131,8 @@ impl RolloutService {
             let view = Arc::clone(&views.borrow_and_update());
             let mut is_due = false;
             for (key, stored) in &view.rollouts {
+                self.start_schedules(key, &stored.value).await;
+
                 let Some(role) = stored.value.unsettled(key) else { continue };
                 is_due = true;
                 if view.is_current
@@ -139,6 +151,26 @@ impl RolloutService {
                 _ = views.changed() => {}
                 () = sleep(RETRY_INTERVAL), if is_due => {}
             }
+        }
+    }
+
+    /// In a cluster, a schedule might run on a host that has not switched yet. A rollout that halts instead of rolling
+    /// back would leave it behind.
+    fn starts_schedules_early(&self, key: &SubjectKey, record: &RolloutRecord) -> bool {
+        let rollout = &record.rollout;
+        key.kind == SET_KIND && self.links.is_none() && rollout.options().rollback_on_error()
+    }
+
+    async fn start_schedules(&self, key: &SubjectKey, record: &RolloutRecord) {
+        let rollout = &record.rollout;
+        if !self.starts_schedules_early(key, record) || rollout.state() != RolloutState::InProgress {
+            return;
+        }
+
+        let is_served = self.own_report(key, rollout).progress.serving == Some(VersionRole::Candidate);
+        if is_served && let Some(subject) = self.subject(&key.kind) {
+            // Settling the set repeats this, and reports a failure.
+            drop(subject.start_schedules(&rollout.candidate().subject).await);
         }
     }
 
@@ -168,11 +200,13 @@ impl RolloutService {
 
     /// Removes the shared members of a set whose rollout is about to be deleted.
     pub(super) async fn dissolve(&self, key: &SubjectKey, record: &RolloutRecord) -> Result<()> {
-        match self.subject(&key.kind) {
-            Some(subject) => {
-                subject.settle(record.rollout.stable().map(|stable| &stable.subject), None, false).await
-            }
-            None => Ok(()),
+        let Some(subject) = self.subject(&key.kind) else { return Ok(()) };
+        let stable = record.rollout.stable().map(|stable| &stable.subject);
+
+        let is_undecided = record.rollout.state() != RolloutState::Completed && record.settled.is_none();
+        if is_undecided && self.starts_schedules_early(key, record) {
+            subject.settle(Some(&record.rollout.candidate().subject), stable, true).await?;
         }
+        subject.settle(stable, None, false).await
     }
 }

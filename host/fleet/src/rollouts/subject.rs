@@ -100,6 +100,12 @@ pub trait RolloutSubject: Send + Sync {
         Ok(())
     }
 
+    /// Starts the schedules of `candidate` ahead of [`settle`](Self::settle), so that the gates see their calls. Only a
+    /// host without a cluster does that. Idempotent.
+    async fn start_schedules(&self, _candidate: &SubjectVersion) -> Result<()> {
+        Ok(())
+    }
+
     /// Returns whether this host may have saved state of a rollout of `name`. Only flows have some.
     fn has_state(&self, _name: &str) -> bool {
         false

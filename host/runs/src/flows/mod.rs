@@ -17,6 +17,7 @@ mod prepare;
 mod progress;
 #[cfg(feature = "redis")]
 mod redis_links;
+mod released;
 mod renaming;
 mod restore;
 mod rollout;
@@ -167,6 +168,13 @@ impl Flows {
     #[must_use]
     pub fn all(&self) -> Vec<FlowState> {
         self.0.flows.locked().values().map(|flow| flow.state()).collect()
+    }
+
+    /// Returns the names of all flows, in order.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn names(&self) -> Vec<Text> {
+        self.0.flows.locked().keys().cloned().collect()
     }
 
     /// Returns the state of flow `name`.

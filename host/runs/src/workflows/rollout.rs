@@ -142,6 +142,18 @@ impl Workflows {
         Ok(version)
     }
 
+    /// Registers the marked `workflow` under another `name`, for the same rollout.
+    pub(crate) async fn serve_copy(&self, workflow: &Workflow, name: &Text) -> Result<Version> {
+        let field = |field| mark_of(workflow.document())?.get(field)?.as_str();
+        let [kind, version, hash] = ["kind", "version", "hash"].map(|name| field(name).unwrap_or_default());
+
+        let mut document = without_mark(workflow.document());
+        document.name = name.clone();
+        document.extra.remove("former_name");
+        mark(&mut document, kind, version, hash, set_in(workflow));
+        self.serve_rollout(self.build(document)?).await
+    }
+
     /// Deletes the versions of `name` that a rollout of `kind` registered. The newest goes last, so that callers never
     /// get an older one of them.
     #[doc(hidden)]

@@ -1,10 +1,14 @@
 //! The device's side: makes its sets follow the assignments of its hub, and reports on them.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::Arc,
+};
 
 use async_trait::async_trait;
 use futures_util::FutureExt;
-use kailash_core::{Result, Services, exec::RetryDelays};
+use kailash_core::{Result, Services, Text, exec::RetryDelays};
 use kailash_host_base::{
     artifacts::{Artifacts, SignerKey},
     config::{Config, EdgeSection},
@@ -13,11 +17,13 @@ use kailash_host_base::{
 };
 use kailash_host_devices::{device::Device, uplink::SetAssignments};
 use kailash_host_fleet::rollouts::SET_KIND;
+use kailash_runtime::task;
 use tokio::time::sleep;
 
 use super::{
-    ProgramInstaller,
+    ProgramInstaller, files, files_folder,
     local::{AssignedSet, NextStep},
+    pending::PendingDownloads,
     round::{Refusals, SetRound},
 };
 use crate::sets::{Sets, content::HubMark};
@@ -31,10 +37,21 @@ pub(crate) struct SetAgent {
     pub(super) device: Device,
     pub(super) sets: Sets,
     pub(super) artifacts: Artifacts,
+    pub(super) downloads: PendingDownloads,
+    pub(super) data: PathBuf,
     /// The folder at which the paths of nodes start.
-    pub(super) folder: PathBuf,
+    folder: PathBuf,
     pub(super) installer: Option<Arc<dyn ProgramInstaller>>,
     pub(super) program_signers: Vec<SignerKey>,
+}
+
+/// What the agent remembers while its assignments stay the same. A change of any set may remove the obstacle of another.
+#[derive(Default)]
+struct AgentMemory {
+    assignments: SetAssignments,
+    refusals: Refusals,
+    /// The step of each set when the unused downloads were last deleted.
+    tidied_at: Option<BTreeMap<Text, NextStep>>,
 }
 
 #[async_trait]
@@ -60,6 +77,8 @@ impl SetAgent {
             device: device.clone(),
             sets: sets.clone(),
             artifacts: artifacts.clone(),
+            downloads: PendingDownloads::new(&config.host.data, artifacts),
+            data: config.host.data.clone(),
             folder: config.host.folder.clone().unwrap_or_default(),
             installer: services.get().cloned(),
             program_signers: config.edge.as_ref().map_or(Ok(Vec::new()), EdgeSection::upgrade_signers)?,
@@ -68,13 +87,15 @@ impl SetAgent {
 
     async fn follow_hub(self) -> Result<()> {
         let mut assignments = self.device.watch_assignments();
-        let mut refusals = Refusals::new();
+        let mut memory = AgentMemory::default();
         let mut delays = POLL_DELAYS;
         loop {
             let current = assignments.borrow_and_update().clone();
             if let Some(current) = &current {
-                refusals.retain(|name, (refused, _)| current.get(name) == Some(refused));
-                self.follow_all(current, &mut refusals).await?;
+                if *current != memory.assignments {
+                    memory = AgentMemory { assignments: current.clone(), ..AgentMemory::default() };
+                }
+                self.follow_all(&mut memory).await?;
             }
             tokio::select! {
                 _ = assignments.changed() => delays = POLL_DELAYS,
@@ -83,37 +104,100 @@ impl SetAgent {
         }
     }
 
-    async fn follow_all(&self, assignments: &SetAssignments, refusals: &mut Refusals) -> Result<()> {
+    async fn follow_all(&self, memory: &mut AgentMemory) -> Result<()> {
+        let AgentMemory { assignments, refusals, tidied_at } = memory;
+        let assignments = &*assignments;
+        let all_local = &self.keep_assigned_sets(assignments).await?;
+        self.device.report_sets(|reports| reports.retain(|name, _| assignments.contains_key(name)));
+
+        let mut rounds = Vec::new();
+        let mut steps = BTreeMap::new();
+        for (name, assignment) in assignments {
+            let local = all_local.get(name);
+            let (version, mut step) = NextStep::towards(assignment, local);
+            if let Some(refusal) = refusals.get(name) {
+                step = NextStep::GiveUp(refusal.clone());
+            }
+            steps.insert(name.clone(), step);
+            rounds.push(SetRound { agent: self, assignments, all_local, name, assignment, version, local });
+        }
+
+        if tidied_at.as_ref() != Some(&steps) {
+            self.tidy(&steps, all_local).await;
+            *tidied_at = Some(steps.clone());
+        }
+
+        // A download may take hours, so it waits until the other sets have settled and reported.
+        rounds.sort_by_key(|round| steps[round.name] == NextStep::Install);
+        let mut is_settled = all_local.values().all(|local| local.status.state.has_ended());
+        let are_several_changing = steps.values().filter(|step| !step.is_final()).count() > 1;
+        for round in rounds {
+            let step = match &steps[round.name] {
+                NextStep::Install if !is_settled => &NextStep::Wait,
+                step => step,
+            };
+            let was_taken = round.run(step, are_several_changing, refusals).await;
+            if was_taken && matches!(step, NextStep::Undo | NextStep::Install) {
+                is_settled = false;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the sets that the hub no longer assigns, and returns the others.
+    async fn keep_assigned_sets(&self, assignments: &SetAssignments) -> Result<BTreeMap<Text, AssignedSet>> {
         let rollouts = &self.sets.rollouts;
         let mut assigned = BTreeMap::new();
         for (name, candidate, previous) in rollouts.latest_sets().await? {
             let Some(candidate) = HubMark::of(&candidate) else { continue };
             let status = rollouts.status(SET_KIND, &name).await?;
             let local = AssignedSet { candidate, previous: previous.as_ref().and_then(HubMark::of), status };
+
             if assignments.get(&name).and_then(|assignment| local.wanted(assignment)).is_some() {
                 assigned.insert(name, local);
             } else {
                 tracing::info!(target: "kailash::host::sets", set = %name, "removing a set that the hub no longer assigns");
                 rollouts.remove(SET_KIND, &name).await?;
+                self.delete_unused(name, BTreeSet::new()).await;
             }
         }
-        self.device.report_sets(|reports| reports.retain(|name, _| assignments.contains_key(name)));
-        let mut rounds = Vec::new();
-        for (name, assignment) in assignments {
-            let local = assigned.get(name);
-            let version = local.map_or(assignment.version.as_ref(), |local| local.wanted(assignment));
-            let round = SetRound { agent: self, assignments, name, assignment, version, local };
-            rounds.push((round.next_step(refusals), round));
+        Ok(assigned)
+    }
+
+    /// Deletes what the device has fetched for versions that it has given up, or that the hub has withdrawn.
+    async fn tidy(&self, steps: &BTreeMap<Text, NextStep>, all_local: &BTreeMap<Text, AssignedSet>) {
+        // The files of a set that a later release has stored are unknown.
+        if !self.sets.rollouts.unreadable(|kind, _| kind == SET_KIND).is_empty() {
+            return;
         }
-        // A download may take hours, so it waits until the other sets have settled and reported.
-        rounds.sort_by_key(|(step, _)| *step == NextStep::Install);
-        let mut is_settled = assigned.values().all(|local| local.status.state.has_ended());
-        for (step, round) in rounds {
-            let step = if step == NextStep::Install && !is_settled { NextStep::Wait } else { step };
-            is_settled &= !matches!(step, NextStep::Undo | NextStep::Install);
-            round.run(step, refusals).await;
+
+        let downloads = self.downloads.clone();
+        let mut names =
+            BTreeSet::from_iter(task::blocking(move || downloads.sets()).await.unwrap_or_default());
+        names.extend(all_local.keys().cloned());
+        for name in names {
+            if steps.get(&name).is_none_or(NextStep::is_final) {
+                let groups = all_local.get(&name).map(AssignedSet::needed_groups).unwrap_or_default();
+                self.delete_unused(name, groups).await;
+            }
         }
-        Ok(())
+    }
+
+    /// A failure only wastes space, so the sets continue after it.
+    async fn delete_unused(&self, set: Text, needed_groups: BTreeSet<Text>) {
+        let agent = self.clone();
+        let deleted = task::blocking(move || {
+            files::remove_other_groups(&agent.files_of(&set), &needed_groups)?;
+            agent.downloads.discard(&set, &BTreeSet::new())
+        });
+        if let Err(error) = deleted.await {
+            tracing::warn!(target: "kailash::host::sets", %error, "cannot delete the unused downloads of a set");
+        }
+    }
+
+    /// Returns the folder with the files of `set`.
+    pub(super) fn files_of(&self, set: &str) -> PathBuf {
+        self.folder.join(files_folder(set))
     }
 
     pub(super) fn is_switching(&self) -> bool {

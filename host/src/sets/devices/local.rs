@@ -1,6 +1,9 @@
 //! What a device has of a set, and what it must do to run a version. The set's own rollout holds all of that state.
 
+use std::collections::BTreeSet;
+
 use kailash_core::Text;
+use kailash_edge::desired::UNDONE_ON_REQUEST;
 use kailash_host_devices::uplink::{SetAssignment, SetReport};
 use kailash_host_fleet::rollouts::{RolloutState, RolloutStatus};
 
@@ -14,7 +17,7 @@ pub(super) struct AssignedSet {
 }
 
 /// What stands between a device and a version.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum NextStep {
     Nothing,
     Wait,
@@ -22,6 +25,30 @@ pub(super) enum NextStep {
     Undo,
     /// Only another attempt can help.
     GiveUp(Text),
+}
+
+impl NextStep {
+    /// Returns the version that a device with `local` should run, and its next step towards that.
+    pub(super) fn towards<'s>(
+        assignment: &'s SetAssignment,
+        local: Option<&'s AssignedSet>,
+    ) -> (Option<&'s Text>, Self) {
+        let version = match local {
+            Some(local) => local.wanted(assignment),
+            None => assignment.version.as_ref(),
+        };
+        let step = match (version, local) {
+            (None, _) => Self::Nothing,
+            (Some(_), None) => Self::Install,
+            (Some(version), Some(local)) => local.next_step(version, assignment),
+        };
+        (version, step)
+    }
+
+    /// Returns whether the set stays as it is until the hub asks for something else.
+    pub(super) fn is_final(&self) -> bool {
+        matches!(self, Self::Nothing | Self::GiveUp(_))
+    }
 }
 
 impl AssignedSet {
@@ -34,6 +61,15 @@ impl AssignedSet {
         }
     }
 
+    /// Returns the groups of files that the device may still serve without another download.
+    pub(super) fn needed_groups(&self) -> BTreeSet<Text> {
+        let mut marks = Vec::from_iter(&self.previous);
+        if self.status.state != RolloutState::RolledBack {
+            marks.push(&self.candidate);
+        }
+        marks.into_iter().flat_map(|mark| mark.groups.clone()).collect()
+    }
+
     /// Returns the assigned version, or else the one that the device keeps. Without either, it removes the set.
     pub(super) fn wanted<'s>(&'s self, assignment: &'s SetAssignment) -> Option<&'s Text> {
         let has_failed = self.previous.is_some()
@@ -44,12 +80,13 @@ impl AssignedSet {
         assignment.version.as_ref().or(kept)
     }
 
-    pub(super) fn next_step(&self, version: &Text, assignment: &SetAssignment) -> NextStep {
+    fn next_step(&self, version: &Text, assignment: &SetAssignment) -> NextStep {
         let RolloutStatus { state, reason, hosts, .. } = &self.status;
         let is_candidate = self.candidate.version == *version;
         let is_previous = self.previous.as_ref().is_some_and(|previous| previous.version == *version);
         let is_undone = assignment.undone.as_ref() == Some(&self.candidate.version);
-        let has_tried = self.candidate.attempt == assignment.attempt || assignment.version.is_none();
+        let is_assigned = assignment.version.is_some();
+        let has_tried = self.candidate.attempt == assignment.attempt || !is_assigned;
         let reason = reason.as_deref().map(without_host);
         let give_up = || NextStep::GiveUp(reason.unwrap_or_default().into());
         // After a restart, a version may no longer start, for example under a stricter policy.
@@ -63,10 +100,14 @@ impl AssignedSet {
             _ if !state.has_ended() && is_candidate => NextStep::Wait,
             _ if !state.has_ended() => NextStep::Undo,
             RolloutState::Completed if is_candidate && reason.is_none() => served(),
+            // The hub had taken its turn away for a while, which is no verdict on the version.
+            RolloutState::RolledBack if is_candidate && is_assigned && reason == Some(UNDONE_ON_REQUEST) => {
+                NextStep::Install
+            }
             _ if is_candidate && has_tried => give_up(),
             RolloutState::RolledBack if is_previous => served(),
             RolloutState::Completed if is_previous && is_undone => NextStep::Undo,
-            RolloutState::Failed if is_previous && is_undone => give_up(),
+            RolloutState::Failed if is_previous && has_tried => give_up(),
             _ => NextStep::Install,
         }
     }

@@ -8,12 +8,18 @@
 mod agent;
 mod download;
 mod files;
+mod leftovers;
 mod local;
+mod pending;
 mod program;
 #[cfg(feature = "sql")]
 mod publish;
 mod release;
 mod round;
+#[cfg(test)]
+#[cfg(feature = "sql")]
+mod simulation;
+mod space;
 
 pub(crate) use self::agent::SetAgent;
 #[cfg(feature = "sql")]

@@ -3,28 +3,31 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::FutureExt;
-use kailash_core::{Error, ErrorKind, Result, Text, from_value, validate::Issues};
+use kailash_core::{Error, Result, Text, from_value, validate::Issues};
 use kailash_host_devices::uplink::{ReleaseReply, SetAssignment, SetAssignments, SetPhase, SetReport};
 use kailash_host_fleet::rollouts::{RolloutOptions, SET_KIND, describe_failure};
 use kailash_host_runs::workflows::check_name;
 use kailash_runtime::task;
+use semver::Version;
 
 use super::{
-    ProgramOrder, SetAgent,
+    ProgramArchive, ProgramOrder, SetAgent,
     download::{ReleaseDownload, own_program, refused},
     files, files_folder,
+    leftovers::Leftovers,
     local::{AssignedSet, NextStep},
     release::{DeviceRelease, group_of},
 };
 use crate::sets::content::HubMark;
 
-/// Why each assignment has failed before its rollout. A restart forgets that, since it may bring another config.
-pub(super) type Refusals = BTreeMap<Text, (SetAssignment, Text)>;
+/// Why each set has failed before its rollout. A restart forgets that, since it may bring another config.
+pub(super) type Refusals = BTreeMap<Text, Text>;
 
 /// One look at one set.
 pub(super) struct SetRound<'r> {
     pub(super) agent: &'r SetAgent,
     pub(super) assignments: &'r SetAssignments,
+    pub(super) all_local: &'r BTreeMap<Text, AssignedSet>,
     pub(super) name: &'r Text,
     pub(super) assignment: &'r SetAssignment,
     /// The assigned version, or else the one that the device keeps.
@@ -33,38 +36,67 @@ pub(super) struct SetRound<'r> {
 }
 
 impl SetRound<'_> {
-    pub(super) fn next_step(&self, refusals: &Refusals) -> NextStep {
-        match (refusals.get(self.name), self.version, self.local) {
-            (Some((_, refusal)), ..) => NextStep::GiveUp(refusal.clone()),
-            (None, None, _) => NextStep::Nothing,
-            (None, Some(_), None) => NextStep::Install,
-            (None, Some(version), Some(local)) => local.next_step(version, self.assignment),
-        }
-    }
+    /// Returns whether `step` was taken.
+    pub(super) async fn run(
+        &self,
+        step: &NextStep,
+        are_several_changing: bool,
+        refusals: &mut Refusals,
+    ) -> bool {
+        let taken = self.take(step).await;
+        // A member may be on its way from another set to this one.
+        let may_pass =
+            |error: &Error| is_transient(error) || are_several_changing && error.code() == "set.taken";
 
-    pub(super) async fn run(&self, step: NextStep, refusals: &mut Refusals) {
-        match (self.take(&step).await, step) {
+        match (&taken, step) {
             _ if self.agent.is_switching() => {
                 self.report(SetPhase::Applying, Some("trying another program".into()));
             }
-            (Ok(()), NextStep::Nothing) => self.report(SetPhase::Running, None),
-            (Ok(()), NextStep::GiveUp(cause)) => self.report(SetPhase::Failed, Some(cause)),
+            (Ok(()), NextStep::Nothing) => self.report(SetPhase::Running, self.remarks()),
+            (Ok(()), NextStep::GiveUp(cause)) => self.report(SetPhase::Failed, Some(cause.clone())),
             (Ok(()), _) => self.report(SetPhase::Applying, None),
-            (Err(error), NextStep::Nothing | NextStep::GiveUp(_)) => {
-                self.report(SetPhase::Failed, Some(describe_failure(&error)));
+            (Err(error), _) if step.is_final() => {
+                self.report(SetPhase::Failed, Some(describe_failure(error)));
             }
-            (Err(error), _) if is_transient(&error) => {
-                self.report(SetPhase::Applying, Some(describe_failure(&error)));
+            (Err(error), _) if may_pass(error) => {
+                self.report(SetPhase::Applying, Some(describe_failure(error)));
             }
             (Err(error), _) => {
                 tracing::warn!(target: "kailash::host::sets", set = %self.name, %error, "cannot run a set from the hub");
-                refusals.insert(self.name.clone(), (self.assignment.clone(), describe_failure(&error)));
+                refusals.insert(self.name.clone(), describe_failure(error));
             }
         }
+        taken.is_ok()
+    }
+
+    fn stable(&self) -> Option<&HubMark> {
+        self.local.and_then(AssignedSet::stable)
+    }
+
+    fn leftovers(&self) -> Leftovers<'_> {
+        Leftovers { sets: &self.agent.sets, set: self.name }
+    }
+
+    /// Returns how a device that runs the set differs from one without a past.
+    fn remarks(&self) -> Option<Text> {
+        let own_program = &self.stable()?.program_version;
+        let mut remarks = Vec::new();
+        for flow in self.leftovers().flows_set_aside() {
+            remarks.push(format!("it keeps a flow that it could not continue as `{flow}`"));
+        }
+        if self.agent.files_of(self.name).join(files::SET_ASIDE).exists() {
+            let folder = files_folder(self.name);
+            remarks.push(format!("it keeps changed files in `{folder}/{}`", files::SET_ASIDE));
+        }
+        if let Some(other) = own_program.as_ref().and_then(|version| self.set_with_later_program(version)) {
+            remarks.push(format!("the set `{other}` names a later program, which takes precedence"));
+        }
+
+        if remarks.is_empty() { None } else { Some(remarks.join("; ").into()) }
     }
 
     async fn take(&self, step: &NextStep) -> Result<()> {
-        let stable = self.local.and_then(AssignedSet::stable).map(|stable| &stable.version);
+        let stable = self.stable().map(|stable| &stable.version);
         match (step, self.version) {
             _ if self.agent.is_switching() => Ok(()),
             (NextStep::Install, Some(version)) => self.install(version).boxed().await,
@@ -82,56 +114,85 @@ impl SetRound<'_> {
     async fn install(&self, version: &Text) -> Result<()> {
         check_name(self.name)?;
         self.report(SetPhase::Applying, None);
+
         let mut assignments = self.agent.device.watch_assignments();
         let is_outdated = |latest: &Option<SetAssignments>| latest.as_ref() != Some(self.assignments);
-        let (release, options) = tokio::select! {
+        let (release, reply) = tokio::select! {
             fetched = self.fetch(version) => fetched?,
             () = assignments.wait_for(is_outdated).map(drop) => return Ok(()),
         };
         if self.agent.is_switching() {
             return Ok(());
         }
-        let groups = groups_of(&release);
-        let program = own_program(&release)?.map(|source| source.program);
-        let mark = HubMark { version: version.clone(), attempt: self.assignment.attempt, program, groups };
+
+        let program = own_program(&release)?;
+        let mark = HubMark {
+            version: version.clone(),
+            attempt: self.assignment.attempt,
+            program: program.map(|source| source.program),
+            program_version: program.map(|source| source.version.clone()),
+            groups: groups_of(&release),
+        };
         // No operator is near a device.
-        let request = release.request(RolloutOptions { rollback_on_error: None, ..options })?;
+        let mut request = release.request(RolloutOptions { rollback_on_error: None, ..reply.options })?;
+
         tracing::info!(target: "kailash::host::sets", set = %self.name, %version, "applying a set from the hub");
+        self.agent.sets.check_takes_from_hub(self.name).await?;
+        self.leftovers().make_way(&mut request, reply.is_catching_up).boxed().await.map_err(first_error)?;
+        let downloads = self.agent.downloads.clone();
+        task::blocking(move || downloads.keep(&release.code)).await?;
         self.agent.sets.apply_marked(self.name, request, Some(mark)).await.map(drop).map_err(first_error)
     }
 
-    /// The program comes first, because only it may know the node types of the set.
-    async fn fetch(&self, version: &Text) -> Result<(DeviceRelease, RolloutOptions)> {
-        let SetAgent { device, artifacts, folder, installer, program_signers, .. } = self.agent;
+    async fn fetch(&self, version: &Text) -> Result<(DeviceRelease, ReleaseReply)> {
+        let agent = self.agent;
         let progress = |text: String| self.report(SetPhase::Applying, Some(text.into()));
-        let download =
-            ReleaseDownload { hub: device.set_downloader().await?, artifacts, progress: &progress };
-        let ReleaseReply { content, options, .. } = download.hub.release(self.name, version).await?;
-        let release: DeviceRelease = from_value(&content)?;
-        if let Some(source) = own_program(&release)? {
+        let hub = agent.device.set_downloader().await?;
+        let reply =
+            hub.release(self.name, version, self.stable().map(|stable| stable.version.clone())).await?;
+        let release: DeviceRelease = from_value(&reply.content)?;
+
+        let folder = agent.files_of(self.name);
+        let mut kept = groups_of(&release);
+        kept.extend(self.local.map(AssignedSet::needed_groups).unwrap_or_default());
+        task::blocking(move || files::remove_other_groups(&folder, &kept)).await?;
+
+        // The program comes first, because only it may know the node types of the set.
+        let download = ReleaseDownload { agent, set: self.name, hub, progress: &progress };
+        if let Some(source) = own_program(&release)?.filter(|source| self.may_install(source)) {
             let embedded = || refused("a device inside another program cannot replace that".into());
             let order = ProgramOrder {
                 set: self.name.clone(),
                 version: version.clone(),
                 attempt: self.assignment.attempt,
                 program: source.program,
-                options: options.clone(),
+                options: reply.options.clone(),
             };
-            download
-                .install_program(source, order, installer.clone().ok_or_else(embedded)?, program_signers)
-                .await?;
+            download.install_program(source, order, agent.installer.clone().ok_or_else(embedded)?).await?;
         }
-        if !self.agent.is_switching() {
-            let folder = folder.join(files_folder(self.name));
-            let marks =
-                self.local.into_iter().flat_map(|local| local.previous.iter().chain([&local.candidate]));
-            let mut kept = groups_of(&release);
-            kept.extend(marks.flat_map(|mark| mark.groups.clone()));
-            let swept = folder.clone();
-            task::blocking(move || files::remove_other_groups(&swept, &kept)).await?;
-            download.fetch_content(&release, &folder).await?;
+
+        if !agent.is_switching() {
+            download.fetch_content(&release).await?;
         }
-        Ok((release, options))
+        Ok((release, reply))
+    }
+
+    /// Of the programs that its sets name, a device runs the latest, in whatever order it has got them.
+    fn may_install(&self, source: &ProgramArchive) -> bool {
+        self.set_with_later_program(&source.version).is_none()
+    }
+
+    fn set_with_later_program(&self, version: &str) -> Option<&Text> {
+        let own = Version::parse(version).ok()?;
+        for (name, other) in self.all_local.iter().filter(|(name, _)| *name != self.name) {
+            let Some(mark) = other.stable().filter(|mark| mark.program.is_some()) else { continue };
+            // A mark of an earlier release lacks the version. That set may have brought the running program.
+            let version = mark.program_version.as_deref().unwrap_or(env!("CARGO_PKG_VERSION"));
+            if Version::parse(version).is_ok_and(|version| version > own) {
+                return Some(name);
+            }
+        }
+        None
     }
 
     async fn take_back_program(&self, version: Option<&Text>, cause: Text) -> Result<()> {
@@ -139,7 +200,7 @@ impl SetRound<'_> {
             return Ok(());
         };
         let set = self.name.clone();
-        let needed = self.local.and_then(AssignedSet::stable).and_then(|stable| stable.program);
+        let needed = self.stable().and_then(|stable| stable.program);
         task::blocking(move || match needed {
             Some(program) if installer.runs(program)? => Ok(()),
             _ => installer.take_back(&set, &version, &cause),
@@ -161,12 +222,9 @@ impl SetRound<'_> {
 
 /// Returns whether `error` passes by itself, or is no fault of the version.
 fn is_transient(error: &Error) -> bool {
-    match error.code() {
-        "hub.unreachable" | "hub.busy" | "hub.denied" | "artifact.busy" | "rollout.in_progress" => true,
-        // Some proxies answer 404 while the hub restarts.
-        "hub.refused" => error.kind() == ErrorKind::Missing,
-        _ => false,
-    }
+    // Whatever a hub, a proxy or a sign-in page answers, the version has not been tried.
+    error.code().starts_with("hub.")
+        || matches!(error.code(), "artifact.busy" | "host.stopping" | "rollout.in_progress")
 }
 
 fn groups_of(release: &DeviceRelease) -> BTreeSet<Text> {

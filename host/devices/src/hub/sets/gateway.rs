@@ -21,7 +21,7 @@ impl SetGateway {
     pub(in crate::hub) async fn release(
         &self,
         device: &DeviceIdentity,
-        ReleaseRequest { set, version }: ReleaseRequest,
+        ReleaseRequest { set, version, stable }: ReleaseRequest,
     ) -> Result<ReleaseReply> {
         let state = self.access.state_of(device).await?;
         let catalog = self.catalog.at(state.catalog_token).await?;
@@ -31,7 +31,8 @@ impl SetGateway {
             return Err(unassigned());
         }
         let content = content_of(&mut self.database.read().await?, &set, &version).await?;
-        Ok(ReleaseReply { content, options: rollout.options.clone() })
+        let is_catching_up = rollout.is_catching_up(stable.as_ref(), &version);
+        Ok(ReleaseReply { content, options: rollout.options.clone(), is_catching_up })
     }
 
     pub(in crate::hub) async fn chunk(

@@ -6,27 +6,27 @@
 //!              └────── controller <──reports, in the uploads───────┘
 //! ```
 
+mod controller;
 mod gateway;
 mod rollout;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod watch;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use kailash_core::{Error, Result, Text, Value, exec::Timestamp};
 use kailash_edge::desired::RolloutOptions;
 use kailash_host_base::clock::HostClock;
-use tokio::{
-    sync::Notify,
-    time::{Instant, sleep, timeout},
-};
+use tokio::sync::Notify;
 
 pub(super) use self::gateway::SetGateway;
 use self::rollout::conflict;
 pub use self::{
     rollout::{AssignedVersion, DeviceRollout},
     snapshot::{RolloutDevice, RolloutSnapshot},
+    watch::{ContactWatch, DeviceTimes},
 };
 use super::{
     DeviceQuery, DeviceSummary, MAX_PAGE_SIZE,
@@ -39,13 +39,6 @@ use crate::selector::DeviceSelector;
 
 /// Each upload carries the assignments and the reports of a device.
 pub(super) const MAX_SETS: usize = 100;
-
-const STEP_INTERVAL: Duration = Duration::from_millis(250);
-const IDLE_INTERVAL: Duration = Duration::from_secs(10);
-/// How long devices have to report after an outage of the hub.
-const RECONNECT_TIME: Duration = Duration::from_secs(600);
-/// A step reads all devices. In a large fleet, the controller rests this many times as long.
-const REST_FACTOR: u32 = 20;
 
 /// Stores the sets for devices, and drives their rollouts.
 pub struct SetPublisher {
@@ -121,12 +114,22 @@ impl SetPublisher {
     pub async fn steer(
         &self,
         name: &str,
-        change: fn(&mut DeviceRollout, Timestamp) -> Result<()>,
+        change: &(dyn Fn(&mut DeviceRollout, Timestamp) -> Result<()> + Sync),
     ) -> Result<()> {
         let mut transaction = self.database.write().await?;
         let mut rollout = load(&mut transaction, name).await?.ok_or_else(|| not_found(name))?;
         change(&mut rollout, self.clock.wall())?;
         self.save(transaction, name, &rollout).await
+    }
+
+    /// Refuses a `device` that has no part in the rollout of a set.
+    pub async fn check_involved(&self, name: &str, device: &str) -> Result<()> {
+        if self.snapshot(name).await?.devices.iter().any(|involved| involved.name == device) {
+            return Ok(());
+        }
+        let message = format!("the set `{name}` has no device {}", names::quoted(device));
+        Err(Error::missing("hub.device_unknown", message)
+            .with_hint(format!("`kailash rollout status devices/{name}` lists its devices")))
     }
 
     /// Deletes a set. Each device removes it at its next sync.
@@ -143,7 +146,7 @@ impl SetPublisher {
     /// Returns the rollout of a set.
     pub async fn snapshot(&self, name: &str) -> Result<RolloutSnapshot> {
         let rollout = load(&mut self.database.read().await?, name).await?.ok_or_else(|| not_found(name))?;
-        Ok(RolloutSnapshot::new(name.into(), rollout, &self.fleet().await?))
+        Ok(RolloutSnapshot::new(name.into(), rollout, &self.fleet().await?, self.clock.wall()))
     }
 
     /// Returns the readable rollouts that `is_wanted` accepts.
@@ -153,7 +156,9 @@ impl SetPublisher {
         let fleet = if wanted.is_empty() { Vec::new() } else { self.fleet().await? };
         Ok(wanted
             .into_iter()
-            .map(|(name, rollout)| RolloutSnapshot::new(name.clone(), rollout.clone(), &fleet))
+            .map(|(name, rollout)| {
+                RolloutSnapshot::new(name.clone(), rollout.clone(), &fleet, self.clock.wall())
+            })
             .collect())
     }
 
@@ -181,46 +186,6 @@ impl SetPublisher {
         transaction.commit().await?;
         self.changed.notify_one();
         Ok(())
-    }
-
-    pub(super) async fn control(self: Arc<Self>) {
-        let mut listening_since = self.clock.wall();
-        loop {
-            let started = Instant::now();
-            match self.step(listening_since).await {
-                Ok(0) => drop(timeout(IDLE_INTERVAL, self.changed.notified()).await),
-                Ok(_) => sleep(STEP_INTERVAL.max(started.elapsed() * REST_FACTOR).min(IDLE_INTERVAL)).await,
-                // The database has logged its failure.
-                Err(_) => {
-                    listening_since = self.clock.wall();
-                    sleep(IDLE_INTERVAL).await;
-                }
-            }
-        }
-    }
-
-    /// Advances the rollouts that have not ended, and returns their number.
-    async fn step(&self, listening_since: Timestamp) -> Result<usize> {
-        let active = self.snapshots(|rollout| !rollout.has_ended()).await?;
-        let count = active.len();
-        for RolloutSnapshot { name, rollout, mut devices } in active {
-            let now = self.clock.wall();
-            // While the hub was down, devices only seemed to be away.
-            if now.saturating_since(listening_since) < RECONNECT_TIME
-                && rollout.has_started_before(listening_since)
-            {
-                devices.iter_mut().for_each(|device| device.is_online = true);
-            }
-            let mut next = rollout.clone();
-            next.step(&devices, now);
-            if next != rollout {
-                let mut transaction = self.database.write().await?;
-                if load(&mut transaction, &name).await? == Some(rollout) {
-                    self.save(transaction, &name, &next).await?;
-                }
-            }
-        }
-        Ok(count)
     }
 }
 

@@ -1,12 +1,12 @@
 //! A rollout together with what its devices have reported.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use kailash_core::{Text, exec::Timestamp};
 
-use super::DeviceRollout;
+use super::{DeviceRollout, DeviceTimes};
 use crate::{
-    hub::{DeviceStatus, DeviceSummary},
+    hub::{DeviceStatus, DeviceSummary, contacts::online_window},
     uplink::{SetPhase, SetReport},
 };
 
@@ -21,34 +21,51 @@ pub struct RolloutSnapshot {
 }
 
 impl RolloutSnapshot {
-    pub(super) fn new(name: Text, rollout: DeviceRollout, fleet: &[DeviceSummary]) -> Self {
-        let involved = |device: &DeviceSummary| {
+    pub(super) fn new(name: Text, rollout: DeviceRollout, fleet: &[DeviceSummary], now: Timestamp) -> Self {
+        let mut devices = Vec::new();
+        for device in fleet.iter().filter(|device| device.status != DeviceStatus::Revoked) {
             let reports = device.report.as_ref().and_then(|report| report.sets.as_ref());
             let report = reports.and_then(|reports| reports.get(&name));
-            let is_involved = report.is_some() || rollout.assignment(&device.name, &device.labels).is_some();
-            (is_involved && device.status != DeviceStatus::Revoked).then(|| RolloutDevice {
+            if report.is_none() && rollout.assignment(&device.name, &device.labels).is_none() {
+                continue;
+            }
+
+            let interval_s = device.report.as_ref().map(|report| report.sync_interval_s);
+            let online_window = online_window(interval_s.unwrap_or_default());
+            // After the hub's clock was set back, such a device would count as online until that time returns.
+            let is_from_future = device.last_contact > Some(now.after(online_window));
+            devices.push(RolloutDevice {
                 name: device.name.clone(),
                 labels: device.labels.clone(),
-                is_online: device.status == DeviceStatus::Online,
+                is_online: device.status == DeviceStatus::Online && !is_from_future,
                 last_contact: device.last_contact,
+                online_window,
+                times: DeviceTimes::default(),
                 takes_sets: reports.is_some(),
                 report: report.cloned().unwrap_or_default(),
-            })
-        };
-        let devices = fleet.iter().filter_map(involved).collect();
+            });
+        }
         Self { name, rollout, devices }
     }
 }
 
 /// What the hub knows of a device, for one set.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct RolloutDevice {
     /// Its name.
     pub name: Text,
-    pub(super) labels: BTreeMap<Text, Text>,
-    pub(super) is_online: bool,
-    pub(super) last_contact: Option<Timestamp>,
-    pub(super) takes_sets: bool,
+    /// Its labels.
+    pub labels: BTreeMap<Text, Text>,
+    /// Whether its last contact is recent.
+    pub is_online: bool,
+    /// When it has last synced, by the hub's clock.
+    pub last_contact: Option<Timestamp>,
+    /// For how long it counts as online after a contact.
+    pub online_window: Duration,
+    /// What the controller has measured.
+    pub times: DeviceTimes,
+    /// Whether it follows assignments.
+    pub takes_sets: bool,
     /// Its last report on the set.
     pub report: SetReport,
 }

@@ -1,5 +1,7 @@
 //! The decisions of rollouts to devices.
 
+use std::time::Duration;
+
 use kailash_edge::desired::{DeploymentStrategy, RolloutState};
 
 use super::*;
@@ -10,29 +12,67 @@ struct TestFleet {
     rollout: DeviceRollout,
     devices: Vec<RolloutDevice>,
     now: Timestamp,
+    watch: ContactWatch,
+    listened: Duration,
 }
 
 fn version(name: &str) -> AssignedVersion {
     AssignedVersion { version: name.into(), selector: DeviceSelector::default(), artifacts: [].into() }
 }
 
+/// Returns an online device that runs the version `1`.
+fn device(name: &str, now: Timestamp) -> RolloutDevice {
+    let serving = Some("1".into());
+    RolloutDevice {
+        name: name.into(),
+        is_online: true,
+        last_contact: Some(now),
+        online_window: Duration::from_secs(60),
+        takes_sets: true,
+        report: SetReport { serving, version: "1".into(), phase: SetPhase::Running, ..SetReport::default() },
+        ..RolloutDevice::default()
+    }
+}
+
 impl TestFleet {
     fn new(batch: Option<usize>) -> Self {
-        let now = Timestamp::from_unix_millis(1000);
+        let now = Timestamp::from_unix_millis(1_000_000);
         let options =
             RolloutOptions { strategy: Some(DeploymentStrategy::Canary), batch, ..RolloutOptions::default() };
-        let device = |name: &str| RolloutDevice {
-            name: name.into(),
-            labels: [].into(),
-            is_online: true,
-            last_contact: Some(now),
-            takes_sets: true,
-            report: SetReport { version: "1".into(), phase: SetPhase::Running, ..SetReport::default() },
-        };
-        let devices = ["a", "b", "c", "d"].map(device).to_vec();
+        let devices = ["a", "b", "c", "d"].map(|name| device(name, now)).to_vec();
+
         let mut first = DeviceRollout::after(None, version("1"), options.clone(), now).unwrap();
         first.step(&devices, now);
-        Self { rollout: DeviceRollout::after(Some(first), version("2"), options, now).unwrap(), devices, now }
+        let rollout = DeviceRollout::after(Some(first), version("2"), options, now).unwrap();
+        Self { rollout, devices, now, watch: ContactWatch::default(), listened: Duration::from_secs(3600) }
+    }
+
+    /// Returns a fleet whose rollout has passed `a`, and has halted after the failures of `b` and `c`.
+    fn halted() -> Self {
+        let mut fleet = Self::new(Some(1));
+        fleet.step_after(1);
+        fleet.report(0, SetPhase::Running);
+        fleet.report(1, SetPhase::Failed);
+        fleet.report(2, SetPhase::Failed);
+        fleet
+    }
+
+    /// Returns a fleet whose canary `a` has got the version, and has then fallen silent.
+    fn with_silent_canary() -> Self {
+        let mut fleet = Self::new(None);
+        fleet.step_after(1);
+        fleet.report(0, SetPhase::Applying);
+        fleet.devices[0].is_online = false;
+        fleet.step_after(200);
+        fleet
+    }
+
+    /// Restarts the hub after an hour, in which no device has reached it.
+    fn restart_hub(&mut self) {
+        self.now = self.now.after(Duration::from_secs(3600));
+        self.watch = ContactWatch::default();
+        self.listened = Duration::ZERO;
+        self.devices.iter_mut().for_each(|device| device.is_online = false);
     }
 
     fn assignment(&self, device: &RolloutDevice) -> SetAssignment {
@@ -41,8 +81,17 @@ impl TestFleet {
 
     /// Returns the version of each device after a step, with `-` for one that keeps what it has.
     fn step_after(&mut self, seconds: u64) -> String {
+        // The online devices sync just before it.
+        let synced = self.now.after(Duration::from_millis(seconds * 1000 - 1));
+        for device in self.devices.iter_mut().filter(|device| device.is_online) {
+            device.last_contact = Some(synced);
+        }
         self.now = self.now.after(Duration::from_secs(seconds));
-        self.rollout.step(&self.devices, self.now);
+        self.listened += Duration::from_secs(seconds);
+
+        let mut watched = self.devices.clone();
+        self.watch.observe(&self.rollout, &mut watched, self.now, self.listened);
+        self.rollout.step(&watched, self.now);
         self.devices
             .iter()
             .map(|device| self.assignment(device).version.map_or("-".into(), |name| name.to_string()))
@@ -51,9 +100,11 @@ impl TestFleet {
 
     fn report(&mut self, index: usize, phase: SetPhase) -> String {
         let SetAssignment { version, attempt, .. } = self.assignment(&self.devices[index]);
-        self.devices[index].report =
-            SetReport { version: version.unwrap(), attempt, phase, ..SetReport::default() };
-        self.devices[index].last_contact = Some(self.now);
+        let device = &mut self.devices[index];
+        let serving = if phase == SetPhase::Running { version.clone() } else { device.report.serving.take() };
+        device.report =
+            SetReport { serving, version: version.unwrap(), attempt, phase, ..SetReport::default() };
+        device.is_online = true;
         self.step_after(1)
     }
 
@@ -73,10 +124,11 @@ impl TestFleet {
 fn canary_comes_first_and_an_absent_device_follows_after_the_completion() {
     let mut fleet = TestFleet::new(None);
     fleet.devices[0].is_online = false;
-    assert_eq!(fleet.step_after(1), "1211");
+    assert_eq!(fleet.step_after(61), "1211");
     assert_eq!(fleet.report(1, SetPhase::Applying), "1211");
     assert_eq!(fleet.report(1, SetPhase::Running), "1222");
     fleet.devices[2].is_online = false;
+    fleet.step_after(61);
     assert_eq!(fleet.report(3, SetPhase::Running), "2222");
     assert_eq!(fleet.state(), RolloutState::Completed);
 
@@ -102,30 +154,107 @@ fn failed_canary_undoes_the_rollout() {
 }
 
 #[test]
-fn silent_canary_fails_the_rollout_only_if_it_had_got_the_version() {
+fn canary_that_leaves_before_it_has_got_the_version_is_replaced() {
     let mut fleet = TestFleet::new(None);
     assert_eq!(fleet.step_after(1), "2111");
+
     fleet.devices[0].is_online = false;
-    assert_eq!(fleet.step_after(1), "1211");
-    fleet.report(1, SetPhase::Applying);
-    fleet.devices[1].is_online = false;
-    assert_eq!(fleet.step_after(100), "1211");
-    assert_eq!(fleet.step_after(100), "1111");
+    assert_eq!(fleet.step_after(61), "1211");
 }
 
 #[test]
-fn later_failure_halts_the_batches_until_a_resume() {
+fn silent_canary_passes_only_after_a_whole_observation_in_contact() {
+    let mut fleet = TestFleet::with_silent_canary();
+    assert_eq!(fleet.step_after(100_000), "2111");
+    assert_eq!(fleet.rollout.fault(&fleet.devices), Some(RolloutState::Paused));
+
+    // After a reboot, it has a moment before the version cuts its network again.
+    assert_eq!(fleet.report(0, SetPhase::Running), "2111");
+    fleet.devices[0].is_online = false;
+    assert_eq!(fleet.step_after(1000), "2111");
+
+    assert_eq!(fleet.report(0, SetPhase::Running), "2111");
+    assert_eq!(fleet.step_after(31), "2222");
+}
+
+#[test]
+fn another_canary_takes_over_after_a_skip_or_the_next_apply() {
+    let mut fleet = TestFleet::with_silent_canary();
+    fleet.rollout.skip("a");
+    assert_eq!(fleet.step_after(1), "-211");
+
+    assert_eq!(TestFleet::with_silent_canary().apply("2"), "1211");
+    assert_eq!(TestFleet::with_silent_canary().apply("3"), "1311");
+}
+
+#[test]
+fn outage_of_the_hub_silences_no_canary_and_skips_no_batch() {
     let mut fleet = TestFleet::new(Some(1));
     fleet.step_after(1);
+    fleet.report(0, SetPhase::Applying);
+
+    fleet.restart_hub();
+    fleet.step_after(1);
+    assert_eq!(fleet.state(), RolloutState::InProgress);
     assert_eq!(fleet.report(0, SetPhase::Running), "2211");
-    assert_eq!(fleet.report(1, SetPhase::Failed), "2211");
+}
+
+#[test]
+fn restarted_hub_does_not_wait_for_devices_that_were_offline_before() {
+    let mut fleet = TestFleet::new(None);
+    fleet.devices[1..].iter_mut().for_each(|device| device.is_online = false);
+    fleet.step_after(61);
+
+    fleet.restart_hub();
+    fleet.report(0, SetPhase::Running);
+    assert_eq!(fleet.state(), RolloutState::Completed);
+}
+
+#[test]
+fn one_broken_device_blocks_no_other_and_is_not_the_next_canary() {
+    let mut fleet = TestFleet::new(Some(1));
+    fleet.devices[0].report.phase = SetPhase::Failed;
+    assert_eq!(fleet.step_after(1), "1211");
+    assert_eq!(fleet.report(1, SetPhase::Running), "1221");
+    assert_eq!(fleet.report(2, SetPhase::Failed), "1222");
+}
+
+#[test]
+fn one_stalled_download_blocks_no_other() {
+    let mut fleet = TestFleet::new(Some(1));
+    fleet.step_after(1);
+    assert_eq!(fleet.report(0, SetPhase::Applying), "2111");
+    assert_eq!(fleet.step_after(211), "2211");
+    assert_eq!(fleet.step_after(211), "2211", "a second one may be a fault of the version");
+    assert_eq!(fleet.report(1, SetPhase::Running), "2221");
+}
+
+#[test]
+fn several_failures_halt_the_batches_until_a_resume() {
+    let mut fleet = TestFleet::halted();
     assert_eq!(fleet.state(), RolloutState::Failed);
+
     fleet.rollout.resume(fleet.now).unwrap();
-    assert_eq!(fleet.step_after(1), "2211");
+    assert_eq!(fleet.report(1, SetPhase::Running), "2221");
     fleet.rollout.pause().unwrap();
-    assert_eq!(fleet.report(1, SetPhase::Running), "2211");
+    assert_eq!(fleet.report(2, SetPhase::Running), "2221");
     fleet.rollout.resume(fleet.now).unwrap();
-    assert_eq!(fleet.step_after(1), "2221");
+    assert_eq!(fleet.step_after(1), "2222");
+}
+
+#[test]
+fn skip_lasts_through_later_rollouts_until_a_retry() {
+    let mut fleet = TestFleet::halted();
+    fleet.rollout.skip("b");
+    fleet.rollout.skip("c");
+    assert_eq!(fleet.step_after(1), "2--2");
+    fleet.report(3, SetPhase::Running);
+    assert_eq!(fleet.state(), RolloutState::Completed);
+    assert_eq!(fleet.apply("3"), "3--2");
+
+    fleet.rollout.retry("b", fleet.now);
+    assert_eq!(fleet.step_after(1), "32-2");
+    assert!(fleet.assignment(&fleet.devices[1]).attempt > fleet.assignment(&fleet.devices[0]).attempt);
 }
 
 #[test]
@@ -139,12 +268,11 @@ fn version_never_completes_without_a_present_device_that_runs_it() {
 }
 
 #[test]
-fn halted_version_neither_spreads_nor_leaves_when_its_successor_fails() {
-    let mut fleet = TestFleet::new(Some(1));
-    fleet.step_after(1);
-    fleet.report(0, SetPhase::Running);
-    fleet.report(1, SetPhase::Failed);
-    assert_eq!(fleet.apply("3"), "3---");
-    assert_eq!(fleet.report(0, SetPhase::Failed), "----");
+fn halted_version_reaches_only_new_devices_also_when_its_successor_fails() {
+    let mut fleet = TestFleet::halted();
+    fleet.devices.push(device("new", fleet.now));
+    assert_eq!(fleet.step_after(1), "22212");
+    assert_eq!(fleet.apply("3"), "322-2");
+    assert_eq!(fleet.report(0, SetPhase::Failed), "222-2");
     assert_eq!(fleet.rollout.stable(), Some(&version("2")));
 }
