@@ -61,6 +61,11 @@ impl AssignedSet {
         }
     }
 
+    /// Returns whether the candidate was undone without a verdict, because the hub wanted another version.
+    fn was_withdrawn(&self) -> bool {
+        self.status.reason.as_deref() == Some(UNDONE_ON_REQUEST)
+    }
+
     /// Returns the groups of files that the device may still serve without another download.
     pub(super) fn needed_groups(&self) -> BTreeSet<Text> {
         let mut marks = Vec::from_iter(&self.previous);
@@ -72,9 +77,10 @@ impl AssignedSet {
 
     /// Returns the assigned version, or else the one that the device keeps. Without either, it removes the set.
     pub(super) fn wanted<'s>(&'s self, assignment: &'s SetAssignment) -> Option<&'s Text> {
-        let has_failed = self.previous.is_some()
+        // A failed first version stays on record, so that the device does not try it again.
+        let is_taken_back = (self.previous.is_some() || self.was_withdrawn())
             && matches!(self.status.state, RolloutState::RollingBack | RolloutState::RolledBack);
-        let marks = (!has_failed).then_some(&self.candidate).into_iter().chain(&self.previous);
+        let marks = (!is_taken_back).then_some(&self.candidate).into_iter().chain(&self.previous);
         let kept =
             marks.map(|mark| &mark.version).find(|version| assignment.undone.as_ref() != Some(*version));
         assignment.version.as_ref().or(kept)
@@ -85,8 +91,7 @@ impl AssignedSet {
         let is_candidate = self.candidate.version == *version;
         let is_previous = self.previous.as_ref().is_some_and(|previous| previous.version == *version);
         let is_undone = assignment.undone.as_ref() == Some(&self.candidate.version);
-        let is_assigned = assignment.version.is_some();
-        let has_tried = self.candidate.attempt == assignment.attempt || !is_assigned;
+        let has_tried = self.candidate.attempt == assignment.attempt || assignment.version.is_none();
         let reason = reason.as_deref().map(without_host);
         let give_up = || NextStep::GiveUp(reason.unwrap_or_default().into());
         // After a restart, a version may no longer start, for example under a stricter policy.
@@ -100,11 +105,7 @@ impl AssignedSet {
             _ if !state.has_ended() && is_candidate => NextStep::Wait,
             _ if !state.has_ended() => NextStep::Undo,
             RolloutState::Completed if is_candidate && reason.is_none() => served(),
-            // The hub had taken its turn away for a while, which is no verdict on the version.
-            RolloutState::RolledBack if is_candidate && is_assigned && reason == Some(UNDONE_ON_REQUEST) => {
-                NextStep::Install
-            }
-            _ if is_candidate && has_tried => give_up(),
+            _ if is_candidate && has_tried && !self.was_withdrawn() => give_up(),
             RolloutState::RolledBack if is_previous => served(),
             RolloutState::Completed if is_previous && is_undone => NextStep::Undo,
             RolloutState::Failed if is_previous && has_tried => give_up(),
