@@ -34,10 +34,10 @@ pub mod config {
     pub use kailash_host_base::config::{
         ArtifactsSection, AuditSection, ClusterSection, ClusterTlsSection, Config, DataSection, DeviceKey,
         DevicesSection, DiscoverySection, DiskSection, DistributedSection, EdgeSection, Endpoint,
-        FailedRunStatus, FlowsSection, FunctionsSection, HostSection, HttpSection, IdentitySection,
-        JournalSection, JournalStorage, Layers, LlmSection, LogFormat, ModelCacheSection, ModelsSection,
-        MonitorSection, OutboxPolicy, PlacementSection, ResourcesSection, RunsSection, RuntimeName,
-        ScheduleSection, StaticHostSection, TelemetrySection, TlsSection, WorkflowsSection,
+        FailedRunStatus, FlowsSection, FunctionsSection, HostSection, HttpSection, HubRequests,
+        IdentitySection, JournalSection, JournalStorage, Layers, LlmSection, LogFormat, ModelCacheSection,
+        ModelsSection, MonitorSection, OutboxPolicy, PlacementSection, ResourcesSection, RunsSection,
+        RuntimeName, ScheduleSection, StaticHostSection, TelemetrySection, TlsSection, WorkflowsSection,
     };
 }
 
@@ -80,10 +80,11 @@ pub mod functions {
 #[cfg(feature = "sql")]
 pub mod hub {
     pub use kailash_host_devices::hub::{
-        CodeRequest, DeviceIdentity, DevicePage, DeviceQuery, DeviceStatus, DeviceSummary, DeviceUpdate,
-        DraftError, EnrolmentCode, EventPage, EventQuery, FlowmasonResult, Hub, HubBackup, HubSummary,
-        NewDevice, PipelineAssignment, PipelineDetails, PipelineDraft, PipelineSummary, PipelineTest,
-        PipelineVersion, ResultPage, ResultQuery, StoredEvent, StoredResult, TestReport, TestRequest,
+        CodeRequest, DeviceHealth, DeviceIdentity, DevicePage, DeviceProblem, DeviceQuery, DeviceStatus,
+        DeviceSummary, DeviceUpdate, DraftError, EnrolmentCode, EventPage, EventQuery, FlowmasonResult,
+        HealthStatus, Hub, HubBackup, HubSummary, NewDevice, PipelineAssignment, PipelineDetails,
+        PipelineDraft, PipelineSummary, PipelineTest, PipelineVersion, ProblemKind, ResultPage, ResultQuery,
+        StoredEvent, StoredResult, TestReport, TestRequest,
     };
 }
 

@@ -1,4 +1,4 @@
-//! Raises alerts for a device that cannot sync, and on a hub for devices that have gone silent and failed rollouts.
+//! Raises alerts for a device that cannot sync, and on a hub for silent and sick devices and failed rollouts.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use kailash_host_base::{
 };
 use kailash_host_devices::device::Device;
 #[cfg(feature = "sql")]
-use kailash_host_devices::hub::Hub;
+use kailash_host_devices::hub::{DeviceQuery, DeviceSummary, Hub, ProblemKind};
 use tokio::time::{Instant, sleep};
 
 use crate::faults::{Faults, set_faults};
@@ -24,7 +24,17 @@ const SYNC_FAILED: FaultKind = FaultKind { name: "sync_failed", tag: "peer" };
 const DEVICE_SILENT: FaultKind = FaultKind { name: "device_silent", tag: "device" };
 #[cfg(feature = "sql")]
 const DEVICE_ROLLOUT_FAILED: FaultKind = FaultKind { name: "device_rollout_failed", tag: "rollout" };
+/// Each kind has its own alert, so that acknowledging old dead letters hides no later failure.
+#[cfg(feature = "sql")]
+const DEVICE_PROBLEMS: [(ProblemKind, FaultKind); 3] = [
+    (ProblemKind::FlowFailed, FaultKind { name: "device_flow_failed", tag: "device" }),
+    (ProblemKind::DeadLetters, FaultKind { name: "device_dead_letters", tag: "device" }),
+    (ProblemKind::KeyShared, FaultKind { name: "device_key_shared", tag: "device" }),
+];
 
+/// The hub writes the reports of devices at the same interval.
+#[cfg(feature = "sql")]
+const HEALTH_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// A check may read all devices. In a large fleet, the watcher rests this many times as long.
 const REST_FACTOR: u32 = 20;
@@ -34,7 +44,7 @@ const MAX_START_DELAY: Duration = Duration::from_secs(600);
 
 /// An outage of a whole fleet must not fill the monitor.
 #[cfg(feature = "sql")]
-const MAX_SILENT_ALERTS: usize = 100;
+const MAX_DEVICE_ALERTS: usize = 100;
 
 /// Watches one side of the link between devices and their hub.
 #[derive(Clone)]
@@ -52,6 +62,8 @@ enum Side {
     Hub(Hub),
     #[cfg(feature = "sql")]
     Rollouts(Hub),
+    #[cfg(feature = "sql")]
+    Health(Hub),
 }
 
 impl DeviceFaults {
@@ -73,6 +85,11 @@ impl DeviceFaults {
         }
     }
 
+    #[cfg(feature = "sql")]
+    pub(crate) fn of_health(hub: &Hub, monitoring: &Monitoring) -> Self {
+        Self { side: Side::Health(hub.clone()), patience: Duration::ZERO, monitoring: monitoring.clone() }
+    }
+
     fn new(side: Side, seconds: u64, monitoring: &Monitoring) -> Option<Self> {
         (seconds > 0).then(|| Self {
             side,
@@ -86,7 +103,12 @@ impl DeviceFaults {
         loop {
             let started = Instant::now();
             self.check().await;
-            let interval = (self.patience / 4).max(started.elapsed() * REST_FACTOR);
+            let interval = match self.side {
+                #[cfg(feature = "sql")]
+                Side::Health(_) => HEALTH_INTERVAL,
+                _ => self.patience / 4,
+            };
+            let interval = interval.max(started.elapsed() * REST_FACTOR);
             sleep(interval.min(MAX_CHECK_INTERVAL)).await;
         }
     }
@@ -108,13 +130,13 @@ impl DeviceFaults {
             #[cfg(feature = "sql")]
             Side::Hub(hub) => {
                 // While the database cannot be read, the alerts stay as they are.
-                let Ok(silent) = hub.silent_devices(self.patience, MAX_SILENT_ALERTS + 1).await else {
+                let Ok(silent) = hub.silent_devices(self.patience, MAX_DEVICE_ALERTS + 1).await else {
                     return;
                 };
                 let mut faults = Faults::new();
                 for (count, name) in silent.into_iter().enumerate() {
                     match count {
-                        MAX_SILENT_ALERTS => {
+                        MAX_DEVICE_ALERTS => {
                             faults.insert("*".into(), format!("more than {count} devices are silent"))
                         }
                         _ => faults.insert(
@@ -133,8 +155,55 @@ impl DeviceFaults {
                 });
                 set_faults(&self.monitoring, DEVICE_ROLLOUT_FAILED, failed.map(rollout_fault).collect());
             }
+            #[cfg(feature = "sql")]
+            Side::Health(hub) => {
+                let Ok(faults) = health_faults(hub).await else { return };
+                for ((_, kind), faults) in DEVICE_PROBLEMS.into_iter().zip(faults) {
+                    set_faults(&self.monitoring, kind, faults);
+                }
+            }
         }
     }
+}
+
+/// Returns the faults for each of [`DEVICE_PROBLEMS`].
+#[cfg(feature = "sql")]
+async fn health_faults(hub: &Hub) -> Result<[Faults; DEVICE_PROBLEMS.len()]> {
+    let mut faults = DEVICE_PROBLEMS.map(|_| Faults::new());
+    let mut query = DeviceQuery::default();
+    query.only_sick = true;
+
+    loop {
+        let page = hub.devices(&query).await?;
+        for device in &page.devices {
+            for ((kind, _), faults) in DEVICE_PROBLEMS.iter().zip(&mut faults) {
+                add_health_fault(faults, device, *kind);
+            }
+        }
+
+        if page.next.is_none() {
+            return Ok(faults);
+        }
+        query.after = page.next;
+    }
+}
+
+#[cfg(feature = "sql")]
+fn add_health_fault(faults: &mut Faults, device: &DeviceSummary, kind: ProblemKind) {
+    let mut problems = device.health.problems.iter().filter(|problem| problem.kind == kind);
+    let Some(first) = problems.next() else { return };
+    if faults.len() >= MAX_DEVICE_ALERTS {
+        let message =
+            format!("more than {MAX_DEVICE_ALERTS} devices are sick; see `kailash hub devices --sick`");
+        faults.insert("*".into(), message);
+        return;
+    }
+
+    let others = match problems.count() {
+        0 => String::new(),
+        count => format!(" (and {count} more)"),
+    };
+    faults.insert(device.name.clone(), format!("device `{}`: {}{others}", device.name, first.message));
 }
 
 #[async_trait]
@@ -146,6 +215,8 @@ impl HostService for DeviceFaults {
             Side::Hub(_) => "silent devices",
             #[cfg(feature = "sql")]
             Side::Rollouts(_) => "failed rollouts",
+            #[cfg(feature = "sql")]
+            Side::Health(_) => "sick devices",
         };
         let watcher = self.clone();
         startup.tasks.start(name, FailurePolicy::Restart, move |stop| {

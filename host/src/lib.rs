@@ -12,6 +12,7 @@ mod alert_delivery;
 mod alert_workflow;
 mod confinement;
 mod device_faults;
+mod device_health;
 pub mod edge_runtime;
 pub mod exposure;
 mod faults;

@@ -3,4 +3,5 @@
 pub(crate) mod attachments;
 #[cfg(feature = "redis")]
 pub(crate) mod broker;
+pub(crate) mod flows;
 pub(crate) mod remote;

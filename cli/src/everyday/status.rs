@@ -9,6 +9,8 @@ use kailash_host_api::{
     schedules::{ScheduleList, ScheduleResponse},
     system::ReadinessResponse,
 };
+#[cfg(feature = "sql")]
+use kailash_host_devices::hub::{DevicePage, ProblemKind};
 use serde::Serialize;
 
 use crate::{
@@ -27,7 +29,7 @@ use crate::{
 /// More would not fit on a screen.
 const MAX_PROBLEMS: usize = 10;
 
-/// Show what is wrong on a host: flows, schedules, workflows and alerts
+/// Show what is wrong on a host: flows, schedules, workflows, devices and alerts
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Exit status: 0 nothing is wrong, 1 something is, 2 the host cannot be asked.")]
 pub(crate) struct Args {
@@ -99,6 +101,8 @@ async fn fetch(client: &HostClient) -> Result<HostStatus, Refusal> {
         }
     };
     problems.extend(schedules.iter().filter_map(schedule_problem));
+    #[cfg(feature = "sql")]
+    problems.extend(device_problems(client).await);
     problems.extend(alerts.iter().filter_map(alert_problem));
     Ok(HostStatus {
         problems,
@@ -148,6 +152,45 @@ fn flow_problems(flow: &FlowOverview) -> impl Iterator<Item = HostProblem> {
     failing.or(stalled).map(|message| HostProblem::new(message, see)).into_iter().chain(letters)
 }
 
+/// Returns the problems of the first page of sick devices, if the host is a hub.
+#[cfg(feature = "sql")]
+async fn device_problems(client: &HostClient) -> Vec<HostProblem> {
+    let page: DevicePage = match client.get_json("devices", &[("sick", "true".to_owned())]).await {
+        Ok(page) => page,
+        Err(ClientError { issue, .. }) => {
+            // The host is no hub, or one of an earlier release.
+            if matches!(issue.code.as_str(), "hub.disabled" | "http.path" | "http.query") {
+                return Vec::new();
+            }
+            return vec![HostProblem {
+                message: format!("cannot list the devices: {}", issue.message),
+                see: None,
+            }];
+        }
+    };
+
+    let mut problems = Vec::new();
+    if page.next.is_some() {
+        let message = format!("more than {} devices are sick", page.devices.len());
+        problems.push(HostProblem::new(message, "hub devices --sick".to_owned()));
+    }
+
+    for device in &page.devices {
+        let name = shell_word(&device.name);
+        for problem in &device.health.problems {
+            let see = match problem.flow.as_deref().filter(|_| device.health.is_current).map(shell_word) {
+                Some(flow) if problem.kind == ProblemKind::DeadLetters => {
+                    format!("dlq list --flow {flow} --device {name}")
+                }
+                Some(flow) => format!("flow status {flow} --device {name}"),
+                None => format!("hub devices {name}"),
+            };
+            problems.push(HostProblem::new(format!("device `{}`: {}", device.name, problem.message), see));
+        }
+    }
+    problems
+}
+
 fn schedule_problem(schedule: &ScheduleResponse) -> Option<HostProblem> {
     let error = schedule.last_error.as_ref()?;
     let message = format!("schedule `{}`: {}: {}", schedule.name, error.code, error.message);
@@ -155,9 +198,12 @@ fn schedule_problem(schedule: &ScheduleResponse) -> Option<HostProblem> {
 }
 
 fn alert_problem(alert: &ListedAlert) -> Option<HostProblem> {
-    // Flows and schedules have lines of their own, which name the cause.
-    if alert.acknowledged.is_some() || matches!(alert.metric_type.as_str(), "flow_failed" | "schedule_failed")
-    {
+    // Flows, schedules and sick devices have lines of their own, which name the cause.
+    let kind = alert.metric_type.as_str();
+    let is_of_device = matches!(kind, "device_flow_failed" | "device_dead_letters" | "device_key_shared");
+    let has_own_line =
+        matches!(kind, "flow_failed" | "schedule_failed") || (is_of_device && cfg!(feature = "sql"));
+    if alert.acknowledged.is_some() || has_own_line {
         return None;
     }
     let see = match (alert.metric_type.as_str(), alert.tags.get("workflow"), alert.tags.get("rollout")) {

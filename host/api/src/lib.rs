@@ -34,6 +34,7 @@ pub mod functions;
 mod guard;
 #[cfg(feature = "sql")]
 pub mod hub;
+mod hub_requests;
 pub mod listing;
 mod masking;
 pub mod migrations;

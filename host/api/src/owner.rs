@@ -26,7 +26,11 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
-use crate::{app, connections::ClientConnection, server::limits, state::App};
+use crate::{
+    app,
+    connections::ClientConnection,
+    state::{App, limits},
+};
 
 /// The limit on a request, which may hold a pipeline with its includes and inputs.
 const MAX_BODY_BYTES: usize = 64 << 20;

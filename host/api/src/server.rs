@@ -2,21 +2,27 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, OptionFuture, join},
+};
 use kailash_core::{Error, ErrorKind, Result, Retry};
 use kailash_host::lifecycle::Host;
 use kailash_host_base::{config::HttpSection, keys::Keys, tls::Tls};
 use kailash_host_fleet::placement::RunApi;
-use kailash_nodes_kit::server::{HttpServer, LogTarget, ServerLimits};
+use kailash_nodes_kit::server::{HttpServer, LogTarget};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-use crate::{app, connections::ClientConnection, forward::ForwardedApi, state::App, workflows::TrialRunner};
-
-/// The number of connections that may be open beyond `max_connections`, so that some are always idle. Evicting one of
-/// those admits a health check under any load.
-const SPARE_CONNECTIONS: usize = 64;
+use crate::{
+    app,
+    connections::ClientConnection,
+    forward::ForwardedApi,
+    hub_requests,
+    state::{App, limits},
+    workflows::TrialRunner,
+};
 
 /// A socket that is bound before the rest of the host starts.
 pub struct Socket {
@@ -66,6 +72,8 @@ pub struct Listener {
     tls: Option<TlsAcceptor>,
     /// Serves the other members of the cluster as long as it exists.
     _forwarded: Option<Arc<dyn RunApi>>,
+    /// The host, if it is a device. The API then also serves the requests of its hub.
+    device_host: Option<Arc<Host>>,
 }
 
 impl Listener {
@@ -97,6 +105,7 @@ impl Listener {
         let stopping = CancellationToken::new();
         let limits = limits(&host.config.http);
         let placement = host.placement.clone();
+        let device_host = host.device.is_some().then(|| Arc::clone(&host));
         let app = App::new(host, address, stopping.clone());
         let router = app::router(app.clone());
         let router = match trials {
@@ -113,6 +122,7 @@ impl Listener {
             head_timeout: limits.head_timeout,
             tls,
             _forwarded: Some(forwarded),
+            device_host,
         })
     }
 
@@ -122,7 +132,15 @@ impl Listener {
         let Socket { listener, address } = Socket::bind_address(address).await?;
         let limits = limits(&HttpSection::default());
         let server = HttpServer::new(router, limits, CancellationToken::new(), LogTarget::Host);
-        Ok(Self { listener, address, server, head_timeout: limits.head_timeout, tls: None, _forwarded: None })
+        Ok(Self {
+            listener,
+            address,
+            server,
+            head_timeout: limits.head_timeout,
+            tls: None,
+            _forwarded: None,
+            device_host: None,
+        })
     }
 
     /// Returns the bound address.
@@ -141,7 +159,9 @@ impl Listener {
     /// Serves connections until `stop` is cancelled, then drains in-flight requests for at most `drain_timeout`.
     pub async fn serve(self, stop: CancellationToken, drain_timeout: Duration) {
         let serve = |stream, connection| self.serve_connection(stream, connection);
-        stop.run_until_cancelled(self.server.accept(&self.listener, &serve)).await;
+        let requests =
+            OptionFuture::from(self.device_host.clone().map(|host| hub_requests::serve(host).boxed()));
+        stop.run_until_cancelled(join(self.server.accept(&self.listener, &serve), requests)).await;
         drop(self.listener);
         if !self.server.drain(drain_timeout).await {
             tracing::warn!(target: "kailash::http::server", "closed connections with requests still in flight");
@@ -167,16 +187,5 @@ impl Listener {
                 Err(_) => tracing::debug!(target: "kailash::http::server", %peer, "TLS handshake timed out"),
             }
         })
-    }
-}
-
-pub(crate) fn limits(section: &HttpSection) -> ServerLimits {
-    ServerLimits {
-        max_open: section.max_connections + SPARE_CONNECTIONS,
-        max_in_use: section.max_connections,
-        max_idle_per_client: section.max_idle_per_client,
-        head_timeout: Duration::from_secs(section.head_timeout_s),
-        // The host limits the drain as a whole.
-        shutdown_timeout: Duration::MAX,
     }
 }

@@ -4,11 +4,13 @@ use std::{
     collections::HashMap,
     net::SocketAddr,
     sync::{Arc, Mutex, OnceLock},
+    time::Duration,
 };
 
 use kailash_core::SyncBox;
 use kailash_host::lifecycle::Host;
 use kailash_host_base::config::HttpSection;
+use kailash_nodes_kit::server::ServerLimits;
 use serde_json::Value as Json;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -16,6 +18,10 @@ use tokio_util::sync::CancellationToken;
 use crate::{admission::RequestGuard, caller::ClientId};
 
 const MAX_CONCURRENT_RENDERS: usize = 1;
+
+/// The number of connections that may be open beyond `max_connections`, so that some are always idle. Evicting one of
+/// those admits a health check under any load.
+const SPARE_CONNECTIONS: usize = 64;
 
 /// A handle to the state that handlers share.
 #[derive(Clone)]
@@ -76,4 +82,16 @@ impl Default for RenderLimiter {
 pub(crate) struct StreamCounts {
     pub(crate) total: usize,
     pub(crate) by_client: HashMap<ClientId, usize>,
+}
+
+/// Returns the limits of a server with the settings `section`.
+pub(crate) fn limits(section: &HttpSection) -> ServerLimits {
+    ServerLimits {
+        max_open: section.max_connections + SPARE_CONNECTIONS,
+        max_in_use: section.max_connections,
+        max_idle_per_client: section.max_idle_per_client,
+        head_timeout: Duration::from_secs(section.head_timeout_s),
+        // The host limits the drain as a whole.
+        shutdown_timeout: Duration::MAX,
+    }
 }

@@ -54,6 +54,7 @@ use crate::{
     alert_workflow::AlertWorkflow,
     confinement,
     device_faults::DeviceFaults,
+    device_health::DeviceHealthService,
     exposure,
     faults::FaultWatcher,
     monitor::{self, MonitorSampler, MonitorSaver},
@@ -232,6 +233,8 @@ impl Host {
             .await;
         #[cfg(feature = "sql")]
         startup.add_optional(hub.as_ref().map(|hub| DeviceFaults::of_rollouts(hub, &monitoring))).await;
+        #[cfg(feature = "sql")]
+        startup.add_optional(hub.as_ref().map(|hub| DeviceFaults::of_health(hub, &monitoring))).await;
         startup.add_optional(alert_delivery).await;
         startup.add_optional(PeerAvailability::of(&cluster, &monitoring)).await;
         #[cfg(feature = "otlp")]
@@ -244,6 +247,9 @@ impl Host {
         let sets = Sets::new(&rollouts, subjects, &runs, &flows, &functions, &schedules, &placement);
         startup.add(rollouts.clone()).await;
         startup.add(schedules.clone()).await;
+        startup
+            .add_optional(device.as_ref().map(|device| DeviceHealthService::new(device, &flows, &sets)))
+            .await;
         if let Some(device) = device.as_ref().filter(|_| takes_sets) {
             startup.add(SetAgent::new(&config, &services, device, &sets, &artifacts)?).await;
         }

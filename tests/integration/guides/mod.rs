@@ -198,6 +198,7 @@ guides! {
         durability_works_as_written: "durability.md";
         edge_data_works_as_written: "edge-data.md";
         edge_models_works_as_written: "edge-models.md";
+        device_health_works_as_written: "device-health.md";
         edge_nodes_works_as_written: "edge-nodes.md";
         error_codes_works_as_written: "error-codes.md";
         expression_reference_works_as_written: "expression-reference.md";

@@ -1,11 +1,14 @@
 //! Tests of the view of a hub's devices: their state, results and conflicts.
 
+use std::sync::Arc;
+
 use kailash::host::{
     Host,
     config::Layers,
-    uplink::{SetPhase, SetReport},
+    uplink::{FailingNode, FlowReport, SetPhase, SetReport},
 };
 use kailash_host_base::service::HostPurpose;
+use kailash_host_devices::device::FlowHealthSource;
 use kailash_test_support::host::HostProcess;
 use serde_json::{Value, json};
 
@@ -28,7 +31,21 @@ fn add_device(browser: &mut Browser, name: &str, site: &str) -> String {
     added["key"].as_str().unwrap().to_owned()
 }
 
-/// Starts a device that writes a setting, reports a failed set, and syncs once.
+struct FailingFlow;
+
+impl FlowHealthSource for FailingFlow {
+    fn flow_reports(&self) -> Option<Vec<FlowReport>> {
+        Some(vec![FlowReport {
+            name: "doors".into(),
+            status: "running".into(),
+            failing_nodes: vec![FailingNode { node: "read".into(), cause: MARKUP.into() }],
+            dead_letters: 3,
+            ..FlowReport::default()
+        }])
+    }
+}
+
+/// Starts a device that writes a setting, reports a failed set and a failing flow, and syncs once.
 fn write_on_device(hub: &HostProcess, key: &str) {
     let data = tempfile::tempdir().unwrap();
     let settings = [
@@ -45,6 +62,8 @@ fn write_on_device(hub: &HostProcess, key: &str) {
         let failed =
             SetReport { phase: SetPhase::Failed, detail: Some(MARKUP.into()), ..SetReport::default() };
         device.report_sets(|reports| drop(reports.insert("cold".into(), failed)));
+        let flows: Arc<dyn FlowHealthSource> = Arc::new(FailingFlow);
+        device.report_flows(&flows);
         device.sync().await.unwrap();
         host.stop().await;
     });
@@ -74,6 +93,7 @@ fn devices_are_shown_with_their_results_as_text_and_a_conflict_is_settled() {
     assert_eq!(browser.js(&column("Pending")), "0,unknown");
     assert_eq!(browser.js(&column("Labels")), format!("site=north,site={MARKUP}"));
     assert!(browser.js(&column("Sets")).to_string().contains("failed"));
+    browser.wait_for_text(&format!("is failing: {MARKUP}"));
     assert_readable(&mut browser, "devices");
 
     browser.click("a[href='#/devices/van']");
@@ -85,6 +105,8 @@ fn devices_are_shown_with_their_results_as_text_and_a_conflict_is_settled() {
 
     browser.js("location.hash = '#/devices/shop'");
     browser.wait_until(&format!("{} === '{MARKUP}'", column("Detail")));
+    browser.wait_for_text("has 3 dead letters");
+    assert_readable(&mut browser, "sick-device");
     browser.click("#conflicts button[aria-label$='from the device']");
     browser.wait_for_text("No conflicts.");
     let entries = browser.js("fetch('/devices/shop/entries').then((response) => response.json())");

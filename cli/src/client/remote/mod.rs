@@ -19,7 +19,7 @@ use crate::{
     terminal::{refusal::Refusal, text::shell_word},
 };
 
-const DEFAULT_URL: &str = "http://127.0.0.1:8470";
+pub(crate) const DEFAULT_URL: &str = "http://127.0.0.1:8470";
 const URL_VARIABLE: &str = "KAILASH_URL";
 /// Holds the API key of the host that [`URL_VARIABLE`] names.
 const KEY_VARIABLE: &str = "KAILASH_KEY";

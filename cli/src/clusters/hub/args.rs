@@ -61,6 +61,9 @@ pub(super) enum HubCommand {
         /// Label that a device must have; repeatable
         #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label, conflicts_with = "name")]
         labels: Vec<(Text, Text)>,
+        /// List only devices with a problem
+        #[arg(long, conflicts_with = "name")]
+        sick: bool,
     },
     /// Change the labels, the position or the expiry of a device
     Update {

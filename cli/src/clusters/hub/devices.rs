@@ -6,8 +6,11 @@ use anyhow::Result;
 use kailash_core::{Text, Value, to_value, value};
 use kailash_host_api::listing::Unreadable;
 use kailash_host_devices::{
-    hub::{CodeRequest, DevicePage, DeviceSummary, DeviceUpdate, EnrolmentCode, HubBackup, NewDevice},
-    uplink::{DeviceCredentials, SetPhase, SetReport},
+    hub::{
+        CodeRequest, DeviceHealth, DevicePage, DeviceSummary, DeviceUpdate, EnrolmentCode, HubBackup,
+        NewDevice,
+    },
+    uplink::{DeviceCredentials, FlowReport, SetPhase, SetReport},
 };
 use kailash_nodes::AtomicFile;
 use reqwest::Method;
@@ -97,7 +100,7 @@ pub(super) async fn show(client: &DataClient, name: &str) -> Result<ExitCode> {
     client.print(&response, details(&client.decode(&response)?))
 }
 
-pub(super) async fn list(client: &DataClient, labels: &[(Text, Text)]) -> Result<ExitCode> {
+pub(super) async fn list(client: &DataClient, labels: &[(Text, Text)], only_sick: bool) -> Result<ExitCode> {
     let mut devices = Vec::new();
     let mut unreadable = Unreadable::new();
     let mut after = None::<Text>;
@@ -105,6 +108,9 @@ pub(super) async fn list(client: &DataClient, labels: &[(Text, Text)]) -> Result
         let mut query: Vec<_> =
             labels.iter().map(|(key, value)| ("label", format!("{key}={value}"))).collect();
         query.push(("limit", PAGE_SIZE.to_string()));
+        if only_sick {
+            query.push(("sick", "true".to_owned()));
+        }
         query.extend(after.map(|name| ("after", name.to_string())));
         let mut page: DevicePage = client.host.get_json("devices", &query).await.map_err(Refusal::from)?;
         devices.append(&mut page.devices);
@@ -128,6 +134,7 @@ pub(super) async fn list(client: &DataClient, labels: &[(Text, Text)]) -> Result
         "LABELS",
         "RELEASE",
         "SETS",
+        "HEALTH",
     ];
     let rows = whole.devices.iter().map(|device| {
         [
@@ -141,6 +148,7 @@ pub(super) async fn list(client: &DataClient, labels: &[(Text, Text)]) -> Result
             pairs(&device.labels, '='),
             or_dash(device.report.as_ref().map(|report| &report.release)),
             pairs(&sets_of(device).map(|(name, set)| (name.clone(), set_summary(set))).collect(), '@'),
+            health_summary(&device.health),
         ]
     });
     let lines = aligned([heading.map(str::to_owned)].into_iter().chain(rows));
@@ -181,6 +189,38 @@ fn set_summary(set: &SetReport) -> String {
     }
 }
 
+/// Returns the status with the first problem.
+fn health_summary(health: &DeviceHealth) -> String {
+    let status = health.status.as_str();
+    let Some((first, others)) = health.problems.split_first() else { return status.to_owned() };
+
+    let others = if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
+    format!("{status}: {}{others}", one_line(&first.message, 2 * MAX_CELL_WIDTH))
+}
+
+fn health_facts(health: &DeviceHealth) -> Vec<(&'static str, String)> {
+    let mut facts = vec![("health", health.status.as_str().to_owned())];
+    for problem in &health.problems {
+        facts.push(("problem", problem.message.clone()));
+    }
+
+    let Some(reported_at) = health.reported_at else { return facts };
+    let (age, label) = if health.is_current { ("", "flow") } else { (", not current", "flow then") };
+    facts.push(("reported", format!("{}{age}", seconds(reported_at))));
+    for FlowReport { name, status, backlog, dead_letters, failing_nodes, .. } in &health.flows {
+        let mut line = format!("{name}: {status}; backlog: {backlog}, dead letters: {dead_letters}");
+        for failing in failing_nodes {
+            line += &format!("; `{}` failing: {}", failing.node, failing.cause);
+        }
+        facts.push((label, line));
+    }
+
+    if health.omitted_flows > 0 {
+        facts.push(("more flows", health.omitted_flows.to_string()));
+    }
+    facts
+}
+
 fn details(device: &DeviceSummary) -> Vec<String> {
     let location = device.location.map(|at| format!("{},{}", at.latitude, at.longitude));
     let mut facts = vec![
@@ -209,5 +249,6 @@ fn details(device: &DeviceSummary) -> Vec<String> {
         let detail = set.detail.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
         ("set", format!("{name}@{}{detail}", set_summary(set)))
     }));
+    facts.extend(health_facts(&device.health));
     aligned(facts.into_iter().map(|(name, value)| [name.to_owned(), value]))
 }

@@ -36,7 +36,7 @@ async fn run(command: &HubCommand, client: &DataClient) -> Result<ExitCode> {
             devices::add(client, device, *expires_in_days, save.as_deref()).await
         }
         HubCommand::Devices { name: Some(name), .. } => devices::show(client, name).await,
-        HubCommand::Devices { name: None, labels } => devices::list(client, labels).await,
+        HubCommand::Devices { name: None, labels, sick } => devices::list(client, labels, *sick).await,
         HubCommand::Update { device, expires_in_days } => {
             devices::update(client, device, *expires_in_days).await
         }

@@ -1,4 +1,4 @@
-//! `kailash dlq --flow`: the dead letters of a flow, on a host or in a local folder.
+//! `kailash dlq --flow`: the dead letters of a flow, on a host, on a device of a hub, or in a local folder.
 
 use std::{
     io::{self, Write},
@@ -7,15 +7,19 @@ use std::{
 };
 
 use anyhow::Result;
-use kailash_core::Error;
+use kailash_core::{Error, Text};
 use kailash_host_api::flows::{FlowLetter, FlowLetterList};
+use kailash_host_devices::uplink::{FlowAction, MAX_REQUEST_LETTERS};
 use kailash_runtime::DeadLetters;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::{BrokerCommand, dead_letters::DlqCommand, print_json, print_message};
 use crate::{
-    client::remote::{ClientError, HostClient, encode_segment},
+    client::{
+        flows::{DeviceOptions, FlowClient},
+        remote::{ClientError, DEFAULT_URL, HostClient, encode_segment},
+    },
     everyday::flow::state_dir_of,
     local::executor::block_on,
     terminal::{
@@ -39,19 +43,32 @@ pub(super) struct FlowOptions {
     /// Reference to the API key: env:NAME or file:PATH
     #[arg(long, global = true, value_name = "REFERENCE")]
     key: Option<String>,
+    #[command(flatten)]
+    device: DeviceOptions,
 }
 
 impl FlowOptions {
     /// Returns the selected dead letters, or `None` if the options name no flow.
     pub(super) fn open(&self) -> Result<Option<FlowLetters>> {
-        let folder = match (&self.keep, &self.flow, &self.url) {
+        let mut url = self.url.as_deref();
+        if self.device.device.is_some() {
+            if self.flow.is_none() || self.keep.is_some() {
+                let error = Error::invalid("cli.usage", "--device needs --flow NAME, and excludes --keep");
+                return local(Err(error.with_hint("`kailash flow list --device NAME` shows the flows")));
+            }
+            url.get_or_insert(DEFAULT_URL);
+        }
+
+        let folder = match (&self.keep, &self.flow, url) {
             (Some(folder), ..) => folder.clone(),
             (None, None, _) => return Ok(None),
             (None, Some(name), None) => state_dir_of(name),
             (None, Some(name), Some(url)) => {
                 let client = HostClient::new(url, self.key.as_deref()).map_err(Refusal::from)?;
-                let path = format!("dead-letters/flows/{}", encode_segment(name));
-                return Ok(Some(FlowLetters::Host(Box::new(client), path)));
+                return Ok(Some(FlowLetters::Host(
+                    Box::new(self.device.client(client)),
+                    name.as_str().into(),
+                )));
             }
         };
         if !folder.is_dir() {
@@ -66,8 +83,8 @@ impl FlowOptions {
 /// The dead letters of one flow.
 pub(super) enum FlowLetters {
     Folder(DeadLetters),
-    /// The host, and the path of the letters there.
-    Host(Box<HostClient>, String),
+    /// The host or device, and the name of the flow.
+    Host(Box<FlowClient>, Text),
 }
 
 impl FlowLetters {
@@ -84,14 +101,14 @@ impl FlowLetters {
                     print_message(&format!("{id} was changed; `kailash dlq retry` sends it again"))
                 }
                 DlqCommand::Retry { id } => {
-                    let count = self.change(id, DeadLetters::resend, (Method::POST, "/retry")).await?;
+                    let count = self.change(id, LetterChange::Retry).await?;
                     print_message(&format!(
                         "dead letters sent again: {count}\n\
                          a flow that is not running takes them at its next start; one that has ended also reads its sources again"
                     ))
                 }
                 DlqCommand::Remove { id } => {
-                    let count = self.change(id, DeadLetters::remove, (Method::DELETE, "")).await?;
+                    let count = self.change(id, LetterChange::Remove).await?;
                     print_message(&format!("dead letters deleted: {count}"))
                 }
             }
@@ -99,26 +116,29 @@ impl FlowLetters {
     }
 
     async fn list(&self) -> Result<Vec<FlowLetter>> {
-        let (client, path) = match self {
+        let (client, flow) = match self {
             Self::Folder(letters) => {
                 return Ok(local(FlowLetterList::read(letters, "", usize::MAX))?.dead_letters);
             }
-            Self::Host(client, path) => (client, path),
+            Self::Host(client, flow) => (client, flow),
         };
         let mut letters = Vec::new();
-        let mut after = String::new();
+        let mut after = None;
         loop {
-            let page: FlowLetterList = remote(client.get_json(path, &[("after", after)]).await)?;
+            let page: FlowLetterList =
+                remote(client.ask(FlowAction::ListLetters { flow: flow.clone(), after }).await)?;
             letters.extend(page.dead_letters);
             let Some(next) = page.next else { return Ok(letters) };
-            after = next.as_str().to_owned();
+            after = Some(next);
         }
     }
 
     async fn get(&self, id: &str) -> Result<Json> {
         match self {
             Self::Folder(letters) => Ok(serde_json::to_value(local(FlowLetter::read(letters, id))?)?),
-            Self::Host(client, path) => remote(client.get_json(&letter_path(path, id), &[]).await),
+            Self::Host(client, flow) => {
+                remote(client.ask(FlowAction::GetLetter { flow: flow.clone(), id: id.into() }).await)
+            }
         }
     }
 
@@ -129,34 +149,49 @@ impl FlowLetters {
         }))?;
         match self {
             Self::Folder(letters) => local(FlowLetter::edit(letters, id, item)),
-            Self::Host(client, path) => {
-                let request =
-                    remote(client.request(Method::PUT, &letter_path(path, id), "application/json"))?;
-                remote(client.execute(request.json(&json!({ "item": item }))).await).map(drop)
+            Self::Host(client, flow) => {
+                if client.options.device.is_some() {
+                    let error = Error::invalid("cli.usage", "a dead letter cannot be edited through a hub");
+                    return local(Err(error.with_hint("retry or remove it, or edit it on the device")));
+                }
+
+                let path = format!("dead-letters/flows/{}/{}", encode_segment(flow), encode_segment(id));
+                let request = remote(client.host.request(Method::PUT, &path, "application/json"))?;
+                remote(client.host.execute(request.json(&json!({ "item": item }))).await).map(drop)
             }
         }
     }
 
-    /// Changes the letter `id`, or `all`, by a call or by a request. Returns their number.
-    async fn change(
-        &self,
-        id: &str,
-        call: fn(&DeadLetters, &str) -> kailash_core::Result<()>,
-        (method, suffix): (Method, &str),
-    ) -> Result<usize> {
-        let ids: Vec<String> = if id == "all" {
-            let letters = self.list().await?;
+    /// Changes the letter `id`, or `all`. Returns their number.
+    async fn change(&self, id: &str, change: LetterChange) -> Result<usize> {
+        let mut ids: Vec<Text> = vec![id.into()];
+        if id == "all" {
+            let mut letters = self.list().await?;
             // A damaged letter can be deleted, but not sent.
-            let letters = letters.iter().filter(|letter| letter.node.is_some() || method == Method::DELETE);
-            letters.map(|letter| letter.id.as_str().to_owned()).collect()
-        } else {
-            vec![id.to_owned()]
-        };
-        for id in &ids {
-            match self {
-                Self::Folder(letters) => local(call(letters, id))?,
-                Self::Host(client, path) => {
-                    remote(client.send_empty(method.clone(), &(letter_path(path, id) + suffix)).await)?;
+            letters.retain(|letter| letter.node.is_some() || change == LetterChange::Remove);
+            ids = letters.into_iter().map(|letter| letter.id).collect();
+        }
+
+        match self {
+            Self::Folder(letters) => {
+                for id in &ids {
+                    local(match change {
+                        LetterChange::Retry => letters.resend(id),
+                        LetterChange::Remove => letters.remove(id),
+                    })?;
+                }
+            }
+            Self::Host(client, flow) => {
+                for ids in ids.chunks(MAX_REQUEST_LETTERS) {
+                    let action = match change {
+                        LetterChange::Retry => {
+                            FlowAction::RetryLetters { flow: flow.clone(), ids: ids.to_vec() }
+                        }
+                        LetterChange::Remove => {
+                            FlowAction::RemoveLetters { flow: flow.clone(), ids: ids.to_vec() }
+                        }
+                    };
+                    remote(client.ask::<Json>(action).await)?;
                 }
             }
         }
@@ -164,8 +199,10 @@ impl FlowLetters {
     }
 }
 
-fn letter_path(letters: &str, id: &str) -> String {
-    format!("{letters}/{}", encode_segment(id))
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LetterChange {
+    Retry,
+    Remove,
 }
 
 fn local<T>(result: kailash_core::Result<T>) -> Result<T> {

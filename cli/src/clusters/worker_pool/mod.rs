@@ -26,6 +26,7 @@ use crate::{
         exit::exit_with,
         refusal::Refusal,
         term::{err, out},
+        text::escape_json_controls,
     },
 };
 
@@ -76,6 +77,7 @@ impl BrokerCommand {
 fn print_json<T: Serialize + ?Sized>(value: &T) -> Result<ExitCode> {
     let mut out = out();
     let text = serde_json::to_string_pretty(value)?;
+    let text = text.lines().map(escape_json_controls).collect::<Vec<_>>().join("\n");
     let written = writeln!(out, "{text}").and_then(|()| out.flush());
     exit_with(written.map_err(Into::into), ExitCode::SUCCESS)
 }

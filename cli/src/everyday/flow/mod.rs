@@ -40,11 +40,11 @@ enum FlowCommand {
     /// Show the state of a flow on a host, with the counts and errors of its nodes
     Status(host::TopArgs),
     /// Start a flow on a host, unless it is running
-    Start(host::FlowArgs),
+    Start(host::FlowTarget),
     /// Stop a flow on a host until it is restarted; its durable links keep their items
     Stop(host::FlowArgs),
     /// Start a flow on a host, stopping it first if it is running
-    Restart(host::FlowArgs),
+    Restart(host::FlowTarget),
     /// Stop a flow on a host and delete it, including its dead letters and all items in its durable links
     #[command(alias = "rm", alias = "delete")]
     Remove(host::FlowArgs),
@@ -77,9 +77,9 @@ pub(crate) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         FlowCommand::Part => launch::run_part(),
         FlowCommand::Deploy(args) => host::deploy(args),
         FlowCommand::List(args) => host::list(args),
-        FlowCommand::Stop(args) => host::change(args, "stop"),
-        FlowCommand::Restart(args) => host::change(args, "restart"),
-        FlowCommand::Remove(args) => host::change(args, "remove"),
+        FlowCommand::Stop(args) => host::stop(args),
+        FlowCommand::Restart(args) => host::restart(args),
+        FlowCommand::Remove(args) => host::remove(args),
         FlowCommand::Logs(args) => host::logs(args),
         FlowCommand::Tap(args) => host::tap::main(args),
         FlowCommand::Keys(args) => host::inspection::keys(args),
@@ -89,7 +89,7 @@ pub(crate) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         FlowCommand::Replay(args) => replay::main(args),
         FlowCommand::Top(args) => host::top(args, true),
         FlowCommand::Status(args) => host::top(args, false),
-        FlowCommand::Start(args) => host::change(args, "start"),
+        FlowCommand::Start(args) => host::start(args),
         FlowCommand::Wait(args) => host::wait(args),
     }
 }

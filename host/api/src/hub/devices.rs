@@ -100,6 +100,8 @@ struct ListDevicesQuery {
     /// The size of the page.
     #[schemars(range(min = 1, max = MAX_PAGE_SIZE), extend("default" = DEFAULT_PAGE_SIZE))]
     limit: Option<usize>,
+    /// Whether only devices with a problem are listed.
+    sick: Option<bool>,
 }
 
 impl ListDevicesQuery {
@@ -108,6 +110,7 @@ impl ListDevicesQuery {
         let mut labels = BTreeMap::<Text, Text>::new();
         let mut after = None;
         let mut limit = None;
+        let mut sick = None;
         for (name, value) in pairs {
             let invalid = |expected: &str| {
                 Error::invalid("http.query", format!("`{name}` must be {expected}, not `{value:.80}`"))
@@ -122,13 +125,14 @@ impl ListDevicesQuery {
                 }
                 "after" => after = Some(value.as_str().into()),
                 "limit" => limit = Some(value.parse().map_err(|_| invalid("a positive integer"))?),
+                "sick" => sick = Some(value.parse().map_err(|_| invalid("`true` or `false`"))?),
                 _ => {
                     let error = Error::invalid("http.query", format!("unknown parameter `{name:.80}`"));
-                    return Err(error.with_hint("the parameters are `label`, `after` and `limit`"));
+                    return Err(error.with_hint("the parameters are `label`, `sick`, `after` and `limit`"));
                 }
             }
         }
-        Ok(Self { labels, after, limit })
+        Ok(Self { labels, after, limit, sick })
     }
 }
 
@@ -145,11 +149,12 @@ async fn list(
     HostHub(hub): HostHub,
     params: Result<Query<Vec<(String, String)>>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let ListDevicesQuery { labels, after, limit } = ListDevicesQuery::parse(parse_query(params)?)?;
+    let ListDevicesQuery { labels, after, limit, sick } = ListDevicesQuery::parse(parse_query(params)?)?;
     let mut query = DeviceQuery::default();
     query.labels = labels;
     query.after = after;
     query.limit = limit;
+    query.only_sick = sick.unwrap_or_default();
     let mut page = hub.devices(&query).await?;
     page.devices.iter_mut().for_each(|device| redact(device, &caller));
     off_executor(move || json_response(StatusCode::OK, &page)).await?

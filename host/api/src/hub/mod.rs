@@ -11,6 +11,7 @@ mod flowmason;
 mod gate;
 mod history;
 mod pipelines;
+mod requests;
 mod uplink;
 
 use axum::{
@@ -29,7 +30,7 @@ use crate::{openapi::Operation, problem::Problem, route::Topic, state::App};
 pub(crate) const TOPIC: Topic = Topic {
     name: "hub",
     description: "The devices of a hub, with their results, entries and pipelines.",
-    routes: &[devices::routes, history::routes, entries::routes, pipelines::routes],
+    routes: &[devices::routes, history::routes, entries::routes, pipelines::routes, requests::routes],
 };
 
 pub(crate) const UPLINK_TOPIC: Topic = Topic {

@@ -6,14 +6,15 @@ use axum::{
     http::{HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use futures_util::FutureExt;
 use kailash_core::Error;
 use kailash_host_base::audit::Series;
 use kailash_host_devices::{
     hub::DeviceIdentity,
     uplink::{
         CHUNK_PATH, ChunkRequest, DeviceCredentials, ENROL_PATH, Enrolment, HEALTH_PATH, MAX_MESSAGE_BYTES,
-        MEDIA_TYPE, RELEASE_PATH, ReleaseRequest, SYNC_PATH, SyncRequest, UPLOAD_PATH, Upload, decode,
-        encode,
+        MEDIA_TYPE, RELEASE_PATH, REQUESTS_PATH, ReleaseRequest, RequestPoll, SYNC_PATH, SyncRequest,
+        UPLOAD_PATH, Upload, decode, encode,
     },
 };
 use kailash_runtime::task;
@@ -23,6 +24,7 @@ use super::{
     HostHub,
     gate::{audit_entry, device_problem},
     on_hub,
+    requests::store_answer,
 };
 use crate::{
     access::DeviceCredential, body::RequestBody, connections::ClientConnection, device_gate::off_executor,
@@ -65,6 +67,11 @@ pub(super) fn routes() -> Vec<Route> {
         }),
         Route::post(CHUNK_PATH, chunk).for_devices(DeviceCredential::Key).describe(|api| {
             api.named("fetchChunk", "Fetch a part of an artifact of such a version").with(assigned_content)
+        }),
+        Route::post(REQUESTS_PATH, requests).for_devices(DeviceCredential::Key).describe(|api| {
+            api.named("fetchRequest", "Answer the request of an operator, and fetch the next")
+                .with(message_request)
+                .returns_as(200, "The next request, if there is one.", MEDIA_TYPE, message_schema())
         }),
     ]
 }
@@ -171,6 +178,22 @@ async fn chunk(
     let reply =
         hub.assigned_chunk(&device, request, app.0.host.artifacts.store()?).await.map_err(device_problem)?;
     Ok(message_response(off_executor(move || encode(&reply)).await??))
+}
+
+async fn requests(
+    HostHub(hub): HostHub,
+    State(app): State<App>,
+    Extension(device): Extension<DeviceIdentity>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let body = RequestBody::read(request, &app, Some(MAX_MESSAGE_BYTES)).await?;
+    let (poll, _permit) = app.0.guard.devices.decode(body.bytes, decode::<RequestPoll>).await?;
+    if let Some(answer) = poll.answer {
+        store_answer(&app.0.host, &device, answer).await?;
+    }
+
+    let offer = hub.requests().offer(&device, poll.process).boxed().await?;
+    Ok(message_response(encode(&offer)?))
 }
 
 fn message_response(message: impl IntoResponse) -> Response {

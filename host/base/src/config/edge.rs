@@ -65,6 +65,41 @@ pub struct EdgeSection {
     /// Public keys, one of which must have signed a program that the hub assigns. Without any, the device keeps its
     /// program.
     pub upgrade_keys: Vec<String>,
+    /// What operators may ask of this device through its hub: `none`; `read` for the status, the logs and the dead
+    /// letters of flows; or `repair` to also restart flows, and to retry and remove dead letters.
+    pub hub_requests: HubRequests,
+}
+
+/// What operators may ask of a device through its hub. Each level includes those before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum HubRequests {
+    /// Nothing.
+    #[default]
+    None,
+    /// The status, the logs and the dead letters of flows.
+    Read,
+    /// Restarts of flows, and retries and removals of dead letters.
+    Repair,
+}
+
+impl HubRequests {
+    /// Returns the name that the config uses.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Read => "read",
+            Self::Repair => "repair",
+        }
+    }
+
+    /// Returns whether the device takes no requests.
+    #[must_use]
+    pub fn is_none(&self) -> bool {
+        *self == Self::None
+    }
 }
 
 /// What a device does when undelivered results fill its result log.
@@ -135,6 +170,7 @@ impl Default for EdgeSection {
             when_full: OutboxPolicy::default(),
             spare_flash: true,
             upgrade_keys: Vec::new(),
+            hub_requests: HubRequests::None,
         }
     }
 }

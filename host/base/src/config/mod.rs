@@ -46,7 +46,7 @@ pub use devices::{DevicesSection, MAX_DAYS};
 pub use discovery::{DiscoverySection, StaticHostSection};
 pub use disk::DiskSection;
 pub use distributed::DistributedSection;
-pub use edge::{DeviceKey, EdgeSection, OutboxPolicy};
+pub use edge::{DeviceKey, EdgeSection, HubRequests, OutboxPolicy};
 pub use endpoint::Endpoint;
 pub use failed_run_status::FailedRunStatus;
 pub(crate) use founders::ID_FILE;

@@ -17,11 +17,13 @@ mod dead_letters;
 mod entries;
 mod events;
 mod execute;
+mod health;
 mod metrics;
 mod paged_disk;
 mod pipeline_api;
 mod pipelines;
 mod recorder;
+mod requests;
 mod result_key;
 mod result_log;
 mod results;
@@ -56,7 +58,9 @@ use self::{
     dead_letters::DeadLetters,
     events::EventBuffer,
     execute::PipelineRunner,
+    health::HealthReporter,
     pipelines::PipelineTable,
+    requests::RequestMailbox,
     result_log::ResultLog,
     results::ResultReader,
     retention::{ResultRetention, days},
@@ -69,8 +73,10 @@ pub use self::{
     dead_letters::DeadLetter,
     events::AlertForwarder,
     execute::{ExecuteOptions, PipelineRun, StageResult},
+    health::{FlowHealthSource, SETTLING_TIME},
     pipelines::{CachedPipeline, PipelineOrigin},
     recorder::{ResultRecorder, mark as mark_for_results},
+    requests::RequestExecutor,
     results::{DeliveryState, ResultFilter, ResultPage, StoredResult},
     service::DeviceService,
     sets::SetDownloader,
@@ -179,6 +185,8 @@ impl Device {
             started,
             sync_interval: section.sync_interval,
             when_full: section.when_full,
+            health: HealthReporter::default(),
+            requests: RequestMailbox::new(section.hub_requests)?,
         });
         let sync = Arc::new(HubSync {
             credentials: Arc::clone(&credentials),

@@ -17,7 +17,9 @@ use super::{
     client::{HubClient, TOO_LARGE},
     dead_letters::{self, DeadLetters},
     events::EventBuffer,
+    health::HealthReporter,
     pipelines::PipelineTable,
+    requests::RequestMailbox,
     result_log::ResultLog,
     sets::SetMailbox,
 };
@@ -66,13 +68,15 @@ pub(super) struct OutboxUploader {
     pub(super) started: Instant,
     pub(super) sync_interval: u64,
     pub(super) when_full: OutboxPolicy,
+    pub(super) health: HealthReporter,
+    pub(super) requests: RequestMailbox,
 }
 
 impl OutboxUploader {
     /// Uploads the records that the log has now. Returns the hub's last revision.
     pub(super) async fn upload_all(
         self: &Arc<Self>,
-        client: &HubClient,
+        client: &Arc<HubClient>,
         key: &str,
         state: &mut UploadState,
         report: &mut SyncReport,
@@ -113,6 +117,10 @@ impl OutboxUploader {
                     continue;
                 }
             };
+            self.health.note_reply(&upload, &reply);
+            if reply.has_request {
+                self.requests.announce(client, key);
+            }
             self.sets.assign(reply.sets);
             self.events.forget_samples(&upload.samples);
             self.log.end_transit(reply.position).await;
@@ -128,9 +136,13 @@ impl OutboxUploader {
             if sent_bytes >= state.batch_bytes / 2 && started.elapsed() < FAST_BATCH_TIME {
                 state.resize(state.batch_bytes * 2);
             }
+            let owes_flows = reply.wants_flows && upload.health.is_some() && upload.flows.is_none();
             self.advance(upload, reply.rejected, report).await?;
             state.is_in_step = true;
             checked = None;
+            if owes_flows {
+                continue;
+            }
             if self.log.delivered() >= end && max_bytes > 0 || self.has_nothing_to_send() {
                 self.log.save_cursor().await;
                 return Ok(reply.revision);
@@ -157,9 +169,13 @@ impl OutboxUploader {
         }
         let samples = self.events.oldest_samples(max_bytes.saturating_sub(records.bytes()));
         let report = self.report(from.next + records.len() as u64);
-        let upload = Upload { from, checked, records, samples, report };
+        let mut upload = Upload { from, checked, records, samples, report, ..Upload::default() };
         log.begin_transit(&upload)?;
         drop(deleting);
+
+        upload.process = Some(self.requests.process);
+        upload.allows = self.requests.allowed;
+        self.health.add_to(&mut upload)?;
         let message = uplink::encode(&upload)?;
         Ok((upload, message))
     }

@@ -8,6 +8,7 @@ use kailash_host_base::clock::HostClock;
 use super::{
     HubMetrics,
     database::{HubDatabase, SqlParam, SqlRow, params},
+    senders::KeySenders,
 };
 use crate::uplink::LogPosition;
 
@@ -41,6 +42,9 @@ pub(super) struct DeviceState {
     pub(super) position: LogPosition,
     pub(super) replica_token: i64,
     pub(super) catalog_token: i64,
+    pub(super) senders: KeySenders,
+    /// The digest of the stored reports on its flows.
+    pub(super) flows_digest: Option<u32>,
 }
 
 /// Returns the stored form of a key or a code. They are random, so a slow password hash would add nothing.
@@ -80,7 +84,9 @@ impl DeviceAuthenticator {
 
     async fn state_by_key(&self, key_hash: &blake3::Hash) -> Result<DeviceState> {
         let sql = "SELECT id, name, labels, is_revoked, key_expires_ms, position_next, position_last, replica_token, \
-                   (SELECT catalog_token FROM hub_state) AS catalog_token FROM hub_devices WHERE key_hash = ?";
+                   (SELECT catalog_token FROM hub_state) AS catalog_token, \
+                   COALESCE(senders, '{}') AS senders, COALESCE(flows_digest, -1) AS flows_digest \
+                   FROM hub_devices LEFT JOIN hub_health ON device = id WHERE key_hash = ?";
         let key = params![key_hash.as_bytes().as_slice()];
         let row = self.database.read().await?.fetch_optional(sql, key).await?;
         let Some(row) = row else {
@@ -110,6 +116,8 @@ impl DeviceAuthenticator {
             position: stored_position(&row)?,
             replica_token: row.integer("replica_token")?,
             catalog_token: row.integer("catalog_token")?,
+            senders: row.json("senders").unwrap_or_default(),
+            flows_digest: row.integer("flows_digest")?.try_into().ok(),
         })
     }
 }

@@ -23,7 +23,7 @@ use super::{
     sets::MAX_SETS,
     task_failed,
 };
-use crate::uplink::{DeviceReport, SetReport};
+use crate::uplink::{DeviceReport, FlowReports, SetReport};
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 /// The size at which a contact waits until the earlier ones are written.
@@ -51,12 +51,17 @@ const NO_REPORT: &str = "null";
 pub(super) struct StoredReport {
     pub(super) report: DeviceReport,
     pub(super) clock_offset_ms: Option<i64>,
+    /// The digest of the flows at this report, and its time by the hub's clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) flows_confirmed: Option<(u32, Timestamp)>,
 }
 
 #[derive(Default)]
 struct UnsavedContacts {
     /// The parameters of the update of each device.
     devices: HashMap<i64, Vec<SqlParam>>,
+    /// The digest of the changed flows of each device, and the parameters of their update.
+    flows: HashMap<i64, (Option<u32>, Vec<SqlParam>)>,
     samples: Vec<EventRow>,
     bytes: usize,
 }
@@ -88,6 +93,7 @@ impl ContactBuffer {
         device: i64,
         now: Timestamp,
         report: DeviceReport,
+        flows_digest: Option<u32>,
         samples: Vec<EventRow>,
     ) -> Result<()> {
         let is_full = self.unsaved.locked().bytes >= MAX_BUFFERED_BYTES;
@@ -96,13 +102,42 @@ impl ContactBuffer {
         }
         let online_until = online_until(now, report.sync_interval_s);
         let clock_offset_ms = report.clock.map(|clock| clock.unix_millis() - now.unix_millis());
-        let report = to_json(&StoredReport { report: bounded(report), clock_offset_ms })?;
+        let flows_confirmed = flows_digest.map(|digest| (digest, now));
+        let report = to_json(&StoredReport { report: bounded(report), clock_offset_ms, flows_confirmed })?;
         let sample_bytes: usize = samples.iter().map(|sample| sample.record.len() + OVERHEAD_BYTES).sum();
         let mut unsaved = self.unsaved.locked();
         unsaved.bytes += report.len() + OVERHEAD_BYTES + sample_bytes;
         unsaved.devices.insert(device, params![device, now, online_until, report]);
         unsaved.samples.extend(samples);
         Ok(())
+    }
+
+    /// Notes the flows of `device` with their digest, or that it reports none.
+    pub(super) fn note_flows(
+        &self,
+        device: i64,
+        now: Timestamp,
+        flows: Option<(u32, FlowReports)>,
+    ) -> Result<()> {
+        let (digest, reports) = flows.unzip();
+        let reports = reports.map(FlowReports::bounded);
+        let mut flows = reports.iter().flat_map(|reports| &reports.flows);
+        let has_problem = flows.any(|flow| flow.failure().is_some() || flow.dead_letters > 0);
+        let text = to_json(&reports)?;
+
+        let mut unsaved = self.unsaved.locked();
+        unsaved.bytes += text.len() + OVERHEAD_BYTES;
+        let row = params![device, has_problem, digest.map_or(-1, i64::from), now, text];
+        unsaved.flows.insert(device, (digest, row));
+        Ok(())
+    }
+
+    /// Returns the digest of the newest flows of `device`, for which the database has the digest `stored`.
+    pub(super) fn flows_digest(&self, device: i64, stored: Option<u32>) -> Option<u32> {
+        match self.unsaved.locked().flows.get(&device) {
+            Some((digest, _)) => *digest,
+            None => stored,
+        }
     }
 
     /// Writes the contacts before an operator reads them. Reading must also work while the disk is full.
@@ -134,7 +169,7 @@ impl ContactBuffer {
         let task = task::spawn(async move {
             let _exclusive = buffer.saving.lock().await;
             let mut contacts = mem::take(&mut *buffer.unsaved.locked());
-            if contacts.devices.is_empty() {
+            if contacts.devices.is_empty() && contacts.flows.is_empty() {
                 return Ok(());
             }
             let written = buffer.write_contacts(&contacts).await;
@@ -142,6 +177,7 @@ impl ContactBuffer {
                 let mut unsaved = buffer.unsaved.locked();
                 let newer = mem::take(&mut *unsaved);
                 contacts.devices.extend(newer.devices);
+                contacts.flows.extend(newer.flows);
                 contacts.samples.extend(newer.samples);
                 contacts.bytes += newer.bytes;
                 *unsaved = contacts;
@@ -159,12 +195,20 @@ impl ContactBuffer {
         let rows = contacts.devices.values().cloned().collect();
         let mut transaction = self.database.write().await?;
         transaction.execute_for(sql, rows).await?;
+
+        let sql = "INSERT INTO hub_health (device, has_problem, flows_digest, flows_ms, flows) \
+                   SELECT * FROM ({rows}) AS v WHERE v.column1 IN (SELECT id FROM hub_devices) \
+                   ON CONFLICT (device) DO UPDATE SET has_problem = excluded.has_problem, \
+                   flows_digest = excluded.flows_digest, flows_ms = excluded.flows_ms, flows = excluded.flows \
+                   WHERE hub_health.flows_ms - excluded.flows_ms NOT BETWEEN 1 AND 60000";
+        transaction.execute_for(sql, contacts.flows.values().map(|(_, row)| row.clone()).collect()).await?;
+
         events::store(&mut transaction, contacts.samples.clone()).await?;
         transaction.commit().await
     }
 }
 
-fn online_until(contact: Timestamp, interval_s: u64) -> Timestamp {
+pub(super) fn online_until(contact: Timestamp, interval_s: u64) -> Timestamp {
     contact.after(online_window(interval_s))
 }
 

@@ -10,13 +10,15 @@ use super::{
     contacts::{ContactBuffer, StoredReport},
     database::{HubConnection, HubDatabase, SqlRow, params, to_json},
     enrolment::key_expiry,
+    health::{IS_SICK, device_health},
     names, page_size,
     pipelines::{CatalogCache, PipelineCatalog},
 };
 
 const SELECT_DEVICES: &str = "SELECT name, labels, location, created_ms, key_expires_ms, is_revoked, \
      CAST(COALESCE(LENGTH(key_hash), 0) AS BIGINT) AS has_key, contact_ms, online_until_ms, report, results, \
-     lost_records, conflicts FROM hub_devices";
+     lost_records, conflicts, COALESCE(flows, 'null') AS flows, flows_digest, flows_ms, \
+     COALESCE(shared_until_ms, 0) AS shared_until_ms FROM hub_devices LEFT JOIN hub_health ON device = id";
 
 pub(super) fn unknown_device(name: &str) -> Error {
     Error::missing("hub.device_unknown", format!("there is no device {}", names::quoted(name)))
@@ -49,12 +51,16 @@ impl DeviceRegistry {
             sql.push_str(" AND REPLACE(labels, ?, '') <> labels");
             params.push(format!("{}:{}", to_json(label)?, to_json(value)?).into());
         }
+        let now = self.clock.wall();
+        if query.only_sick {
+            sql = format!("{sql} AND {IS_SICK}");
+            params.push(now.into());
+        }
         sql.push_str(" ORDER BY name LIMIT ?");
         params.push((size + 1).into());
         self.contacts.flush().await;
         let catalog = self.catalog.current().await?;
         let rows = self.database.read().await?.fetch(&sql, params).await?;
-        let now = self.clock.wall();
         let mut page = DevicePage { devices: Vec::new(), unreadable: BTreeMap::new(), next: None };
         for row in rows.iter().take(size) {
             let name = row.text("name")?;
@@ -106,6 +112,8 @@ impl DeviceRegistry {
             "DELETE FROM hub_devices WHERE id = ?",
             "DELETE FROM hub_replica_records WHERE device = ?",
             "DELETE FROM hub_events WHERE device = ?",
+            "DELETE FROM hub_health WHERE device = ?",
+            "DELETE FROM hub_requests WHERE device = ?",
             "INSERT INTO hub_removed_devices (id) VALUES (?)",
         ] {
             transaction.execute(sql, params![id]).await?;
@@ -151,6 +159,7 @@ fn summary(row: &SqlRow, catalog: &PipelineCatalog, now: Timestamp) -> Result<De
         expires_at,
         last_contact: row.optional_time("contact_ms")?,
         clock_offset_ms: report.as_ref().and_then(|stored| stored.clock_offset_ms),
+        health: device_health(row, status, report.as_ref(), now)?,
         report: report.map(|stored| stored.report),
         results: row.number("results")?,
         lost_records: row.number("lost_records")?,

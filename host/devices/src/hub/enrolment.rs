@@ -10,6 +10,7 @@ use super::{
     access::{deny, hash_param},
     database::{HubDatabase, params, to_json},
     names,
+    senders::forget_senders,
 };
 use crate::uplink::DeviceCredentials;
 
@@ -97,10 +98,12 @@ impl KeyIssuer {
         let key = new_key()?;
         let expires_at = key_expiry(self.clock.wall(), self.key_days)?;
         let sql = "UPDATE hub_devices SET key_hash = ?, key_expires_ms = ?, is_revoked = 0, code_hash = NULL \
-                   WHERE code_hash = ? RETURNING name";
+                   WHERE code_hash = ? RETURNING id, name";
         let mut transaction = self.database.write().await?;
         let row = transaction.fetch_optional(sql, params![hash_param(&key), expires_at, code]).await?;
-        let device = row.ok_or_else(denied)?.text("name")?;
+        let row = row.ok_or_else(denied)?;
+        let device = row.text("name")?;
+        forget_senders(&mut transaction, row.integer("id")?).await?;
         transaction.commit().await?;
         self.metrics.enrolments.inc();
         Ok(DeviceCredentials { device, key, expires_at })

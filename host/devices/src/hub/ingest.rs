@@ -16,6 +16,7 @@ use super::{
     access::{deny, revoked, stored_position},
     database::{HubConnection, HubDatabase, SqlParam, params, stopped},
     events::{self, EventRow},
+    senders::FormerPositions,
 };
 use crate::uplink::{LogPosition, Upload};
 
@@ -150,12 +151,14 @@ impl IngestQueue {
         mut transaction: HubConnection,
         batches: Vec<IngestBatch>,
     ) -> Result<HashMap<i64, IngestOutcome>> {
-        let sql = "SELECT id, position_next, position_last, lost_records FROM hub_devices \
-                   WHERE is_revoked = 0 AND id IN ({rows})";
+        let sql = "SELECT id, position_next, position_last, lost_records, COALESCE(positions, '[]') AS positions \
+                   FROM hub_devices LEFT JOIN hub_health ON device = id WHERE is_revoked = 0 AND id IN ({rows})";
         let ids = batches.iter().map(|batch| params![batch.device]).collect();
         let mut stored = HashMap::new();
+        let mut former_positions = HashMap::<i64, FormerPositions>::new();
         for row in transaction.fetch_for(sql, ids).await? {
             stored.insert(row.integer("id")?, (stored_position(&row)?, row.number::<u64>("lost_records")?));
+            former_positions.insert(row.integer("id")?, row.json("positions").unwrap_or_default());
         }
 
         let mut outcomes = HashMap::new();
@@ -163,10 +166,18 @@ impl IngestQueue {
         let mut events = Vec::new();
         for batch in batches {
             let Some(&(position, _)) = stored.get(&batch.device) else { continue };
-            let outcome = decide(&batch, position);
+            let former = former_positions.remove(&batch.device).unwrap_or_default();
+            let outcome = decide(&batch, position, &former);
             outcomes.insert(batch.device, outcome);
             if outcome.is_accepted {
                 let device = batch.device;
+                if let Some(span) = batch.span {
+                    let changed = former.after_batch(position, span.from, span.end);
+                    if changed != former {
+                        changed.save(&mut transaction, device).await?;
+                    }
+                }
+
                 let at = batch.received_at;
                 results.extend(batch.results.into_iter().map(|result| result_params(device, at, result)));
                 events.extend(batch.events);
@@ -213,7 +224,7 @@ fn take_group(waiting: &mut VecDeque<IngestJob>) -> Vec<IngestJob> {
 }
 
 /// Returns the outcome of `batch` for a device at `stored`, if all its results are new.
-fn decide(batch: &IngestBatch, stored: LogPosition) -> IngestOutcome {
+fn decide(batch: &IngestBatch, stored: LogPosition, former: &FormerPositions) -> IngestOutcome {
     let unmoved = IngestOutcome {
         is_accepted: true,
         position: stored,
@@ -222,6 +233,7 @@ fn decide(batch: &IngestBatch, stored: LogPosition) -> IngestOutcome {
     };
     match batch.span {
         None => unmoved,
+        Some(span) if former.contains(span.from) => IngestOutcome { position: span.end, ..unmoved },
         Some(LogSpan { from, checked, end })
             if (Upload { from, checked, ..Upload::default() }).continues(stored) =>
         {

@@ -11,6 +11,7 @@ use super::{
     HubBackup, HubMetrics, HubSummary,
     contacts::ContactBuffer,
     database::{HubDatabase, params},
+    health::IS_SICK,
     replicas::ReplicaStore,
     retention::HistoryRetention,
     task_failed,
@@ -30,15 +31,18 @@ pub(super) struct DatabaseMaintenance {
 
 impl DatabaseMaintenance {
     pub(super) async fn summary(&self) -> Result<HubSummary> {
-        let sql = "SELECT COUNT(*) AS devices, COUNT(*) FILTER (WHERE is_revoked <> 0) AS revoked, \
+        let sql = format!(
+            "SELECT COUNT(*) AS devices, COUNT(*) FILTER (WHERE is_revoked <> 0) AS revoked, \
                    COUNT(*) FILTER (WHERE is_revoked = 0 AND online_until_ms > ? \
                    AND (key_expires_ms = 0 OR key_expires_ms > ?)) AS online, \
                    CAST(COALESCE(SUM(results), 0) AS BIGINT) AS results, \
                    CAST(COALESCE(SUM(conflicts), 0) AS BIGINT) AS conflicts, \
-                   (SELECT COUNT(*) FROM hub_pipelines) AS pipelines FROM hub_devices";
+                   COUNT(*) FILTER (WHERE {IS_SICK}) AS sick, (SELECT COUNT(*) FROM hub_pipelines) AS pipelines \
+                   FROM hub_devices LEFT JOIN hub_health ON device = id"
+        );
         self.contacts.flush().await;
         let now = self.clock.wall();
-        let row = self.database.read().await?.fetch_one(sql, params![now, now]).await?;
+        let row = self.database.read().await?.fetch_one(&sql, params![now, now, now]).await?;
         let metrics = &self.metrics;
         metrics.devices.set(row.integer("devices")?);
         metrics.devices_online.set(row.integer("online")?);
@@ -48,6 +52,7 @@ impl DatabaseMaintenance {
             database: self.database.name().into(),
             devices: row.number("devices")?,
             online: row.number("online")?,
+            sick: row.number("sick")?,
             revoked: row.number("revoked")?,
             results: row.number("results")?,
             conflicts: row.number("conflicts")?,

@@ -24,6 +24,7 @@ mod devices;
 mod enrolment;
 mod events;
 mod flowmason;
+mod health;
 mod history;
 mod ingest;
 mod maintenance;
@@ -32,7 +33,9 @@ mod names;
 mod operator_api;
 mod pipelines;
 mod replicas;
+mod requests;
 mod retention;
+mod senders;
 mod service;
 pub mod sets;
 mod types;
@@ -64,12 +67,13 @@ use self::{
 };
 pub use self::{
     access::DeviceIdentity,
+    requests::RequestQueue,
     types::{
-        CodeRequest, DevicePage, DeviceQuery, DeviceStatus, DeviceSummary, DeviceUpdate, DraftError,
-        EnrolmentCode, EventKindSchema, EventPage, EventQuery, FlowmasonResult, HubBackup, HubSummary,
-        NewDevice, PipelineAssignment, PipelineDetails, PipelineDraft, PipelineSummary, PipelineTest,
-        PipelineVersion, ResultPage, ResultQuery, ResultStatusSchema, StoredEvent, StoredResult, TestReport,
-        TestRequest, VersionNumberSchema,
+        CodeRequest, DeviceHealth, DevicePage, DeviceProblem, DeviceQuery, DeviceStatus, DeviceSummary,
+        DeviceUpdate, DraftError, EnrolmentCode, EventKindSchema, EventPage, EventQuery, FlowmasonResult,
+        HealthStatus, HubBackup, HubSummary, NewDevice, PipelineAssignment, PipelineDetails, PipelineDraft,
+        PipelineSummary, PipelineTest, PipelineVersion, ProblemKind, ResultPage, ResultQuery,
+        ResultStatusSchema, StoredEvent, StoredResult, TestReport, TestRequest, VersionNumberSchema,
     },
 };
 
@@ -91,6 +95,7 @@ struct Inner {
     gateway: DeviceGateway,
     contacts: Arc<ContactBuffer>,
     ingest: Arc<IngestQueue>,
+    requests: Arc<RequestQueue>,
     history: HistoryReader,
     versions: VersionStore,
     tester: PipelineTester,
@@ -144,6 +149,7 @@ impl Hub {
             catalog: Arc::clone(&catalog),
             clock: clock.clone(),
         });
+        let requests = Arc::new(RequestQueue { database: Arc::clone(&database), clock: clock.clone() });
         let parts = Inner {
             enrolment: KeyIssuer {
                 database: Arc::clone(&database),
@@ -169,6 +175,8 @@ impl Hub {
                 catalog: Arc::clone(&catalog),
                 contacts: Arc::clone(&contacts),
                 ingest: Arc::clone(&ingest),
+                database: Arc::clone(&database),
+                requests: Arc::clone(&requests),
                 clock: clock.clone(),
                 metrics: Arc::clone(&metrics),
                 max_record_bytes: settings.max_result_kb as usize * 1024,
@@ -211,10 +219,17 @@ impl Hub {
             access,
             contacts,
             ingest,
+            requests,
             replicas,
             database,
         };
         Ok(Some(Self(Arc::new(SyncBox::new(parts)))))
+    }
+
+    /// Returns the requests of operators for devices.
+    #[doc(hidden)]
+    pub fn requests(&self) -> &RequestQueue {
+        &self.0.requests
     }
 
     /// Returns the sets for devices.

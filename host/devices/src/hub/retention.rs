@@ -1,4 +1,4 @@
-//! Deletes expired results and events, and the results of removed devices.
+//! Deletes expired results, events and requests, and the results of removed devices.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,6 +8,7 @@ use kailash_host_base::clock::HostClock;
 use super::{
     database::{HubDatabase, params},
     enrolment::DAY,
+    requests,
 };
 
 /// The most rows that one transaction deletes, so that uploads wait only briefly.
@@ -25,6 +26,7 @@ pub(super) struct HistoryRetention {
 
 impl HistoryRetention {
     pub(super) async fn enforce_retention(&self) -> Result<()> {
+        requests::delete_ended(&self.database, self.clock.wall()).await?;
         if self.keep_days > 0 {
             for table in [RESULTS, EVENTS] {
                 while self.delete_expired(table).await? {}

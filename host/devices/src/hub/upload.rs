@@ -2,17 +2,21 @@
 
 use std::sync::{Arc, Mutex};
 
+use futures_util::FutureExt;
 use kailash_core::{Error, Result, Value, exec::Timestamp};
 use kailash_host_base::clock::HostClock;
 use kailash_runtime::task;
 
 use super::{
     DeviceIdentity, HubMetrics,
-    access::DeviceAuthenticator,
-    contacts::ContactBuffer,
+    access::{DeviceAuthenticator, DeviceState},
+    contacts::{ContactBuffer, online_until},
+    database::HubDatabase,
     events::{EventRow, KEPT_EVENTS},
     ingest::{IngestBatch, IngestQueue, LogSpan, ResultRow},
     pipelines::CatalogCache,
+    requests::RequestQueue,
+    senders::{FormerPositions, SenderTrace, note_sender},
 };
 use crate::uplink::{
     DeviceRecord, RecordBatch, RecordContent, RecordKind, RejectedRecord, Upload, UploadReply,
@@ -42,6 +46,8 @@ pub(super) struct DeviceGateway {
     pub(super) catalog: Arc<CatalogCache>,
     pub(super) contacts: Arc<ContactBuffer>,
     pub(super) ingest: Arc<IngestQueue>,
+    pub(super) database: Arc<HubDatabase>,
+    pub(super) requests: Arc<RequestQueue>,
     pub(super) clock: HostClock,
     pub(super) metrics: Arc<HubMetrics>,
     pub(super) max_record_bytes: usize,
@@ -59,19 +65,46 @@ impl DeviceGateway {
             rejected: Vec::new(),
             revision: catalog.revision(&state, state.replica_token),
             sets: Some(catalog.assigned_sets(&state)),
+            ..UploadReply::default()
         };
+        let is_at_former_position = !reply.is_accepted
+            && FormerPositions::load(&self.database, state.id).await?.contains(upload.from);
+        if is_at_former_position {
+            reply.is_accepted = true;
+            reply.position = upload.from;
+        }
+
+        self.note_sender(&state, &upload, is_at_former_position, now).await;
+        if let Some(process) = upload.process
+            && !upload.allows.is_none()
+        {
+            reply.has_request = self.requests.has_request(state.id, process).await?;
+        }
+
         if !reply.is_accepted {
             upload.records = RecordBatch::default();
         }
         let has_records = !upload.records.is_empty();
         let report = std::mem::take(&mut upload.report);
+        let flows = upload.flows.take();
+        let Upload { health, process, .. } = upload;
         let id = state.id;
         let max_bytes = self.max_record_bytes;
         let checked = match upload.records.bytes() + upload.samples.bytes() {
             ..=MAX_INLINE_BYTES => check(&upload, id, now, max_bytes),
             _ => task::blocking(move || Ok(check(&upload, id, now, max_bytes))).await?,
         };
-        self.contacts.note_report(id, now, report, checked.samples).await?;
+        self.contacts.note_report(id, now, report, health, checked.samples).await?;
+
+        let known = self.contacts.flows_digest(id, state.flows_digest);
+        match (health, flows) {
+            (Some(digest), Some(flows)) => self.contacts.note_flows(id, now, Some((digest, flows)))?,
+            (Some(_), None) => reply.wants_flows = health != known,
+            // A device that has returned to an earlier release would never report that a problem is over.
+            (None, _) if process.is_none() && known.is_some() => self.contacts.note_flows(id, now, None)?,
+            (None, _) => {}
+        }
+
         if has_records {
             // The position may have moved since it was read, so the transaction decides again.
             let outcome = self.ingest.store(checked.batch).await?;
@@ -83,6 +116,29 @@ impl DeviceGateway {
             }
         }
         Ok(reply)
+    }
+
+    async fn note_sender(
+        &self,
+        state: &DeviceState,
+        upload: &Upload,
+        is_at_former_position: bool,
+        now: Timestamp,
+    ) {
+        let trace = SenderTrace {
+            process: upload.process,
+            allowed: upload.allows,
+            extends_former_log: is_at_former_position && !upload.records.is_empty(),
+            at: now,
+            online_until: online_until(now, upload.report.sync_interval_s),
+        };
+
+        // A device must get its assignments also while the database is full. Its next upload tries again.
+        if state.senders.is_news(&trace)
+            && let Err(error) = note_sender(&self.database, state.id, trace).boxed().await
+        {
+            tracing::debug!(target: "kailash::host::hub::upload", %error, "cannot note the process of a device");
+        }
     }
 }
 

@@ -10,8 +10,8 @@ use serde::{
     de::{DeserializeOwned, IgnoredAny},
 };
 
-/// The version of the messages, and of the records in them. 1.1 adds sets.
-pub const FORMAT: FormatVersion = FormatVersion::new(1, 1);
+/// The version of the messages, and of the records in them. 1.1 adds sets, and 1.2 the health of flows and requests.
+pub const FORMAT: FormatVersion = FormatVersion::new(1, 2);
 
 /// The media type of an encoded message.
 pub const MEDIA_TYPE: &str = "application/vnd.kailash.uplink";

@@ -4,10 +4,11 @@ use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
 use kailash_core::{RunId, Text, Value, exec::Timestamp};
+use kailash_host_base::config::HubRequests;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{RecordBatch, SetAssignments, SetReport, record::id_of};
+use super::{FlowReports, RecordBatch, SetAssignments, SetReport, record::id_of};
 
 /// A request for a key.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
@@ -58,11 +59,23 @@ pub struct Upload {
     pub records: RecordBatch,
     /// Records that have no place in the log: samples, and alerts about them.
     /// The hub stores them even if it does not accept `records`.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "RecordBatch::is_empty")]
     pub samples: RecordBatch,
     /// The state of the device.
     #[serde(default)]
     pub report: DeviceReport,
+    /// A random number that the device chooses at each start. `None` from a device that knows no requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub process: Option<u32>,
+    /// The requests that this process takes.
+    #[serde(default, skip_serializing_if = "HubRequests::is_none")]
+    pub allows: HubRequests,
+    /// A digest of the current reports on its flows. `None` while it starts, stops or changes them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<u32>,
+    /// Those reports, unless the hub already has them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flows: Option<FlowReports>,
 }
 
 impl Upload {
@@ -113,13 +126,19 @@ pub struct UploadReply {
     /// The position up to which the hub has the device's log.
     pub position: LogPosition,
     /// The records that the hub will never store as they are.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejected: Vec<RejectedRecord>,
     /// An opaque token that differs from the last [`SyncReply::revision`] if a sync would bring the device something.
     pub revision: Text,
     /// `None` from a hub that knows no sets, so that the device keeps those that it has.
     #[serde(default)]
     pub sets: Option<SetAssignments>,
+    /// Whether the hub lacks the reports that [`Upload::health`] stands for.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub wants_flows: bool,
+    /// Whether the request of an operator waits for the device.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_request: bool,
 }
 
 /// A record that the hub has rejected.

@@ -209,6 +209,13 @@ impl Flows {
         Ok(self.find(name)?.link_states())
     }
 
+    /// Returns whether a flow may be stopped only for the moment, because it is being changed or the host stops.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_changing(&self) -> bool {
+        !self.0.is_shut_down.try_lock().is_ok_and(|is_shut_down| !*is_shut_down)
+    }
+
     /// Returns the services of the nodes.
     #[doc(hidden)]
     #[must_use]

@@ -16,7 +16,7 @@ const DEPLOY_TIMEOUT: Duration = Duration::from_secs(300);
 #[derive(Debug, clap::Args)]
 pub(super) struct EngineOptions {
     #[command(flatten)]
-    host: HostOptions,
+    pub(super) host: HostOptions,
     /// Hosts that share the nodes of the flow, instead of --url
     #[arg(long, value_name = "URL,URL", env = "KAILASH_ENGINES", value_delimiter = ',')]
     engines: Vec<String>,

@@ -5,7 +5,7 @@ use std::{collections::HashSet, io::Write, process::ExitCode, time::Duration};
 use anyhow::Result;
 use kailash_host_api::flows::{FlowNote, FlowResponse};
 
-use super::{FlowArgs, health_lines, parts, print_status};
+use super::{FlowTarget, health_lines, parts, print_status};
 use crate::{
     client::remote::{HostClient, poll_until},
     everyday::{flow::live::REFRESH_INTERVAL, runs::EXIT_TIMED_OUT},
@@ -21,7 +21,7 @@ use crate::{
 #[derive(Debug, clap::Args)]
 pub(in crate::everyday::flow) struct LogsArgs {
     #[command(flatten)]
-    flow: FlowArgs,
+    flow: FlowTarget,
     /// Keep printing new lines, until Ctrl-C
     #[arg(short, long)]
     follow: bool,
@@ -34,7 +34,7 @@ Exit status: 0 its sources have ended and no item has failed; 1 it has failed, w
 2 refused; 124 it still runs after --timeout.")]
 pub(in crate::everyday::flow) struct WaitArgs {
     #[command(flatten)]
-    flow: FlowArgs,
+    flow: FlowTarget,
     /// Stop waiting after this time, such as `90s` or `2h`
     #[arg(long, value_name = "DURATION", value_parser = time_argument::duration)]
     timeout: Option<Duration>,
@@ -42,13 +42,13 @@ pub(in crate::everyday::flow) struct WaitArgs {
 
 /// Runs `kailash flow logs`.
 pub(in crate::everyday::flow) fn logs(args: &LogsArgs) -> Result<ExitCode> {
-    let clients = args.flow.engines.clients()?;
+    let clients = args.flow.clients()?;
     block_on(async {
         let mut flows = args.flow.fetch(&clients).await.map_err(Refusal::from)?;
         let mut printed = vec![HashSet::new(); clients.len()];
         loop {
             for ((client, flow), printed) in clients.iter().zip(flows).zip(&mut printed) {
-                print_new_lines(Some(client).filter(|_| clients.len() > 1), flow.as_ref(), printed)?;
+                print_new_lines(Some(&client.host).filter(|_| clients.len() > 1), flow.as_ref(), printed)?;
             }
             if !args.follow {
                 return Ok(ExitCode::SUCCESS);
@@ -103,7 +103,7 @@ fn log_lines(flow: &FlowResponse) -> Vec<String> {
 
 /// Runs `kailash flow wait`.
 pub(in crate::everyday::flow) fn wait(args: &WaitArgs) -> Result<ExitCode> {
-    let clients = args.flow.engines.clients()?;
+    let clients = args.flow.clients()?;
     let stopped = poll_until(async || {
         // A host that does not respond may still run its share.
         let flows: Option<Vec<FlowResponse>> = args.flow.fetch(&clients).await?.into_iter().collect();
@@ -111,13 +111,13 @@ pub(in crate::everyday::flow) fn wait(args: &WaitArgs) -> Result<ExitCode> {
     });
     let limit = args.timeout.unwrap_or(Duration::MAX);
     let Ok(flows) = block_on(async { tokio::time::timeout(limit, stopped).await })? else {
-        writeln!(err(), "{} still runs", sanitize(&args.flow.name))?;
+        writeln!(err(), "{} still runs", sanitize(&args.flow.name()))?;
         return Ok(ExitCode::from(EXIT_TIMED_OUT));
     };
     let mut code = ExitCode::SUCCESS;
     for flow in flows.map_err(Refusal::from)? {
         print_status(&flow.overview)?;
-        health_lines(&flow.overview).try_for_each(|line| writeln!(err(), "{line}"))?;
+        health_lines(&flow.overview, &args.flow.device).try_for_each(|line| writeln!(err(), "{line}"))?;
         let failed: u64 = flow.nodes.iter().map(|node| node.failed).sum();
         if failed > 0 {
             writeln!(err(), "  failed items: {failed}")?;

@@ -10,7 +10,9 @@ pub(super) mod tap;
 use std::{io::Write, process::ExitCode};
 
 use anyhow::Result;
+use kailash_core::Text;
 use kailash_host_api::flows::{FlowHealth, FlowList, FlowOverview, FlowResponse};
+use kailash_host_devices::uplink::FlowAction;
 use kailash_runtime::NodeStats;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
@@ -25,11 +27,15 @@ use super::{
     table,
 };
 use crate::{
-    client::remote::{ClientError, HostClient, HostOptions, encode_segment},
+    client::{
+        flows::{DeviceOptions, FlowClient},
+        remote::{ClientError, HostOptions, encode_segment},
+    },
     local::executor::block_on,
     terminal::{
         refusal::Refusal,
         term::{TermPainter, aligned, columns, err, one_line, out, padded, sanitize, sanitize_entry, width},
+        text::json_text,
     },
 };
 
@@ -42,14 +48,34 @@ pub(super) struct FlowArgs {
     engines: EngineOptions,
 }
 
-impl FlowArgs {
+/// The arguments that select a flow on hosts, or on a device of a hub.
+#[derive(Debug, clap::Args)]
+pub(super) struct FlowTarget {
+    #[command(flatten)]
+    flow: FlowArgs,
+    #[command(flatten)]
+    device: DeviceOptions,
+}
+
+impl FlowTarget {
+    fn name(&self) -> Text {
+        self.flow.name.as_str().into()
+    }
+
+    fn clients(&self) -> Result<Vec<FlowClient>, Refusal> {
+        let engines = &self.flow.engines;
+        // A device has one hub, whatever engines the environment names.
+        let hosts =
+            if self.device.device.is_some() { vec![engines.host.client()?] } else { engines.clients()? };
+        Ok(hosts.into_iter().map(|host| self.device.client(host)).collect())
+    }
+
     /// Fetches the flow from each host, with `None` for a host whose request fails. Fails only if all requests fail.
-    async fn fetch(&self, clients: &[HostClient]) -> Result<Vec<Option<FlowResponse>>, ClientError> {
-        let path = format!("flows/{}", encode_segment(&self.name));
+    async fn fetch(&self, clients: &[FlowClient]) -> Result<Vec<Option<FlowResponse>>, ClientError> {
         let mut last_error = None;
         let mut flows = Vec::new();
         for client in clients {
-            let response = client.get_json(&path, &[]).await;
+            let response = client.ask(FlowAction::GetFlow { flow: self.name() }).await;
             flows.push(response.map_err(|error| last_error = Some(error)).ok());
         }
         match last_error {
@@ -63,7 +89,7 @@ impl FlowArgs {
 #[derive(Debug, clap::Args)]
 pub(super) struct TopArgs {
     #[command(flatten)]
-    flow: FlowArgs,
+    flow: FlowTarget,
     /// Print JSON once, one line for each host
     #[arg(long)]
     json: bool,
@@ -74,39 +100,67 @@ pub(super) struct TopArgs {
 pub(super) struct ListArgs {
     #[command(flatten)]
     host: HostOptions,
+    #[command(flatten)]
+    device: DeviceOptions,
     /// Print JSON
     #[arg(long)]
     json: bool,
 }
 
-/// Runs `kailash flow start`, `stop`, `restart` or `remove`. Sends the request to every host, even if one of them fails.
-pub(super) fn change(args: &FlowArgs, action: &str) -> Result<ExitCode> {
+/// Runs `kailash flow start`.
+pub(super) fn start(args: &FlowTarget) -> Result<ExitCode> {
+    change_each(&args.clients()?, async |client| {
+        let mut flow: FlowResponse = client.ask(FlowAction::GetFlow { flow: args.name() }).await?;
+        if flow.overview.status != "running" {
+            flow = client.ask(FlowAction::RestartFlow { flow: args.name() }).await?;
+        }
+        Ok(print_status(&flow.overview))
+    })
+}
+
+/// Runs `kailash flow restart`.
+pub(super) fn restart(args: &FlowTarget) -> Result<ExitCode> {
+    change_each(&args.clients()?, async |client| {
+        let flow: FlowResponse = client.ask(FlowAction::RestartFlow { flow: args.name() }).await?;
+        Ok(print_status(&flow.overview))
+    })
+}
+
+/// Runs `kailash flow stop`.
+pub(super) fn stop(args: &FlowArgs) -> Result<ExitCode> {
+    let path = format!("flows/{}/stop", encode_segment(&args.name));
+    change_each(&args.engines.clients()?, async |client| {
+        let flow: FlowResponse = client.send_json(Method::POST, &path, &json!({})).await?;
+        Ok(print_status(&flow.overview))
+    })
+}
+
+/// Runs `kailash flow remove`.
+pub(super) fn remove(args: &FlowArgs) -> Result<ExitCode> {
     let path = format!("flows/{}", encode_segment(&args.name));
+    change_each(&args.engines.clients()?, async |client| {
+        client.send_empty(Method::DELETE, &path).await?;
+        Ok(writeln!(err(), "{} was removed", sanitize(&args.name)))
+    })
+}
+
+/// Makes a change on every host, even if one of them fails. `change` prints what it has done.
+fn change_each<C>(
+    clients: &[C],
+    mut change: impl AsyncFnMut(&C) -> Result<std::io::Result<()>, ClientError>,
+) -> Result<ExitCode> {
     let mut first_error = None;
-    for client in args.engines.clients()? {
-        let changed = if action == "remove" {
-            let removed = block_on(client.send_empty(Method::DELETE, &path))?;
-            removed.map(|()| writeln!(err(), "{} was removed", sanitize(&args.name)))
-        } else {
-            block_on(post(&client, &path, action))?.map(|flow| print_status(&flow.overview))
-        };
-        match changed {
+    for client in clients {
+        match block_on(change(client))? {
             Ok(printed) => printed?,
             Err(error) => drop(first_error.get_or_insert(error)),
         }
     }
-    first_error.map_or(Ok(ExitCode::SUCCESS), |error| Err(Refusal::from(error).into()))
-}
 
-async fn post(client: &HostClient, path: &str, mut action: &str) -> Result<FlowResponse, ClientError> {
-    if action == "start" {
-        let flow: FlowResponse = client.get_json(path, &[]).await?;
-        if flow.overview.status == "running" {
-            return Ok(flow);
-        }
-        action = "restart";
+    match first_error {
+        Some(error) => Err(Refusal::from(error).into()),
+        None => Ok(ExitCode::SUCCESS),
     }
-    client.send_json(Method::POST, &format!("{path}/{action}"), &json!({})).await
 }
 
 /// Prints the status of a flow, and the hosts of a placed one.
@@ -127,9 +181,14 @@ fn reason_line(flow: &FlowOverview) -> Option<String> {
 }
 
 /// Returns indented lines about the failing node and the dead letters of a flow, if it has any.
-fn health_lines(flow: &FlowOverview) -> impl Iterator<Item = String> + use<> {
+fn health_lines(flow: &FlowOverview, device: &DeviceOptions) -> impl Iterator<Item = String> + use<> {
     let letters = (flow.dead_letters > 0).then(|| {
-        format!("dead letters: {}; see `kailash dlq list --flow {} --url URL`", flow.dead_letters, flow.name)
+        format!(
+            "dead letters: {}; see `kailash dlq list --flow {} {}`",
+            flow.dead_letters,
+            flow.name,
+            device.hint()
+        )
     });
     flow.failure.clone().into_iter().chain(letters).map(|line| format!("  {}", sanitize_entry(&line)))
 }
@@ -159,13 +218,13 @@ fn node_lines(flow: &FlowResponse) -> Vec<String> {
 
 /// Runs `kailash flow list`.
 pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
-    let client = args.host.client()?;
-    let body: Json = block_on(client.get_json("flows", &[]))?.map_err(Refusal::from)?;
-    let FlowList { flows } = client.decode(&body)?;
+    let client = args.device.client(args.host.client()?);
+    let body: Json = block_on(client.ask(FlowAction::ListFlows))?.map_err(Refusal::from)?;
+    let FlowList { flows } = client.host.decode(&body)?;
     let mut out = out();
     let paint = TermPainter::stdout();
     if args.json {
-        writeln!(out, "{}", body["flows"])?;
+        writeln!(out, "{}", json_text(&body["flows"]))?;
     } else if flows.is_empty() {
         writeln!(err(), "the host has no flows: deploy one with `kailash flow deploy FILE`")?;
     }
@@ -188,7 +247,7 @@ pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
             paint.bold(name),
             one_line(&line, width().saturating_sub(name_width + 12))
         )?;
-        for line in health_lines(flow).chain(parts::lines(flow)) {
+        for line in health_lines(flow, &args.device).chain(parts::lines(flow)) {
             writeln!(out, "{}", one_line(&line, width()))?;
         }
     }
@@ -198,12 +257,12 @@ pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
 
 /// Runs `kailash flow top` and `status`. If it `is_live` and stderr is a terminal, it updates its table until Ctrl-C.
 pub(super) fn top(TopArgs { flow: args, json }: &TopArgs, is_live: bool) -> Result<ExitCode> {
-    let clients = args.engines.clients()?;
+    let clients = args.clients()?;
     if *json {
         for client in &clients {
-            let path = format!("flows/{}", encode_segment(&args.name));
-            let flow: Json = block_on(client.get_json(&path, &[]))?.map_err(Refusal::from)?;
-            crate::terminal::file::write(None, &format!("{flow}\n"))?;
+            let flow: Json =
+                block_on(client.ask(FlowAction::GetFlow { flow: args.name() }))?.map_err(Refusal::from)?;
+            crate::terminal::file::write(None, &format!("{}\n", json_text(&flow)))?;
         }
         return Ok(ExitCode::SUCCESS);
     }
@@ -219,12 +278,14 @@ pub(super) fn top(TopArgs { flow: args, json }: &TopArgs, is_live: bool) -> Resu
                 None => "unreachable".to_owned(),
             };
             let statuses: Vec<String> = flows.iter().map(describe).collect();
-            let mut heading = vec![format!("{}: {}", sanitize(&args.name), statuses.join(", "))];
+            let mut heading = vec![format!("{}: {}", sanitize(&args.name()), statuses.join(", "))];
             // Every member of a cluster reports the same parts.
             let hosts = flows.iter().flatten().take(1).flat_map(|flow| parts::lines(&flow.overview));
             let reasons = flows.iter().flatten().filter_map(|flow| reason_line(&flow.overview));
-            let health =
-                flows.iter().flatten().flat_map(|flow| health_lines(&flow.overview).chain(node_lines(flow)));
+            let health = flows
+                .iter()
+                .flatten()
+                .flat_map(|flow| health_lines(&flow.overview, &args.device).chain(node_lines(flow)));
             let links = flows.iter().flatten().flat_map(|flow| &flow.links);
             let links =
                 aligned(links.map(|link| [format!("  {} -> {}", link.from, link.to), link.carrier.clone()]));

@@ -1,4 +1,4 @@
-// The devices of a hub, with their sets, results, events and conflicts.
+// The devices of a hub, with their health, sets, results, events and conflicts.
 
 import { api, send } from "./api.js";
 import { add, announce, fact, fill, h, link, RAW, rich } from "./dom.js";
@@ -24,6 +24,7 @@ const contactOf = ({ last_contact }) => (last_contact ? ago(last_contact) : "nev
 const pendingOf = ({ report }) => report?.pending_results ?? "unknown";
 const setsOf = ({ report }) => Object.entries(report?.sets ?? {});
 const phaseOf = ({ phase }) => mark({ running: "good", failed: "bad" }[phase] ?? "busy", phase);
+const healthOf = ({ health }) => mark({ ok: "good", sick: "bad" }[health.status] ?? "none", health.status);
 const search = (query) => new URLSearchParams(Object.entries(query).filter(([, value]) => value));
 
 /** Links to the first and the next page of a list, whose cursor is the query parameter `name`. */
@@ -34,31 +35,42 @@ function pager(parts, wanted, name, next, [first, more]) {
 }
 
 function listView(main, signal, query) {
-  const wanted = { label: query.get("label"), after: query.get("after") };
+  const wanted = { label: query.get("label"), sick: query.get("sick"), after: query.get("after") };
   const [tiles, list] = [h("dl.tiles"), h("section.sheet")];
   const label = h("input#by-label", {
     value: wanted.label ?? "",
     placeholder: "KEY=VALUE",
     ...RAW,
     onchange: () => {
-      location.hash = link(["devices"], { label: label.value.trim() });
+      location.hash = link(["devices"], { label: label.value.trim(), sick: wanted.sick });
     },
   });
+  const health = h(
+    "select#by-health",
+    {
+      onchange: () => {
+        location.hash = link(["devices"], { label: wanted.label, sick: health.value });
+      },
+    },
+    h("option", { value: "" }, "any"),
+    h("option", { value: "true", selected: wanted.sick === "true" }, "sick"),
+  );
   const body = h(
     "div.stack",
     { hidden: true },
     tiles,
-    h("div.filters", h("div", h("label", { for: "by-label" }, "Label"), label)),
+    h("div.filters", h("div", h("label", { for: "by-label" }, "Label"), label), h("div", h("label", { for: "by-health" }, "Health"), health)),
     list,
   );
   const showCounts = redraw(tiles, (counts) =>
-    ["Devices", "Online", "Results", "Conflicts", "Pipelines"].map((name) =>
+    ["Devices", "Online", "Sick", "Results", "Conflicts", "Pipelines"].map((name) =>
       h("div.tile", h("dt", name), h("dd", {}, counts[name.toLowerCase()])),
     ),
   );
   const row = (device) => [
     h("a", { href: link(["devices", device.name]), "data-focus": device.name }, device.name),
     stateOf(device),
+    [healthOf(device), device.health.problems.slice(0, 1).map(({ message }) => h("div", rich(message)))],
     contactOf(device),
     pairs(device.labels, "="),
     pendingOf(device),
@@ -71,7 +83,7 @@ function listView(main, signal, query) {
     ),
   ];
   const showList = redraw(list, ({ devices, next }) =>
-    devices.length === 0 && !wanted.label && !wanted.after
+    devices.length === 0 && !wanted.label && !wanted.sick && !wanted.after
       ? h("p.empty", "No device is enrolled yet: run ", h("code", "kailash hub code NAME"), ".")
       : [
           table(
@@ -79,6 +91,7 @@ function listView(main, signal, query) {
             [
               "Device",
               "State",
+              "Health",
               "Last contact",
               "Labels",
               "Pending",
@@ -114,10 +127,10 @@ function deviceView(main, name, signal, query) {
   const [path, parts] = [`/devices/${encodeURIComponent(name)}`, ["devices", name]];
   const wanted = Object.fromEntries(["before", "kind", "events"].map((name) => [name, query.get(name)]));
   const sheet = (id) => h(`section.sheet#${id}`, { hidden: true, tabindex: "-1" });
-  const [facts, refusal, sets, pipelines, conflicts, results, events] = [
+  const [facts, refusal, health, sets, pipelines, conflicts, results, events] = [
     h("dl.facts"),
     h("div.notices"),
-    ...["sets", "pipelines", "conflicts", "results", "events"].map(sheet),
+    ...["health", "sets", "pipelines", "conflicts", "results", "events"].map(sheet),
   ];
   const section = (into, heading, draw) =>
     redraw(into, (data) => {
@@ -130,6 +143,7 @@ function deviceView(main, name, signal, query) {
       .filter(Boolean)
       .map(([label, value]) => fact(label, value)),
   );
+  const showHealth = section(health, "Health", healthView);
   const showSets = section(sets, "Sets", (found) =>
     table(
       "sets",
@@ -202,12 +216,13 @@ function deviceView(main, name, signal, query) {
     ),
     pager(parts, wanted, "events", found.next, ["Newest", "Older"]),
   ]);
-  add(main, facts, sets, pipelines, refusal, conflicts, results, events);
+  add(main, facts, health, sets, pipelines, refusal, conflicts, results, events);
 
   let loaded;
   async function refresh() {
     const device = await api(path, { signal });
     showFacts(device);
+    showHealth(device.health);
     showSets(setsOf(device));
     showPipelines([Object.entries(device.assigned), device.report && Object.entries(device.report.pipelines)]);
     // Results can be large, so they are fetched only if their number has changed.
@@ -222,11 +237,40 @@ function deviceView(main, name, signal, query) {
   return refresh;
 }
 
+function healthView({ problems, flows, omitted_flows, reported_at, is_current }) {
+  const line = ({ kind, message }) =>
+    h("li", mark(kind === "dead_letters" ? "wait" : "bad", kind === "key_shared" ? "key" : "flow"), h("span", rich(message)));
+  const list = problems.length > 0 && h("ul.problems", problems.map(line));
+  if (!reported_at) return [list, h("p.empty", "The device has not reported its flows.")];
+
+  const row = (flow) => [
+    flow.name,
+    flowStateOf(flow, is_current),
+    flow.failing_nodes.map(({ node, cause }) => h("div", h("code", node), ` ${cause}`)),
+    flow.backlog,
+    flow.dead_letters,
+  ];
+  return [
+    list,
+    !is_current && h("p.notice", "This report is not current. It is from ", moment(reported_at), "."),
+    table("flows", ["Flow", "Status", "Failing nodes", "Backlog", "Dead letters"], flows.map(row)),
+    omitted_flows > 0 && h("p.quiet", `The report leaves out ${omitted_flows} more.`),
+  ];
+}
+
+function flowStateOf({ status, should_run, failing_nodes }, isCurrent) {
+  const state = status === "running" && failing_nodes.length > 0 ? "failing" : status;
+  if (!isCurrent) return mark("none", `was ${state}`);
+  if (should_run) return mark("bad", state);
+  return mark({ running: "good", failing: "bad", failed: "bad" }[state] ?? "none", state);
+}
+
 function factsOf(device) {
   const { report, location: at, clock_offset_ms, expires_at, lost_records } = device;
   const offset = Number(clock_offset_ms);
   return [
     ["State", stateOf(device)],
+    ["Health", healthOf(device)],
     ["Last contact", contactOf(device)],
     ["Labels", pairs(device.labels, "=")],
     at && ["Location", `${at.latitude}, ${at.longitude}`],

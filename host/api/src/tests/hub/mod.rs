@@ -21,8 +21,10 @@ macro_rules! on_both_databases {
 
 mod enrolment;
 mod entries;
+mod health;
 mod pipelines;
 mod processes;
+mod requests;
 mod results;
 mod sets;
 mod simulated_device;

@@ -9,7 +9,7 @@ use super::{HubConnection, params};
 use crate::hub::random_token;
 
 /// The version of the tables and of the values in them.
-const FORMAT: FormatVersion = FormatVersion::new(1, 1);
+const FORMAT: FormatVersion = FormatVersion::new(1, 2);
 
 /// Every release can read this table, whatever the others look like.
 const STATE_TABLE: &str =
@@ -99,6 +99,37 @@ CREATE TABLE IF NOT EXISTS hub_releases (
     PRIMARY KEY (name, version)
 );";
 
+/// What 1.2 adds. An earlier release ignores these tables. A `flows_digest` of -1 and a `status` of 0 stand for none.
+const HEALTH_TABLES: &str = "
+CREATE TABLE IF NOT EXISTS hub_health (
+    device BIGINT PRIMARY KEY,
+    has_problem BIGINT NOT NULL DEFAULT 0,
+    shared_until_ms BIGINT NOT NULL DEFAULT 0,
+    flows_digest BIGINT NOT NULL DEFAULT -1,
+    flows_ms BIGINT NOT NULL DEFAULT 0,
+    senders TEXT NOT NULL DEFAULT '{}',
+    positions TEXT NOT NULL DEFAULT '[]',
+    flows TEXT NOT NULL DEFAULT 'null'
+);
+CREATE TABLE IF NOT EXISTS hub_requests (
+    seq {serial},
+    device BIGINT NOT NULL,
+    id TEXT NOT NULL,
+    process BIGINT NOT NULL,
+    is_change BIGINT NOT NULL,
+    is_fetched BIGINT NOT NULL DEFAULT 0,
+    is_dropped BIGINT NOT NULL DEFAULT 0,
+    created_ms BIGINT NOT NULL,
+    expires_ms BIGINT NOT NULL,
+    ended_ms BIGINT NOT NULL,
+    api_key TEXT NOT NULL,
+    requester TEXT NOT NULL,
+    action TEXT NOT NULL,
+    status BIGINT NOT NULL DEFAULT 0,
+    body TEXT NOT NULL DEFAULT 'null',
+    UNIQUE (device, id)
+);";
+
 /// Checks that this release can read the database, and creates the tables that it lacks.
 ///
 /// # Errors
@@ -109,12 +140,12 @@ pub(super) async fn create_or_check(mut transaction: HubConnection, is_sqlite: b
         let stored = state.text("format")?.parse()?;
         FORMAT.check(stored).map_err(|error| error.at("the hub's database"))?;
         if stored < FORMAT {
-            create(&mut transaction, SET_TABLES, is_sqlite).await?;
+            create(&mut transaction, &[SET_TABLES, HEALTH_TABLES].concat(), is_sqlite).await?;
             transaction.execute("UPDATE hub_state SET format = ?", params![FORMAT.to_string()]).await?;
         }
         return transaction.commit().await;
     }
-    create(&mut transaction, &[TABLES, SET_TABLES].concat(), is_sqlite).await?;
+    create(&mut transaction, &[TABLES, SET_TABLES, HEALTH_TABLES].concat(), is_sqlite).await?;
     let state = params![FORMAT.to_string(), random_token()?];
     transaction.execute("INSERT INTO hub_state (format, catalog_token) VALUES (?, ?)", state).await?;
     transaction.commit().await

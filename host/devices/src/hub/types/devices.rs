@@ -7,7 +7,7 @@ use kailash_edge::orchestration::Failure;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::schemas::LocationSchema;
+use super::{DeviceHealth, schemas::LocationSchema};
 use crate::uplink::DeviceReport;
 
 /// A request for a device with a key, without enrolment.
@@ -169,6 +169,9 @@ pub struct DeviceSummary {
     pub conflicts: u64,
     /// The published version of each pipeline that is assigned to it.
     pub assigned: BTreeMap<Text, u32>,
+    /// The health of its flows, and whether others use its key.
+    #[serde(default)]
+    pub health: DeviceHealth,
 }
 
 /// Selects a page of devices, in the order of their names.
@@ -181,6 +184,8 @@ pub struct DeviceQuery {
     pub after: Option<Text>,
     /// The size of the page, at most 10,000. The default is 100.
     pub limit: Option<usize>,
+    /// Whether only devices with a problem are listed.
+    pub only_sick: bool,
 }
 
 /// A page of devices.
@@ -209,6 +214,9 @@ pub struct HubSummary {
     pub devices: u64,
     /// The devices whose status is `online`.
     pub online: u64,
+    /// The devices whose health is `sick`.
+    #[serde(default)]
+    pub sick: u64,
     /// The devices whose key was revoked.
     pub revoked: u64,
     /// The stored results.

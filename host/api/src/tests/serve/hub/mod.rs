@@ -3,6 +3,7 @@
 mod access;
 mod flowmason;
 mod operators;
+mod requests;
 
 use kailash_core::{RunId, RunStatus, Value, exec::Timestamp};
 use kailash_host_base::audit::{self, Series};
