@@ -9,6 +9,7 @@ use kailash_host_base::{
     audit::{AuditEntry, AuditLog, Series},
     keys::Scope,
 };
+use kailash_host_devices::uplink::{FlowAction, Requester};
 use percent_encoding::percent_decode_str;
 
 use crate::{caller::Caller, path::run_of};
@@ -104,5 +105,22 @@ impl Drop for AuditedRequest<'_> {
         if !self.is_recorded {
             self.log.record(self.series(), &self.entry());
         }
+    }
+}
+
+/// Records an entry about a request for a device, there or at its hub. A change is on disk when this returns.
+pub(crate) async fn audit_device_request(
+    log: &AuditLog,
+    action: &FlowAction,
+    requester: &Requester,
+    entry: &AuditEntry<'_>,
+) {
+    // A key without `manage` must not be able to evict the changes of others.
+    let is_change = action.is_change() && requester.scopes.allow(Scope::Manage);
+    let series = if is_change { Series::Changes } else { Series::Activity };
+
+    log.record(series, entry);
+    if action.is_change() {
+        log.flush(series).await;
     }
 }

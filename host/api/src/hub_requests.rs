@@ -14,7 +14,7 @@ use kailash_core::{Error, Result, exec::Timestamp};
 use kailash_host::lifecycle::Host;
 use kailash_host_base::{
     audit::{AuditEntry, Series},
-    keys::{Key, Restrictions, Scope},
+    keys::{Key, Restrictions},
 };
 use kailash_host_devices::{
     device::RequestExecutor,
@@ -22,7 +22,7 @@ use kailash_host_devices::{
 };
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::{caller::Forwarded, owner::OwnerApi};
+use crate::{audit::audit_device_request, caller::Forwarded, owner::OwnerApi};
 
 /// The hub has applied the rate of the key. The device's own default would break off a request for many dead letters.
 const CALLS_PER_SECOND: u32 = 1_000_000;
@@ -31,18 +31,6 @@ const CALLS_PER_SECOND: u32 = 1_000_000;
 pub(crate) async fn serve(host: Arc<Host>) {
     if let Some(device) = host.device.clone() {
         device.serve_requests(&RouteExecutor { host, api: OnceLock::new() }).boxed().await;
-    }
-}
-
-/// Records an entry about a request, on either side. A change is on disk when this returns.
-pub(crate) async fn audit(host: &Host, action: &FlowAction, requester: &Requester, entry: &AuditEntry<'_>) {
-    // A key without `manage` must not be able to evict the changes of others.
-    let is_change = action.is_change() && requester.scopes.allow(Scope::Manage);
-    let series = if is_change { Series::Changes } else { Series::Activity };
-
-    host.audit.record(series, entry);
-    if action.is_change() {
-        host.audit.flush(series).await;
     }
 }
 
@@ -55,7 +43,13 @@ struct RouteExecutor {
 impl RouteExecutor {
     async fn call_routes(&self, offer: &RequestOffer, action: &FlowAction) -> Result<(u16, String)> {
         // The entry comes first, so that a crash cannot leave a change without one.
-        audit(&self.host, action, &offer.requester, &audit_entry(offer, action.to_string())).await;
+        audit_device_request(
+            &self.host.audit,
+            action,
+            &offer.requester,
+            &audit_entry(offer, action.to_string()),
+        )
+        .await;
 
         let api = self.api.get_or_init(|| OwnerApi::new(Arc::clone(&self.host)));
         let caller = Forwarded { key: Some(Arc::new(key_of(&offer.requester))), is_start: false };

@@ -105,7 +105,7 @@ async fn devices_and_their_results_are_listed_with_their_text_escaped() {
     let devices = stdout(&hub, "devices --label fleet=north");
     let cells: Vec<&str> = devices.lines().skip(1).flat_map(str::split_whitespace).collect();
     assert!(
-        matches!(cells[..], ["van", "online", _, "3", "-", "0", "-", "fleet=north", "-", "-"]),
+        matches!(cells[..], ["van", "online", _, "3", "-", "0", "-", "fleet=north", "-", "-", "unknown"]),
         "{devices}"
     );
     assert!(stdout(&hub, "update van --label fleet=south").contains("-33.9,151.2"));

@@ -89,7 +89,7 @@ fn devices_are_shown_with_their_results_as_text_and_a_conflict_is_settled() {
         format!("[...document.querySelectorAll('[data-column={name}]')].map((cell) => cell.innerText).join()")
     };
     browser.wait_until(&format!("{} === '0,21' && {} === '1,0'", column("Results"), column("Conflicts")));
-    assert_eq!(browser.js(&column("State")), "online,online");
+    assert_eq!(browser.js(&column("State")), "online\nsick,online");
     assert_eq!(browser.js(&column("Pending")), "0,unknown");
     assert_eq!(browser.js(&column("Labels")), format!("site=north,site={MARKUP}"));
     assert!(browser.js(&column("Sets")).to_string().contains("failed"));

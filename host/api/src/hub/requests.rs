@@ -19,8 +19,15 @@ use serde_json::json;
 
 use super::{HostHub, hub_of, with_location};
 use crate::{
-    access::Visibility::ByWorkflow, audit::Audit, body::RequestBody, caller::Caller, hub_requests::audit,
-    openapi::Operation, path::PathParams, problem::Problem, route::Route, run_response::json_response,
+    access::Visibility::ByWorkflow,
+    audit::{Audit, audit_device_request},
+    body::RequestBody,
+    caller::Caller,
+    openapi::Operation,
+    path::PathParams,
+    problem::Problem,
+    route::Route,
+    run_response::json_response,
     state::App,
 };
 
@@ -106,7 +113,7 @@ async fn add(
         let request = hub.requests().add(&device, &action, &requester, valid_s).boxed().await?;
         let mut entry = audit_entry(format!("hub request {}", request.id), &device, &action, &requester);
         entry.address = Some(address);
-        audit(&app.0.host, &action, &requester, &entry).await;
+        audit_device_request(&app.0.host.audit, &action, &requester, &entry).await;
         Ok::<_, Error>(request)
     });
 
@@ -131,7 +138,7 @@ pub(super) async fn store_answer(host: &Host, device: &DeviceIdentity, answer: R
     {
         let mut entry = audit_entry(route, device.name(), &action, &requester);
         entry.status = Some(status);
-        audit(host, &action, &requester, &entry).await;
+        audit_device_request(&host.audit, &action, &requester, &entry).await;
     }
     Ok(())
 }

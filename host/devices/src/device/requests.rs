@@ -77,7 +77,7 @@ impl RequestMemory {
 
         let id = blake3::hash(offer.id.as_bytes());
         if self.changes.contains_key(&id) {
-            let message = "the device has carried out this request before, and the hub has lost its answer";
+            let message = "the device has executed this request before, and the hub has lost its answer";
             return Err(Error::invalid("device.request_repeated", message).with_hint("look at the flow"));
         }
 

@@ -92,7 +92,7 @@ pub(super) async fn note_sender(database: &HubDatabase, device: i64, trace: Send
     let sql = "UPDATE hub_health SET senders = ?, shared_until_ms = ? WHERE device = ?";
     transaction.execute(sql, params![to_json(&senders)?, shared_until, device]).await?;
 
-    // A change is for one process. An operator who is told that it will not happen must be able to rely on that.
+    // A change is for one process. An operator who reads that it will not happen must be able to rely on that.
     let sql = "UPDATE hub_requests SET is_dropped = 1 WHERE device = ? AND is_change = 1 AND process <> ? \
                AND status = 0 AND expires_ms > ?";
     transaction.execute(sql, params![device, trace.process.unwrap_or_default(), trace.at]).await?;

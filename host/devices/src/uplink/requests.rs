@@ -250,8 +250,7 @@ impl RequestAnswer {
 
     /// Returns the answer that stands for one that is too large or too deep.
     pub(crate) fn too_large(id: Text) -> Self {
-        let message =
-            "the device has carried out the request, but the hub or a proxy does not take its answer";
+        let message = "the device has executed the request, but the hub or a proxy does not take its answer";
         let hint =
             "an answer is JSON of at most 1 MiB; read it on the device, or raise a lower limit of the proxy";
         Self::refusal(id, &Error::invalid("device.answer_size", message).with_hint(hint))

@@ -25,6 +25,7 @@ const pendingOf = ({ report }) => report?.pending_results ?? "unknown";
 const setsOf = ({ report }) => Object.entries(report?.sets ?? {});
 const phaseOf = ({ phase }) => mark({ running: "good", failed: "bad" }[phase] ?? "busy", phase);
 const healthOf = ({ health }) => mark({ ok: "good", sick: "bad" }[health.status] ?? "none", health.status);
+const isSick = ({ health }) => health.status === "sick";
 const search = (query) => new URLSearchParams(Object.entries(query).filter(([, value]) => value));
 
 /** Links to the first and the next page of a list, whose cursor is the query parameter `name`. */
@@ -59,7 +60,11 @@ function listView(main, signal, query) {
     "div.stack",
     { hidden: true },
     tiles,
-    h("div.filters", h("div", h("label", { for: "by-label" }, "Label"), label), h("div", h("label", { for: "by-health" }, "Health"), health)),
+    h(
+      "div.filters",
+      h("div", h("label", { for: "by-label" }, "Label"), label),
+      h("div", h("label", { for: "by-health" }, "Health"), health),
+    ),
     list,
   );
   const showCounts = redraw(tiles, (counts) =>
@@ -69,8 +74,7 @@ function listView(main, signal, query) {
   );
   const row = (device) => [
     h("a", { href: link(["devices", device.name]), "data-focus": device.name }, device.name),
-    stateOf(device),
-    [healthOf(device), device.health.problems.slice(0, 1).map(({ message }) => h("div", rich(message)))],
+    [stateOf(device), isSick(device) && h("div", healthOf(device))],
     contactOf(device),
     pairs(device.labels, "="),
     pendingOf(device),
@@ -86,12 +90,12 @@ function listView(main, signal, query) {
     devices.length === 0 && !wanted.label && !wanted.sick && !wanted.after
       ? h("p.empty", "No device is enrolled yet: run ", h("code", "kailash hub code NAME"), ".")
       : [
+          devices.some(isSick) && h("ul.problems", devices.filter(isSick).slice(0, ROWS).map(firstProblemOf)),
           table(
             "devices",
             [
               "Device",
               "State",
-              "Health",
               "Last contact",
               "Labels",
               "Pending",
@@ -237,9 +241,19 @@ function deviceView(main, name, signal, query) {
   return refresh;
 }
 
+function firstProblemOf(device) {
+  const { name, health } = device;
+  const target = { href: link(["devices", name]), "data-focus": `problem ${name}` };
+  return h("li", healthOf(device), h("a", target, `${name}: `, rich(health.problems[0].message)));
+}
+
 function healthView({ problems, flows, omitted_flows, reported_at, is_current }) {
   const line = ({ kind, message }) =>
-    h("li", mark(kind === "dead_letters" ? "wait" : "bad", kind === "key_shared" ? "key" : "flow"), h("span", rich(message)));
+    h(
+      "li",
+      mark(kind === "dead_letters" ? "wait" : "bad", kind === "key_shared" ? "key" : "flow"),
+      h("span", rich(message)),
+    );
   const list = problems.length > 0 && h("ul.problems", problems.map(line));
   if (!reported_at) return [list, h("p.empty", "The device has not reported its flows.")];
 
