@@ -45,7 +45,8 @@ impl Config {
         files.extend(self.identity.tls.key.clone());
 
         let device_key = self.edge.as_ref().and_then(|edge| edge.api_key.as_ref()?.reference());
-        for secret in self.identity.cluster_token.iter().chain(&device_key) {
+        let tokens = self.identity.cluster_token.iter().chain(&self.identity.second_cluster_token);
+        for secret in tokens.chain(&device_key) {
             if let SecretRef::File(path) = secret {
                 files.push(path.clone());
             }

@@ -275,6 +275,8 @@ pub struct IdentitySection {
     pub id: Option<String>,
     /// Shared secret with which the hosts of a cluster authenticate each other.
     pub cluster_token: Option<SecretRef>,
+    /// Another token that the host accepts from its peers, while the cluster replaces its token.
+    pub second_cluster_token: Option<SecretRef>,
     /// Labels for the rule `labels` of `place`, such as `{ site = "berlin" }`. Numbers and booleans become strings.
     #[serde(deserialize_with = "profile::labels", skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,

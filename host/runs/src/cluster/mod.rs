@@ -206,10 +206,16 @@ impl ClusterStarter {
         };
         let bound_address = listener.as_ref().map(|(_, address)| address.to_string());
         let address = Text::from(cluster.advertise.clone().or(bound_address).unwrap_or_default());
+
+        let second_token = match &self.config.identity.second_cluster_token {
+            Some(secret) => Some(secret.read_blocking("config.secret")?),
+            None => None,
+        };
         let settings = Settings {
             address: address.clone(),
             zones: self.config.identity.zones.clone(),
             token: identity.cluster_token.clone().unwrap_or_default(),
+            second_token,
             observing: self.observing.clone(),
             lifecycle: self.lifecycle.clone(),
             steady_skew_micros: HostClock::open(&self.config).skew_micros(),

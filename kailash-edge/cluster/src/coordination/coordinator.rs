@@ -96,7 +96,7 @@ impl Coordinator {
         let disk: Arc<dyn Disk> = Arc::new(TimedDisk { disk, observer: settings.observing.clone() });
         let log = LogStore::open(Arc::clone(&disk), settings.compaction.segment).await?;
         let machine = MachineStore::open(disk)?;
-        let key = ClusterKey::of(&settings.token);
+        let key = ClusterKey::of(&settings.token).with_second(settings.second_token.as_deref());
         let peers = Peers::new(LocalIdentity { cluster, member, host: settings.host.clone(), key }, dial);
         peers.set_address(member, &settings.address);
         histogram_patch::warn_if_missing();

@@ -22,6 +22,8 @@ pub struct Settings {
     pub zones: Vec<String>,
     /// The secret that all members share.
     pub token: String,
+    /// Another secret that the member accepts from its peers, while the cluster replaces its token.
+    pub second_token: Option<String>,
     /// The interval between the leader's heartbeats.
     pub heartbeat: Duration,
     /// The minimum and maximum election timeout.
@@ -69,6 +71,7 @@ impl Default for Settings {
             address: Text::default(),
             zones: Vec::new(),
             token: String::new(),
+            second_token: None,
             heartbeat: Duration::from_millis(100),
             election: (Duration::from_millis(300), Duration::from_millis(500)),
             patience: Duration::from_secs(5),

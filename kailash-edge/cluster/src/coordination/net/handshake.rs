@@ -8,6 +8,8 @@
 //! ```
 //! The MAC is keyed BLAKE3, with a key derived from the token. An eavesdropper learns nothing that is valid on another
 //! connection. Protection against tampering requires TLS.
+//!
+//! While the token is being replaced, a member accepts the MACs of a second token. It makes its own with the first.
 
 use std::sync::{Mutex, OnceLock};
 
@@ -47,18 +49,31 @@ impl std::fmt::Display for ClusterId {
 
 /// The secret key that the members of a cluster share.
 #[derive(Clone)]
-pub struct ClusterKey([u8; 32]);
+pub struct ClusterKey {
+    own: [u8; 32],
+    second: Option<[u8; 32]>,
+}
 
 impl ClusterKey {
     /// Derives the key from the cluster token.
     #[must_use]
     pub fn of(token: &str) -> Self {
-        Self(blake3::derive_key("kailash 2026-11 peers of a cluster", token.as_bytes()))
+        Self { own: blake3::derive_key("kailash 2026-11 peers of a cluster", token.as_bytes()), second: None }
+    }
+
+    /// Also accepts the peers that have `token`.
+    pub(in crate::coordination) fn with_second(self, token: Option<&str>) -> Self {
+        Self { second: token.map(|token| Self::of(token).own), ..self }
+    }
+
+    /// Returns the keys with which a peer may make its MACs.
+    pub(super) fn accepted(&self) -> impl Iterator<Item = Self> {
+        [self.own].into_iter().chain(self.second).map(|own| Self { own, second: None })
     }
 
     fn mac(&self, side: &str, hello: &ClientHello, welcome: (ClusterId, MemberId, u128)) -> [u8; 32] {
         let (cluster, member, nonce) = welcome;
-        let mut hasher = blake3::Hasher::new_keyed(&self.0);
+        let mut hasher = blake3::Hasher::new_keyed(&self.own);
         hasher.update(side.as_bytes());
         for number in [hello.nonce, u128::from(hello.member), nonce, u128::from(member), cluster.0] {
             hasher.update(&number.to_le_bytes());
@@ -69,7 +84,7 @@ impl ClusterKey {
     /// Returns the MAC of an invitation to `cluster` from the member at `address`.
     pub(super) fn invitation_mac(&self, cluster: ClusterId, address: &str) -> [u8; 32] {
         let message = [b"invite", &cluster.0.to_le_bytes()[..], address.as_bytes()].concat();
-        blake3::keyed_hash(&self.0, &message).into()
+        blake3::keyed_hash(&self.own, &message).into()
     }
 }
 
@@ -152,7 +167,8 @@ impl LocalIdentity {
             mac: self.key.mac("server", hello, server),
         };
         let peer = AuthenticatedPeer { member: hello.member, host: hello.host.clone() };
-        Ok((welcome, ExpectedProof { mac: self.key.mac("client", hello, server), peer }))
+        let macs = self.key.accepted().map(|key| key.mac("client", hello, server)).collect();
+        Ok((welcome, ExpectedProof { macs, peer }))
     }
 
     /// Verifies the server's response, and returns the client's proof.
@@ -163,7 +179,7 @@ impl LocalIdentity {
     pub(super) fn proof(&self, hello: &ClientHello, welcome: &ServerWelcome) -> Result<ClientProof> {
         FORMAT.check_message(welcome.format)?;
         let server = (welcome.cluster, welcome.member, welcome.nonce);
-        if !constant_time_eq(&self.key.mac("server", hello, server), &welcome.mac) {
+        if !self.key.accepted().any(|key| constant_time_eq(&key.mac("server", hello, server), &welcome.mac)) {
             return Err(token_error("the peer has a different cluster token"));
         }
         if let Some(cluster) = self.cluster {
@@ -191,7 +207,7 @@ pub struct AuthenticatedPeer {
 
 /// The proof that authenticates a client, and the identity that the client claimed.
 pub(super) struct ExpectedProof {
-    mac: [u8; 32],
+    macs: Vec<[u8; 32]>,
     peer: AuthenticatedPeer,
 }
 
@@ -214,7 +230,7 @@ impl AuthSession {
     /// Kind `Denied`, code `peer.token`.
     pub(super) fn verify_proof(&self, proof: &ClientProof) -> Result<()> {
         let expected = self.expected.locked().take();
-        match expected.filter(|expected| constant_time_eq(&expected.mac, &proof.mac)) {
+        match expected.filter(|expected| expected.macs.iter().any(|mac| constant_time_eq(mac, &proof.mac))) {
             Some(ExpectedProof { peer, .. }) => {
                 self.peer.get_or_init(|| peer);
                 Ok(())
@@ -250,7 +266,7 @@ fn check_cluster(own: ClusterId, other: Option<ClusterId>) -> Result<()> {
 pub(super) fn token_error(message: &str) -> Error {
     Error::new(ErrorKind::Denied, "peer.token", message)
         .with_retry(Retry::Never)
-        .with_hint("use the same `identity.cluster_token` on all members of a cluster")
+        .with_hint("use the same `identity.cluster_token` on all members of a cluster; `identity.second_cluster_token` lets you replace it")
 }
 
 /// Compares two MACs in constant time.
@@ -261,4 +277,47 @@ pub(super) fn constant_time_eq(left: &[u8; 32], right: &[u8; 32]) -> bool {
 fn nonce() -> Result<u128> {
     let [high, low] = random_words()?;
     Ok(u128::from(high) << 64 | u128::from(low))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::coordination::net::invitation::Invitation;
+
+    fn member(token: &str, second: Option<&str>) -> LocalIdentity {
+        let key = ClusterKey::of(token).with_second(second);
+        LocalIdentity { cluster: Some(ClusterId(1)), member: 1, host: "edge".into(), key }
+    }
+
+    fn connect(client: &LocalIdentity, server: &LocalIdentity) -> Result<()> {
+        let hello = client.hello()?;
+        let (welcome, expected) = server.welcome(&hello)?;
+        let session = AuthSession::default();
+        session.expect_proof(expected);
+        session.verify_proof(&client.proof(&hello, &welcome)?)
+    }
+
+    #[test]
+    fn members_connect_if_they_are_at_most_one_step_of_a_rotation_apart() {
+        let steps = [
+            member("old", None),
+            member("old", Some("new")),
+            member("new", Some("old")),
+            member("new", None),
+        ];
+
+        for (from, client) in steps.iter().enumerate() {
+            for (to, server) in steps.iter().enumerate() {
+                assert_eq!(connect(client, server).is_ok(), from.abs_diff(to) <= 1, "from {from} to {to}");
+            }
+        }
+    }
+
+    #[test]
+    fn invitation_is_accepted_with_the_second_token() {
+        let invitation = Invitation::new(&ClusterKey::of("old"), ClusterId(1), "edge:1".into());
+
+        assert!(invitation.clone().verify(&member("new", Some("old")).key).is_ok());
+        assert!(invitation.verify(&member("new", None).key).is_err());
+    }
 }

@@ -33,7 +33,8 @@ impl Invitation {
     /// # Errors
     /// Kind `Denied`, code `peer.token`.
     pub(super) fn verify(self, key: &ClusterKey) -> Result<(ClusterId, Text)> {
-        if !constant_time_eq(&key.invitation_mac(self.cluster, &self.address), &self.mac) {
+        let mut macs = key.accepted().map(|key| key.invitation_mac(self.cluster, &self.address));
+        if !macs.any(|mac| constant_time_eq(&mac, &self.mac)) {
             return Err(token_error("wrong cluster token"));
         }
         Ok((self.cluster, self.address))
