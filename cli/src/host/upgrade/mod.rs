@@ -8,6 +8,7 @@ mod records;
 mod services;
 mod source;
 pub(crate) mod trial;
+mod version;
 
 use std::{
     env,
@@ -124,11 +125,8 @@ async fn fetch(args: &Args, installation: &Installation) -> Result<File, Error> 
 }
 
 async fn check_compatible(installation: &Installation, version: &str) -> Result<(), Error> {
-    let numbers = |version: &str| {
-        Vec::from_iter(version.split(['.', '-', '+']).map_while(|part| part.parse::<u64>().ok()))
-    };
     // The archive of an earlier version keeps its valid signature, whatever has been repaired since.
-    if numbers(version) < numbers(OWN_VERSION) {
+    if version::is_earlier(version, OWN_VERSION) {
         let message =
             format!("the archive has the version {version}, and this program is already {OWN_VERSION}");
         return Err(Error::invalid("upgrade.archive", message).with_hint("pass `--force` to roll back"));
