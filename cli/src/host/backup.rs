@@ -10,7 +10,7 @@ use anyhow::Result;
 use kailash_host_base::recovery;
 
 use crate::{
-    local::executor::block_on,
+    local::{data_folder::write_as_owner, executor::block_on},
     terminal::{
         refusal::Refusal,
         term::{err, format_bytes, sanitize},
@@ -46,6 +46,8 @@ pub(crate) fn backup(args: &Args) -> Result<ExitCode> {
 
 /// Runs `kailash restore`.
 pub(crate) fn restore(args: &Args) -> Result<ExitCode> {
+    write_as_owner(&args.data).map_err(Refusal::from)?;
+
     let bytes = recovery::restore(&args.backup, &args.data).map_err(Refusal::from)?;
     writeln!(err(), "runs and flows continue from the backup, and may repeat their later side effects")?;
     if args.data.join("cluster").is_dir() {

@@ -25,7 +25,7 @@ use serde_json::json;
 
 use crate::{
     client::remote::{HostClient, HostOptions, encode_segment},
-    local::executor::block_on,
+    local::{data_folder::write_as_owner, executor::block_on},
     terminal::{
         refusal::Refusal,
         term::{err, out, sanitize},
@@ -239,6 +239,8 @@ fn revoke(data: &Path, cluster: &ClusterArgs, name: &str) -> Result<KeyInfo> {
 }
 
 fn open(data: &Path) -> Result<Keys> {
+    write_as_owner(data).map_err(Refusal::from)?;
+
     let keys = Keys::open(data).map_err(Refusal::from)?;
     if !keys.has_host() {
         warn(&format!(
