@@ -55,12 +55,16 @@ jobs:
             # A name without the version gives `kailash upgrade` a URL that stays.
             cp dist/*-"$arch"-linux.tar.gz "dist/kailash-$arch-linux.tar.gz"
           done
-      - name: Sign the archives, and install one
+      - name: Sign the archives and packages, and install an archive
         env:
           SECRET_KEY: ${{ secrets.SIGNING_KEY }}
         run: |
-          for archive in dist/*.tar.gz; do
-            x86_64/bin/kailash artifact sign "$archive" <(echo "$SECRET_KEY")
+          for built in dist/*.tar.gz dist/*.deb; do
+            # GitHub would rename a prerelease's package for its tilde, and the checksum would name another file.
+            file=${built//\~/.}
+            [ "$file" = "$built" ] || mv "$built" "$file"
+            x86_64/bin/kailash artifact sign "$file" <(echo "$SECRET_KEY")
+            (cd dist && sha256sum "${file#dist/}") > "$file.sha256"
           done
           deploy/install.sh dist/kailash-x86_64-linux.tar.gz --trust "$PUBLIC_KEY"
       - name: Push the images
@@ -80,6 +84,6 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          options=(--notes "The archives are signed by $PUBLIC_KEY.")
+          options=(--notes "The archives and packages are signed by $PUBLIC_KEY.")
           [[ $GITHUB_REF_NAME != *-* ]] || options+=(--prerelease)
           gh release create "$GITHUB_REF_NAME" dist/* deploy/install.sh "${options[@]}"
