@@ -5,6 +5,7 @@ x-kailash: &kailash
   image: ${KAILASH_IMAGE:-kailash}
   read_only: true
   cap_drop: [ALL]
+  logging: { driver: json-file, options: { max-size: 10m, max-file: "3" } }
 
 x-host: &host
   <<: *kailash
