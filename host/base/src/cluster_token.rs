@@ -7,7 +7,7 @@ use kailash_core::{Error, Result};
 use crate::{config::Config, finding::Finding};
 
 /// A new cluster with a shorter token is rejected.
-const MIN_LENGTH: usize = 12;
+pub const MIN_LENGTH: usize = 12;
 /// A shorter token causes a warning.
 const ADVISED_LENGTH: usize = 32;
 

@@ -125,3 +125,85 @@ fn file_that_the_hosts_will_lack_is_named() {
         );
     }
 }
+
+#[cfg(feature = "site")]
+#[test]
+fn serial_port_is_passed_wherever_a_document_names_it() {
+    let nested = "nodes: { inner: { type: Workflow, config: { workflow: { format: '2.0', nodes: \
+                  { write: { type: SerialWriter, config: { device: /dev/ttyUSB7, message: a } } } } } } }";
+    for document in [
+        "nodes: { read: { type: SerialReader, config: { device: /dev/ttyUSB7 } } }",
+        "nodes: { read: { type: ModbusRead, config: { address: /dev/ttyUSB7, numbering: 40001, registers: [{ name: a, address: 30001 }] } } }",
+        "vars: { port: /dev/ttyS0 }\nnodes: { read: { type: SerialReader, config: { device: '{{ vars.port }}' } } }",
+        "vars: { text: { type: string } }\n\
+         nodes: { write: { type: SerialWriter, config: { device: /dev/ttyUSB7, message: '{{ vars.text }}' } } }",
+        nested,
+    ] {
+        let document = format!("format: '2.0'\n{document}");
+        let folder = plant(&[("flow.yaml", &document), ("kailash.toml", "vars.port = '/dev/ttyUSB7'")]);
+
+        for (target, expected) in [
+            ("compose", "devices: [\"/dev/ttyUSB7\"]\n    group_add: [\"20\"]"),
+            ("kubernetes", "supplementalGroups: [20]"),
+            ("systemd", "SupplementaryGroups=dialout"),
+        ] {
+            assert!(files_for(&folder, target).contains(expected), "{target}: {document}");
+        }
+    }
+}
+
+#[cfg(feature = "site")]
+#[test]
+fn port_leads_to_the_host_of_its_listener() {
+    let with = |place: &str, ports: &str| {
+        let node = "{ type: SocketReader, config: { listen: '0.0.0.0:5514', senders: [10.0.0.0/8], protocol: udp } }";
+        plant(&[
+            ("flow.yaml", &format!("format: '2.0'\nnodes: {{ read: {node} }}\n{place}")),
+            ("kailash.yaml", &format!("deploy: {{ replicas: 3, ports: [{ports}] }}")),
+        ])
+    };
+
+    let pinned = with("place: { read: { hosts: plant-2 } }", "5514");
+    assert!(files_for(&pinned, "compose").contains(r#"["127.0.0.1:8472:8470","127.0.0.1:5514:5514/udp"]"#));
+    assert!(files_for(&pinned, "kubernetes").contains(r#""statefulset.kubernetes.io/pod-name": "plant-2""#));
+
+    let on_every_host = files_for(&with("", "5514"), "kubernetes");
+    assert!(on_every_host.contains("udp-5514"));
+    assert!(!on_every_host.contains("pod-name"));
+
+    let unpinned = up(&with("place: {}", "5514"), "--to kubernetes --dry-run");
+    assert_eq!(unpinned.code, 2);
+    assert!(unpinned.err.contains("`hosts: plant-0`"), "{}", unpinned.err);
+
+    let unlisted = up(&with("", ""), "--to compose --dry-run");
+    assert!(unlisted.err.contains("add 5514 to `deploy.ports`"), "{}", unlisted.err);
+}
+
+#[test]
+fn image_has_python_for_every_type_that_runs_it() {
+    assert!(files_for(&plant(&[]), "compose").contains("ARG VARIANT=minimal"));
+
+    for kind in ["PythonCode", "AsyncPythonCode"] {
+        let document = format!("nodes: {{ code: {{ type: {kind}, config: {{ code: 'result = 1' }} }} }}");
+        assert!(
+            files_for(&plant(&[("flow.yaml", &document)]), "compose").contains("ARG VARIANT=python"),
+            "{kind}"
+        );
+    }
+}
+
+#[test]
+fn only_generated_files_are_replaced() {
+    for name in ["compose.yaml", "Containerfile", "host.toml"] {
+        let folder = plant(&[]);
+        folder.write(name, "mine");
+        assert_eq!(up(&folder, "--to compose --dry-run --out .").code, 2, "{name}");
+        assert_eq!(std::fs::read_to_string(folder.path(name)).unwrap(), "mine");
+    }
+
+    let folder = plant(&[]);
+    for config in ["", "runs.max_running = 7"] {
+        folder.write("plant/kailash.toml", config);
+        assert_eq!(up(&folder, "--to compose --dry-run --out .").code, 0);
+    }
+}

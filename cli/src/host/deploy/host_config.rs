@@ -1,6 +1,6 @@
 //! The config of the deployed hosts: the folder's `kailash.toml`, and what their target adds to it.
 
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Map, Result};
 use kailash_host_base::config::{Config, Layers};
 use toml::{Table, Value};
 
@@ -46,7 +46,7 @@ impl HostConfig {
     /// Returns the config of containers that find each other under their names followed by `domain`.
     pub(super) fn of_containers(plan: &Plan, domain: &str) -> Result<Self> {
         let mut config = Self::of(plan)?;
-        ["http.listen", "identity.id", "cluster.advertise", "cluster.join"]
+        ["http.listen", "identity.id", "identity.second_cluster_token", "cluster.advertise", "cluster.join"]
             .into_iter()
             .try_for_each(|key| config.check_unset(key))?;
         let founders = 0..plan.settings.replicas.min(MAX_FOUNDERS);
@@ -59,6 +59,11 @@ impl HostConfig {
         // Also for one host, whose runs would otherwise stay behind when it gets peers.
         config.default_to("journal.storage", "cluster");
         Ok(config)
+    }
+
+    /// Returns the values that the hosts give to the vars of documents. [`HostConfig::of`] has checked them.
+    pub(super) fn vars(&self) -> Map {
+        self.0.get("vars").and_then(|vars| vars.clone().try_into().ok()).unwrap_or_default()
     }
 
     fn check_unset(&self, key: &str) -> Result<()> {

@@ -55,9 +55,9 @@ impl Image {
         let files = Some(plan.folder.join(FILES)).filter(|files| files.is_dir());
         let read =
             |file: &PathBuf| fs::read_to_string(file).map_err(|error| Refusal::from(Error::io(file, error)));
-        let requirements: Vec<_> = plan.requirements.iter().map(read).collect::<Result<_, _>>()?;
+        let requirements: Vec<_> = plan.needs.requirements.iter().map(read).collect::<Result<_, _>>()?;
         let requirements = requirements.join("\n");
-        let variant = if plan.needs_python { "ARG VARIANT=python" } else { "ARG VARIANT=minimal" };
+        let variant = if plan.needs_python() { "ARG VARIANT=python" } else { "ARG VARIANT=minimal" };
         let mut containerfile = BASE.replace("ARG VARIANT=minimal", variant);
         containerfile.extend(files.as_ref().map(|_| WITH_FILES));
         containerfile.extend((!requirements.is_empty()).then_some(WITH_REQUIREMENTS));

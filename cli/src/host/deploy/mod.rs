@@ -3,17 +3,23 @@
 //! ```text
 //! folder ──> plan ──> plain files ──> docker, kubectl, systemctl ──> hosts <── apply
 //! ```
-//! Documents travel through `apply`. So hosts restart only for another program, config, `files` or requirements.
+//! Documents travel through `apply`. So hosts restart only for another program, config, `files`, requirements
+//! or secrets.
 
 mod compose;
 mod host_config;
 mod image;
 mod kubernetes;
+mod needs;
 mod plan;
+mod ports;
+mod secrets;
 mod shrink;
 mod systemd;
 mod target;
 mod tool;
+mod update;
+mod version;
 
 use std::{io::Write, path::PathBuf, process::ExitCode, time::Duration};
 
@@ -26,11 +32,12 @@ use self::{
     kubernetes::Kubernetes,
     plan::Plan,
     systemd::Systemd,
-    target::{Target, write_files},
+    target::{Target, check_generated, write_files},
+    update::Update,
+    version::{Files, Version},
 };
 use crate::{
     everyday::apply::{self, folder::SetFolder},
-    local::executor::block_on,
     terminal::{
         params::VarArgs,
         term::{err, out},
@@ -199,16 +206,22 @@ struct Prepared {
     set: SetFolder,
     plan: Plan,
     image: Image,
-    files: Vec<(String, String)>,
+    files: Files,
 }
 
 impl Prepared {
     fn read(args: &BuildArgs) -> Result<Self> {
         let set = apply::folder::read(&args.place.folder, &args.vars)?;
         let plan = Plan::new(&args.place, &set)?;
-        plan.missing_files.iter().try_for_each(|problem| warn(problem))?;
+        for warning in &plan.needs.warnings {
+            warn(warning)?;
+        }
+
         let image = Image::new(&plan, args)?;
         let files = args.place.to.open(&plan).files(&image)?;
+        if !args.place.dry_run || args.place.out.is_some() {
+            check_generated(&plan.out, &files)?;
+        }
         Ok(Self { set, plan, image, files })
     }
 }
@@ -237,29 +250,26 @@ fn build(Prepared { plan, image, files, .. }: &Prepared, args: &BuildArgs, pushe
 fn up(args: &UpArgs) -> Result<ExitCode> {
     let mut prepared = Prepared::read(&args.build)?;
     prepared.set.request.prune = args.prune;
-    let Prepared { set, plan, image, .. } = &prepared;
+    let Prepared { set, plan, image, files } = &prepared;
     let target = args.build.place.to.open(plan);
     let timeout = Duration::from_secs(args.timeout.into());
-    // Before the build, which may take minutes.
+
+    // The checks come before the build, which may take minutes.
     let existing = target.existing_hosts()?;
     target.check()?;
     shrink::check(plan, existing)?;
+
+    let update = Update { plan, target: &*target, existing, timeout };
+    let secrets = target.prepare_secrets()?;
+    let former = update.former(&secrets)?;
+
     build(&prepared, &args.build, args.build.registry.is_some())?;
-    target.prepare_secrets()?;
-    if existing > plan.settings.replicas {
-        shrink::remove_surplus(plan, &*target, &target.connect()?.client, timeout)?;
+    let mut version = Version { files: files.clone(), secrets, has_run: false };
+    target.stage(&mut version, image)?;
+
+    let code = update.run(former, version, set)?;
+    if code == ExitCode::SUCCESS {
+        writeln!(err(), "\nTo reach the hosts:\n{}", target.access()?)?;
     }
-    target.start(image, timeout)?;
-    let connection = target.connect()?;
-    shrink::check_majority(&connection.client)?;
-    if plan.settings.replicas > 1 {
-        // After `down` or `kubectl scale`, members may vote that no longer run.
-        shrink::remove_surplus(plan, &*target, &connection.client, timeout)?;
-    }
-    let code = block_on(apply::deliver(set, &connection.client, false))??;
-    if code != ExitCode::SUCCESS {
-        writeln!(err(), "`kailash deploy logs` has the errors of the nodes")?;
-    }
-    writeln!(err(), "\nTo reach the hosts:\n{}", target.access()?)?;
     Ok(code)
 }

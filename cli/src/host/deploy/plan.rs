@@ -1,22 +1,21 @@
 //! What a folder asks of its hosts, whatever runs them.
 
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeSet, path::PathBuf};
 
-use kailash_core::{
-    Error, Result,
-    workflow::{Document, PlaceRules},
-};
+use kailash_core::{Error, Result, workflow::PlaceRules};
 
-use super::{PlaceArgs, TargetName, target::KEY};
+use super::{
+    PlaceArgs, TargetName,
+    host_config::HostConfig,
+    needs::Needs,
+    ports::{self, PublishedPort},
+    secrets::KEY,
+};
 use crate::{
     everyday::apply::{
         deploy_settings::DeploySettings,
         folder::{SetFolder, read_name},
     },
-    host::container::files::FILES,
     terminal::refusal::Refusal,
 };
 
@@ -59,13 +58,8 @@ pub(super) struct Plan {
     pub(super) out: PathBuf,
     pub(super) is_dry_run: bool,
     pub(super) settings: DeploySettings,
-    pub(super) needs_python: bool,
-    /// The requirements of the folder and of its Python nodes.
-    pub(super) requirements: BTreeSet<PathBuf>,
-    /// The device files that nodes open.
-    pub(super) devices: BTreeSet<String>,
-    /// A warning for each file that a node reads, and that its host will lack.
-    pub(super) missing_files: BTreeSet<String>,
+    pub(super) needs: Needs,
+    pub(super) ports: BTreeSet<PublishedPort>,
     pub(super) has_place: bool,
     pub(super) rules: Vec<PlaceRules>,
     /// The file of the API key. Each target has its own, because one folder may be deployed to several.
@@ -100,46 +94,23 @@ impl Plan {
     pub(super) fn new(args: &PlaceArgs, set: &SetFolder) -> Result<Self, Refusal> {
         set.deploy.check(args.to)?;
         let mut plan = Self { settings: set.deploy.clone(), ..Self::named(args, &set.name)? };
-        plan.add_requirements(Path::new(""));
-        set.documents.iter().for_each(|document| plan.add_needs(document));
-        plan.needs_python =
-            plan.settings.python.unwrap_or(plan.needs_python) || !plan.requirements.is_empty();
+        for place in set.documents.iter().filter_map(|document| document.place.as_ref()) {
+            plan.has_place = true;
+            plan.rules.extend(place.values().cloned());
+        }
+
+        plan.needs = Needs::of(set, &plan.folder, HostConfig::of(&plan)?.vars())?;
+        // A unit has the network of its machine.
+        if args.to != TargetName::Systemd {
+            plan.ports = ports::published(&plan)?;
+            plan.needs.warnings.extend(ports::warnings(&plan));
+        }
         Ok(plan)
     }
 
-    fn add_needs(&mut self, document: &Document) {
-        self.has_place |= document.place.is_some();
-        self.rules.extend(document.place.iter().flat_map(|place| place.values().cloned()));
-        for node in &document.nodes {
-            let text = |key: &str| node.config.get(key).and_then(|value| value.as_str());
-            let kind = node.type_name.as_str();
-            self.needs_python |=
-                ["Python", "Program", "VideoReader"].iter().any(|name| kind.starts_with(name));
-            self.devices.extend(text("device").filter(|path| path.starts_with("/dev/")).map(str::to_owned));
-            for path in
-                ["file_path", "model_path"].into_iter().filter_map(text).filter(|_| !kind.contains("Writer"))
-            {
-                self.check_shipped(path);
-            }
-            if let Some(path) = text("path").filter(|_| kind == "Python") {
-                self.add_requirements(Path::new(path));
-            }
-        }
-    }
-
-    fn check_shipped(&mut self, path: &str) {
-        let is_shipped = Path::new(path.trim_start_matches("./")).starts_with(FILES);
-        let problem = match (is_shipped, self.folder.join(path).exists()) {
-            (false, true) => format!("the hosts will not have `{path}`: move it into `{FILES}/`"),
-            (true, false) if !path.contains(['{', '*', '?']) => format!("the folder has no `{path}`"),
-            _ => return,
-        };
-        self.missing_files.insert(problem);
-    }
-
-    fn add_requirements(&mut self, subfolder: &Path) {
-        let file = self.folder.join(subfolder).join("requirements.txt");
-        self.requirements.extend(file.is_file().then_some(file));
+    /// Returns whether the image has Python and ffmpeg.
+    pub(super) fn needs_python(&self) -> bool {
+        self.settings.python.unwrap_or(self.needs.starts_programs) || !self.needs.requirements.is_empty()
     }
 
     /// Returns the id and the name of a host. Kubernetes gives its pods these names.

@@ -45,6 +45,13 @@ pub(super) fn check_majority(client: &HostClient) -> Result<()> {
     Ok(())
 }
 
+/// Returns the number of hosts up to the last one that is a member.
+pub(super) fn joined_hosts(plan: &Plan, client: &HostClient) -> Result<u16> {
+    let status: ClusterStatus = block_on(client.get_json("cluster", &[]))?.map_err(Refusal::from)?;
+    let ordinals = status.members.iter().filter_map(|member| plan.ordinal(&member.host));
+    Ok(ordinals.max().unwrap_or(0).saturating_add(1))
+}
+
 /// Stops and removes the members that the plan lacks, the last one first.
 pub(super) fn remove_surplus(
     plan: &Plan,

@@ -8,43 +8,63 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use kailash_core::artifact::ArtifactHash;
-use kailash_host_base::files::private_folder;
+use kailash_core::{Error, artifact::ArtifactHash, folders::readable_paths};
 
-use super::{image::Image, plan::Plan};
+use super::{
+    image::{CONTAINERFILE, Image},
+    plan::Plan,
+    secrets::Secrets,
+    version::{Files, Version},
+};
 use crate::{
     client::remote::HostClient,
-    host::keys::generate_secret,
     local::executor::block_on,
     terminal::{refusal::Refusal, text::shell_word},
 };
 
-/// The names of the secrets. Their files are in [`Plan::secret`].
-pub(super) const KEY: &str = "key";
-pub(super) const CLUSTER_TOKEN: &str = "cluster-token";
-/// The user's own variables, as lines `NAME=VALUE`.
-pub(super) const VARIABLES: &str = "env";
+/// The start of the main file of each target.
+pub(super) const HEADER: &str = "# Written by `kailash deploy`";
+
+/// The exit status of a process that was killed, as the kernel does when its memory is exhausted.
+pub(super) const KILLED: u64 = 137;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Compose, Kubernetes or systemd.
 pub(super) trait Target {
     /// Returns the name and the text of each file. They have no secrets, and the same plan gives the same files.
-    fn files(&self, image: &Image) -> Result<Vec<(String, String)>>;
+    fn files(&self, image: &Image) -> Result<Files>;
 
     /// Checks that the target is reachable, and returns how many hosts it has now.
     fn existing_hosts(&self) -> Result<u16>;
 
-    /// Fails if the hosts could not start, as far as that is known beforehand.
-    fn check(&self) -> Result<()> {
+    /// Fails if the hosts could not start, or if something that they need belongs to another application.
+    fn check(&self) -> Result<()>;
+
+    /// Returns the secrets that the hosts should have. Creates those that are missing, and leaves the key in its file.
+    fn prepare_secrets(&self) -> Result<Secrets>;
+
+    /// Completes a new version while the hosts run on.
+    fn stage(&self, _version: &mut Version, _image: &Image) -> Result<()> {
         Ok(())
     }
 
-    /// Creates the secrets that are missing, and leaves the API key in its file.
-    fn prepare_secrets(&self) -> Result<()>;
+    /// Makes the first `hosts` hosts run `version`, and restarts those that differ one at a time. Returns when all are ready.
+    fn start(&self, version: &Version, hosts: u16, timeout: Duration) -> Result<()>;
 
-    /// Starts the hosts, or restarts those that differ from the files one at a time. Returns when all are ready.
-    fn start(&self, image: &Image, timeout: Duration) -> Result<()>;
+    /// Stores `version` where only those can read it who can read the secrets.
+    fn record(&self, version: &Version) -> Result<()>;
+
+    fn recorded(&self) -> Result<Option<Version>>;
+
+    /// Returns the files of hosts that have no record, or none if these are lost.
+    fn unrecorded_files(&self) -> Result<Files>;
+
+    /// Deletes what only other versions need, such as former secrets.
+    fn remove_unused(&self, version: &Version) -> Result<()>;
+
+    /// Returns a host whose last process was killed.
+    fn host_out_of_memory(&self) -> Result<Option<String>>;
 
     /// Connects to the first host.
     fn connect(&self) -> Result<Connection>;
@@ -93,19 +113,62 @@ pub(super) fn export_line(plan: &Plan, url: &str) -> String {
     format!("  export KAILASH_URL={url} KAILASH_KEY={}", shell_word(&key))
 }
 
-pub(super) fn write_files(folder: &Path, files: &[(String, String)]) -> Result<()> {
-    fs::create_dir_all(folder).with_context(|| format!("cannot create `{}`", folder.display()))?;
-    files.iter().try_for_each(|(name, text)| {
-        let file = folder.join(name);
-        fs::write(&file, text).with_context(|| format!("cannot write `{}`", file.display()))
-    })
+/// Returns the refusal to touch `object`, which belongs to another application.
+pub(super) fn foreign(object: &str, hint: &str) -> anyhow::Error {
+    let message = format!("{object} exists, and `kailash deploy` has not created it for this set");
+    Refusal::from(Error::invalid("deploy.invalid", message).with_hint(hint)).into()
 }
 
-/// Creates the folder of the secrets, and those of `files` that it lacks.
-pub(super) fn generate_secrets(plan: &Plan, files: &[&Path]) -> Result<()> {
-    private_folder(&plan.secret(""))?;
-    write_files(&plan.secret(""), &[(".gitignore".to_owned(), "*\n".to_owned())])?;
-    Ok(files.iter().try_for_each(|file| generate_secret(file))?)
+pub(super) fn starts_with(file: &Path, start: &str) -> bool {
+    fs::read(file).is_ok_and(|content| content.starts_with(start.as_bytes()))
+}
+
+/// Refuses to replace files of the user, who may have a folder `deploy` for another purpose.
+pub(super) fn check_generated(folder: &Path, files: &Files) -> Result<()> {
+    // A config has no header, because hosts restart when its text changes. The main file of a target vouches for it.
+    let has_main_file = readable_paths(folder).any(|file| file.is_file() && starts_with(&file, HEADER));
+
+    for (name, text) in files {
+        let file = folder.join(name);
+        let is_generated = match name.as_str() {
+            CONTAINERFILE => starts_with(&file, "# The image of Kailash"),
+            _ if text.starts_with(HEADER) => starts_with(&file, HEADER),
+            _ => has_main_file || starts_with(&file, text),
+        };
+        if file.exists() && !is_generated {
+            return Err(foreign(
+                &format!("`{}`", file.display()),
+                "move it away, or pass another folder as `--out`",
+            ));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn write_files(folder: &Path, files: &Files) -> Result<()> {
+    fs::create_dir_all(folder).with_context(|| format!("cannot create `{}`", folder.display()))?;
+    for (name, text) in files {
+        let file = folder.join(name);
+        fs::write(&file, text).with_context(|| format!("cannot write `{}`", file.display()))?;
+    }
+    Ok(())
+}
+
+pub(super) fn remove_folder(folder: &Path) -> Result<()> {
+    if folder.exists() {
+        fs::remove_dir_all(folder).with_context(|| format!("cannot delete `{}`", folder.display()))?;
+    }
+    Ok(())
+}
+
+/// Deletes the folders beside `kept`.
+pub(super) fn remove_other_folders(kept: &Path) -> Result<()> {
+    for path in readable_paths(&kept.with_file_name("")) {
+        if path.is_dir() && path != kept {
+            remove_folder(&path)?;
+        }
+    }
+    Ok(())
 }
 
 /// Replaces each `@name@` in `template`. Values are not searched for names.

@@ -2,7 +2,7 @@
 
 use std::{
     ffi::OsStr,
-    io::{self, Write},
+    io::{self, Seek, Write},
     path::Path,
     process::{Child, Command, Stdio},
 };
@@ -66,6 +66,16 @@ impl Tool {
             true => Ok(()),
             false => Err(self.failure(&status.to_string())),
         }
+    }
+
+    /// Like [`Tool::run`], for a command that reads `input`. Unlike arguments, that is hidden from other users.
+    pub(super) fn run_with(mut self, input: &str) -> Result<()> {
+        let mut file = tempfile::tempfile()?;
+        file.write_all(input.as_bytes())?;
+        file.rewind()?;
+
+        self.command.stdin(file);
+        self.run()
     }
 
     /// Returns the output of a command that changes nothing.

@@ -252,15 +252,8 @@ impl Keys {
     /// Code `key.weak`; a file that cannot be written.
     #[doc(hidden)]
     pub fn set_first(&self, token: &str) -> Result<bool> {
-        let is_plain = token.bytes().all(|byte| byte.is_ascii_graphic()) && !token.starts_with(PREFIX);
-        if token.len() < MIN_FIRST_TOKEN_BYTES || !is_plain {
-            let message = format!(
-                "the first key must have at least {MIN_FIRST_TOKEN_BYTES} random ASCII characters, and not start with `{PREFIX}`"
-            );
-            return Err(
-                Error::invalid("key.weak", message).with_hint("create it with `openssl rand -hex 32`")
-            );
-        }
+        Self::check_first(token)?;
+
         let hash = hash::encode(token, &Restrictions::default());
         let stored = self.refreshed_state()?.stored.keys.iter().find(|key| key.id == FIRST).cloned();
         match stored {
@@ -278,6 +271,24 @@ impl Keys {
             keys.push(Arc::new(key));
             Ok(true)
         })
+    }
+
+    /// Checks that `token` can be that of the key `first`.
+    ///
+    /// # Errors
+    /// Code `key.weak`.
+    #[doc(hidden)]
+    pub fn check_first(token: &str) -> Result<()> {
+        let is_plain = token.bytes().all(|byte| byte.is_ascii_graphic()) && !token.starts_with(PREFIX);
+        if token.len() < MIN_FIRST_TOKEN_BYTES || !is_plain {
+            let message = format!(
+                "the first key must have at least {MIN_FIRST_TOKEN_BYTES} random ASCII characters, and not start with `{PREFIX}`"
+            );
+            return Err(
+                Error::invalid("key.weak", message).with_hint("create it with `openssl rand -hex 32`")
+            );
+        }
+        Ok(())
     }
 
     /// Revokes the key with the name or id `name`. Blocks.

@@ -7,20 +7,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use kailash_core::{Error, Result, Text, workflow::PlaceRules};
 use serde_json::{Value as Json, json};
 
+use super::objects::{labels_of, metadata_of};
 use crate::host::deploy::{
-    compose::VIDEO_GROUP,
     host_config::{API_PORT, HostConfig},
     image::Image,
     plan::Plan,
+    ports::{self, Protocol, PublishedPort},
     target::{digest, fill},
 };
 
+pub(super) const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
 const REGION_LABEL: &str = "topology.kubernetes.io/region";
 const GPU_TYPE_LABEL: &str = "nvidia.com/gpu.product";
 const GPU_RESOURCE: &str = "nvidia.com/gpu";
 
 /// The time in which Kubernetes takes a stopping pod out of its Service.
 const LINGER_S: i64 = 3;
+
+/// Lets a pod listen below port 1024 without a capability. The level `restricted` allows it.
+const LOW_PORTS: &str = "\n        sysctls: [{ name: net.ipv4.ip_unprivileged_port_start, value: \"0\" }]";
 
 pub(super) fn render(plan: &Plan, image: &Image) -> Result<String> {
     let settings = &plan.settings;
@@ -33,31 +38,33 @@ pub(super) fn render(plan: &Plan, image: &Image) -> Result<String> {
     let mut limits = device_requests(&plan.rules, &mut config);
     limits["memory"] = format!("{}Mi", settings.memory_mb).into();
     let config = config.finish()?;
-    let ports = || [API_PORT].into_iter().chain(settings.ports.iter().copied());
-    let service_ports = ports().map(|port| json!({ "name": format!("tcp-{port}"), "port": port }));
+
+    let api = PublishedPort { number: API_PORT, protocol: Protocol::Tcp, host: None };
+    let all_ports = || [&api].into_iter().chain(&plan.ports);
+    let service_ports = all_ports().filter(|port| port.host.is_none()).map(service_port);
     let devices = |indent: usize, entry: fn(&str) -> (&'static str, Json)| -> String {
         let line = |(index, path): (usize, &String)| {
             let (key, value) = entry(path);
             format!("\n{:indent$}- {{ name: device-{index}, {key}: {value} }}", "")
         };
-        plan.devices.iter().enumerate().map(line).collect()
+        plan.needs.devices.keys().enumerate().map(line).collect()
     };
-    let is_privileged = !plan.devices.is_empty();
-    Ok(fill(
+    let is_privileged = !plan.needs.devices.is_empty();
+    let sysctls = if ports::has_privileged(plan) { LOW_PORTS } else { "" };
+
+    let mut text = fill(
         include_str!("manifests.yaml"),
         &[
             ("name", &plan.name),
-            (
-                "labels",
-                &json!({ "app.kubernetes.io/name": "kailash", "app.kubernetes.io/instance": plan.name }),
-            ),
+            ("labels", &labels_of(plan)),
             ("config", &Vec::from_iter(config.text.lines().map(|line| format!("    {line}"))).join("\n")),
             ("config_digest", &digest(&config.text)),
             ("service_ports", &Json::from_iter(service_ports)),
-            ("policy_ports", &Json::from_iter(ports().map(|port| json!({ "port": port })))),
+            ("policy_ports", &Json::from_iter(all_ports().map(policy_port))),
             ("replicas", &settings.replicas),
             ("stop_timeout_s", &config.stop_timeout_s()),
-            ("groups", &Json::from_iter(is_privileged.then_some(VIDEO_GROUP))),
+            ("groups", &Json::from_iter(plan.needs.groups().iter().map(|group| group.id))),
+            ("sysctls", &sysctls),
             ("node_terms", &Json::from_iter(node_terms)),
             ("image", &json!(image.name)),
             ("cpu", &settings.cpu),
@@ -71,7 +78,50 @@ pub(super) fn render(plan: &Plan, image: &Image) -> Result<String> {
                 &devices(8, |path| ("hostPath", json!({ "path": path, "type": "CharDevice" }))),
             ),
         ],
-    ))
+    );
+
+    for service in pinned_services(plan).values() {
+        text += &format!("---\n{service:#}\n");
+    }
+    Ok(text)
+}
+
+/// Returns the name of the Service that carries `port`.
+pub(super) fn service_of(plan: &Plan, port: &PublishedPort) -> String {
+    match port.host {
+        Some(_) => format!("{}-{}", plan.name, port.number),
+        None => plan.name.clone(),
+    }
+}
+
+/// Returns a Service for each port on which only one pod listens, because all ports of a Service lead to the same pods.
+fn pinned_services(plan: &Plan) -> BTreeMap<u16, Json> {
+    let mut services = BTreeMap::new();
+    for port in &plan.ports {
+        let Some(ordinal) = port.host else { continue };
+        let mut selector = labels_of(plan);
+        selector[POD_NAME_LABEL] = plan.host(ordinal).into();
+        let ports = plan.ports.iter().filter(|other| other.number == port.number).map(service_port);
+
+        let service = json!({
+            "apiVersion": "v1",
+            "kind": "Service",
+            "metadata": metadata_of(plan, &service_of(plan, port)),
+            "spec": { "selector": selector, "ports": Json::from_iter(ports) },
+        });
+        services.insert(port.number, service);
+    }
+    services
+}
+
+fn policy_port(port: &PublishedPort) -> Json {
+    json!({ "port": port.number, "protocol": port.protocol.as_str().to_uppercase() })
+}
+
+fn service_port(port: &PublishedPort) -> Json {
+    let mut entry = policy_port(port);
+    entry["name"] = format!("{}-{}", port.protocol.as_str(), port.number).into();
+    entry
 }
 
 /// Returns the labels that a machine needs, and lets its host declare what they stand for.

@@ -68,7 +68,7 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
-        supplementalGroups: @groups@
+        supplementalGroups: @groups@@sysctls@
         seccompProfile: { type: RuntimeDefault }
       affinity:
         nodeAffinity:

@@ -1,35 +1,48 @@
 //! Hosts as the pods of a StatefulSet, through `kubectl`.
 
+mod apply;
 mod manifests;
+mod objects;
 mod progress;
+mod secret_objects;
 
 use std::{
     io::{self, BufRead, BufReader, Write},
-    path::Path,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail};
 use kailash_host_base::files::write_atomically;
-use serde_json::Value as Json;
+use serde_json::json;
 
-use self::progress::{Obstacle, Progress};
+use self::{
+    apply::{SEPARATOR, objects_of},
+    manifests::{POD_NAME_LABEL, service_of},
+    objects::{SUPPORTING_KINDS, name_of},
+    progress::{Obstacle, Progress, REVISION_LABEL, was_killed},
+};
 use super::{
     host_config::API_PORT,
     image::{CONTAINERFILE, Image},
     plan::Plan,
-    target::{CLUSTER_TOKEN, Connection, KEY, Target, Tunnel, export_line, generate_secrets, poll},
+    secrets::{self, Secrets},
+    target::{Connection, Target, Tunnel, export_line, poll},
     tool::Tool,
+    version::{Files, Version},
 };
-use crate::{
-    host::keys::generate_secret,
-    terminal::{
-        refusal::Refusal,
-        term::{err, sanitize},
-    },
+use crate::terminal::{
+    refusal::Refusal,
+    term::{err, sanitize},
 };
 
 const FILE: &str = "kubernetes.yaml";
+
+/// The entry of the Secret that holds the record.
+const RECORD: &str = "version.json";
+
+/// The labels of a namespace: what its pods may do, and the set for which `up` has created it.
+const LEVEL_LABEL: &str = "pod-security.kubernetes.io/enforce";
+const SET_LABEL: &str = "kailash/set";
 
 pub(super) struct Kubernetes<'p>(pub(super) &'p Plan);
 
@@ -51,40 +64,54 @@ impl Kubernetes<'_> {
     }
 
     fn replicas(&self) -> Result<u16> {
-        Ok(self.get("statefulset", &self.0.name, "{{.spec.replicas}}")?.trim().parse().unwrap_or(0))
+        let Some(set) = self.own("statefulset")?.pop() else { return Ok(0) };
+        Ok(serde_json::from_value(set["spec"]["replicas"].clone())?)
     }
 
-    fn create_namespace(&self) -> Result<()> {
-        let namespace = &self.0.namespace;
-        // An existing namespace keeps its labels, and its users may lack the right to read it.
-        if !self.get("namespace", namespace, "{{.kind}}").is_ok_and(|kind| kind.is_empty()) {
+    /// Creates the namespace, or makes sure that it admits the pods. Otherwise they would stop, and not come back.
+    fn prepare_namespace(&self) -> Result<()> {
+        let Plan { namespace, name, needs, .. } = self.0;
+        let reference = format!("namespace/{namespace}");
+        // The users of a namespace may lack the right to read it.
+        let Ok(mut found) = self.find(std::slice::from_ref(&reference)) else { return Ok(()) };
+        let level = if needs.devices.is_empty() { "restricted" } else { "privileged" };
+        let metadata = json!({ "name": namespace, "labels": { LEVEL_LABEL: level, SET_LABEL: name } });
+
+        let Some(existing) = found.pop() else {
+            let object = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata });
+            return self.kubectl().args(["create", "--filename=-"]).run_with(&object.to_string());
+        };
+        let labels = &existing["metadata"]["labels"];
+        if needs.devices.is_empty() || labels[LEVEL_LABEL].is_null() || labels[LEVEL_LABEL] == level {
             return Ok(());
         }
-        self.kubectl().args(["create", "namespace", namespace]).run()?;
-        let level = if self.0.devices.is_empty() { "restricted" } else { "privileged" };
-        self.kubectl()
-            .args(["label", "namespace", namespace, &format!("pod-security.kubernetes.io/enforce={level}")])
-            .run()
+
+        if labels[SET_LABEL] != *name {
+            bail!(
+                "the namespace `{namespace}` admits no pods with devices\n  \
+                 hint: `kubectl label {reference} --overwrite {LEVEL_LABEL}={level}` allows them"
+            );
+        }
+        self.merge(&reference, &json!({ "metadata": metadata }))
     }
 
     /// Waits until all pods are up to date and ready. Each of them may take `timeout`.
-    fn wait_until_ready(&self, timeout: Duration) -> Result<()> {
+    fn wait_until_ready(&self, hosts: u16, timeout: Duration) -> Result<()> {
         let mut most_ready = None;
         let mut since = Instant::now();
         let look = || {
-            let listed = self
-                .kubectl()
-                .args(["get", "statefulset,pods", &self.selector(), "--output=json"])
-                .output()?;
-            let listed: Json = serde_json::from_str(&listed).context("`kubectl get` has printed no JSON")?;
-            let progress = Progress::of(listed["items"].as_array().map_or(&[], Vec::as_slice));
+            let progress = Progress::of(&self.own("statefulset,pods")?);
+            for (pod, revision) in &progress.stuck {
+                // The revision spares a pod of that name which has replaced it meanwhile.
+                let selector =
+                    format!("{},{POD_NAME_LABEL}={pod},{REVISION_LABEL}={revision}", self.selector());
+                self.kubectl()
+                    .args(["delete", "pods", &selector, "--wait=false", "--ignore-not-found"])
+                    .run()?;
+            }
+
             if most_ready < Some(progress.ready) {
-                writeln!(
-                    err(),
-                    "{} of {} hosts are up to date and ready",
-                    progress.ready,
-                    self.0.settings.replicas
-                )?;
+                writeln!(err(), "{} of {hosts} hosts are up to date and ready", progress.ready)?;
                 most_ready = Some(progress.ready);
                 since = Instant::now();
             }
@@ -107,39 +134,64 @@ impl Kubernetes<'_> {
 }
 
 impl Target for Kubernetes<'_> {
-    fn files(&self, image: &Image) -> Result<Vec<(String, String)>> {
+    fn files(&self, image: &Image) -> Result<Files> {
         let manifests = manifests::render(self.0, image).map_err(Refusal::from)?;
-        Ok(vec![(CONTAINERFILE.to_owned(), image.containerfile.clone()), (FILE.to_owned(), manifests)])
+        Ok([(CONTAINERFILE.to_owned(), image.containerfile.clone()), (FILE.to_owned(), manifests)].into())
     }
 
     fn existing_hosts(&self) -> Result<u16> {
         self.replicas()
     }
 
-    /// The secrets live in the cluster, so that a deployment from another machine finds them.
-    fn prepare_secrets(&self) -> Result<()> {
-        let plan = self.0;
-        self.create_namespace()?;
-        generate_secrets(plan, &[])?;
-        let read_key = || self.get("secret", &plan.name, "{{.data.key | base64decode}}");
-        if read_key()?.is_empty() {
-            let folder = tempfile::tempdir_in(plan.secret(""))?;
-            [KEY, CLUSTER_TOKEN]
-                .into_iter()
-                .try_for_each(|name| generate_secret(&folder.path().join(name)))?;
-            let create = self.kubectl().args(["create", "secret", "generic", &plan.name]);
-            create.args([Path::new("--from-file"), folder.path()]).run()?;
-        }
-        Ok(write_atomically(&plan.key_file, read_key()?.as_bytes())?)
+    fn check(&self) -> Result<()> {
+        self.check_names()
     }
 
-    fn start(&self, _: &Image, timeout: Duration) -> Result<()> {
-        let apply =
-            self.kubectl().args([Path::new("apply"), Path::new("--filename"), &self.0.out.join(FILE)]);
-        apply
-            .hint("the lines above have the cause; `deploy.storage_mb` cannot change after the first `up`")
-            .run()?;
-        self.wait_until_ready(timeout)
+    fn prepare_secrets(&self) -> Result<Secrets> {
+        self.prepare_namespace()?;
+        let wanted = self.wanted_secrets()?;
+
+        secrets::create_folder(self.0)?;
+        write_atomically(&self.0.key_file, wanted.key.as_bytes())?;
+        Ok(wanted)
+    }
+
+    fn start(&self, version: &Version, hosts: u16, timeout: Duration) -> Result<()> {
+        self.apply(version, hosts)?;
+        self.wait_until_ready(hosts, timeout)
+    }
+
+    fn record(&self, version: &Version) -> Result<()> {
+        self.write_entries(&self.record_name(), &json!({ RECORD: serde_json::to_string(version)? }))
+    }
+
+    fn recorded(&self) -> Result<Option<Version>> {
+        let text = self.read_entry(&self.record_name(), RECORD)?;
+        if text.is_empty() {
+            return Ok(None);
+        }
+        Version::parse(&text, &format!("secret/{}", self.record_name())).map(Some)
+    }
+
+    fn unrecorded_files(&self) -> Result<Files> {
+        let mut manifests = Vec::new();
+        for object in self.live_objects()? {
+            let applied =
+                &object["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"];
+            let Some(applied) = applied.as_str() else { return Ok(Files::new()) };
+            manifests.push(applied.to_owned());
+        }
+        Ok([(FILE.to_owned(), manifests.join(SEPARATOR))].into())
+    }
+
+    fn remove_unused(&self, version: &Version) -> Result<()> {
+        let mut used = vec![self.record_name(), self.copy_name(&version.secrets)];
+        used.extend(objects_of(version)?.iter().map(|object| name_of(object).to_owned()));
+        self.delete("service,secret", &|name| used.iter().any(|used| used == name))
+    }
+
+    fn host_out_of_memory(&self) -> Result<Option<String>> {
+        Ok(self.own("pods")?.iter().find(|pod| was_killed(pod)).map(|pod| name_of(pod).to_owned()))
     }
 
     fn connect(&self) -> Result<Connection> {
@@ -178,10 +230,20 @@ impl Target for Kubernetes<'_> {
     fn access(&self) -> Result<String> {
         let Plan { namespace, name, settings, .. } = self.0;
         let export = export_line(self.0, &format!("http://127.0.0.1:{}", settings.port));
-        Ok(format!(
+        let mut text = format!(
             "  kubectl --namespace {namespace} port-forward service/{name} {}:{API_PORT} &\n{export}",
             settings.port
-        ))
+        );
+
+        for port in &self.0.ports {
+            let service = service_of(self.0, port);
+            text += &format!(
+                "\n  # Pods of the namespace send to {}://{service}:{}",
+                port.protocol.as_str(),
+                port.number
+            );
+        }
+        Ok(text)
     }
 
     fn logs(&self, follows: bool) -> Result<()> {
@@ -191,14 +253,15 @@ impl Target for Kubernetes<'_> {
     }
 
     fn down(&self, deletes_data: bool) -> Result<()> {
-        let delete =
-            |kinds| self.kubectl().args(["delete", kinds, &self.selector(), "--cascade=foreground"]).run();
+        if deletes_data && !self.0.is_dry_run {
+            self.label_earlier_secret()?;
+        }
+
         // The hosts need each other's names until they have stopped.
-        delete("statefulset")?;
-        delete("service,configmap,networkpolicy,poddisruptionbudget")?;
+        self.delete("statefulset", &|_| false)?;
+        self.delete(SUPPORTING_KINDS, &|_| false)?;
         if deletes_data {
-            delete("persistentvolumeclaim")?;
-            self.kubectl().args(["delete", "secret", &self.0.name, "--ignore-not-found"]).run()?;
+            self.delete("persistentvolumeclaim,secret", &|_| false)?;
         }
         Ok(())
     }

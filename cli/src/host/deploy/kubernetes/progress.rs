@@ -2,6 +2,11 @@
 
 use serde_json::Value as Json;
 
+use super::objects::name_of;
+use crate::host::deploy::target::KILLED;
+
+pub(super) const REVISION_LABEL: &str = "controller-revision-hash";
+
 /// How far the pods are.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Progress {
@@ -9,6 +14,9 @@ pub(super) struct Progress {
     /// The pods that are up to date and ready.
     pub(super) ready: usize,
     pub(super) obstacle: Option<Obstacle>,
+    /// The name and the revision of each outdated pod that cannot start. Some releases of Kubernetes, such as 1.35.0,
+    /// wait for it instead of replacing it, and all do so while another pod is not ready.
+    pub(super) stuck: Vec<(String, String)>,
 }
 
 /// Why a pod is not ready.
@@ -29,12 +37,20 @@ impl Progress {
         // An outdated pod may be broken for the very reason that this update repairs.
         let is_current = |pod: &&&Json| {
             is_observed
-                && pod["metadata"]["labels"]["controller-revision-hash"] == status["updateRevision"]
+                && pod["metadata"]["labels"][REVISION_LABEL] == status["updateRevision"]
                 && pod["metadata"]["deletionTimestamp"].is_null()
         };
         let (ready, waiting): (Vec<&Json>, Vec<&Json>) =
             pods.iter().filter(is_current).partition(|pod| condition(pod, "Ready")["status"] == "True");
+
+        let mut stuck = Vec::new();
+        for pod in pods.iter().filter(|pod| is_observed && !is_current(pod) && is_stuck(pod, status)) {
+            let revision = pod["metadata"]["labels"][REVISION_LABEL].as_str().unwrap_or_default();
+            stuck.push((name_of(pod).to_owned(), revision.to_owned()));
+        }
+
         Self {
+            stuck,
             is_done: ready.len() == pods.len() && set["spec"]["replicas"] == ready.len(),
             ready: ready.len(),
             obstacle: waiting
@@ -50,6 +66,22 @@ const IN_LOG: &str = "`kailash deploy logs` shows what it waits for";
 fn condition<'p>(pod: &'p Json, kind: &str) -> &'p Json {
     let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
     conditions.find(|condition| condition["type"] == kind).unwrap_or(&Json::Null)
+}
+
+/// Returns whether an outdated `pod` is not ready, and either does not run or is left from an update that has failed.
+fn is_stuck(pod: &Json, set_status: &Json) -> bool {
+    if !pod["metadata"]["deletionTimestamp"].is_null() || condition(pod, "Ready")["status"] == "True" {
+        return false;
+    }
+    pod["status"]["containerStatuses"][0]["state"]["running"].is_null()
+        || pod["metadata"]["labels"][REVISION_LABEL] != set_status["currentRevision"]
+}
+
+/// Returns whether the last process of `pod` was killed. The reason `OOMKilled` may be missing, because the kernel kills
+/// the host, and not process 1.
+pub(super) fn was_killed(pod: &Json) -> bool {
+    let container = &pod["status"]["containerStatuses"][0];
+    ["state", "lastState"].iter().any(|state| container[state]["terminated"]["exitCode"] == KILLED)
 }
 
 fn obstacle(pod: &Json) -> Obstacle {
@@ -73,7 +105,7 @@ fn obstacle(pod: &Json) -> Obstacle {
         ),
         _ => (&waiting["reason"], IN_LOG, false),
     };
-    let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+    let name = name_of(pod);
     let cause = format!(
         "the pod `{name}` is not ready: {}",
         message.as_str().unwrap_or("its host has not joined").trim()
@@ -88,10 +120,20 @@ mod tests {
     use super::*;
 
     fn progress(pods: &[(&str, &Json)]) -> Progress {
-        let status = json!({"observedGeneration": 2, "updateRevision": "new"});
+        let status = json!({"observedGeneration": 2, "currentRevision": "old", "updateRevision": "new"});
         let set = json!({"kind": "StatefulSet", "metadata": {"generation": 2}, "spec": {"replicas": 2}, "status": status});
         let pod = |(revision, status): &(&str, &Json)| json!({"kind": "Pod", "metadata": {"name": "a", "labels": {"controller-revision-hash": revision}}, "status": status});
         Progress::of(&Vec::from_iter(pods.iter().map(pod).chain([set])))
+    }
+
+    #[test]
+    fn outdated_pod_is_stuck_unless_it_is_about_to_serve() {
+        let crashed = json!({"containerStatuses": [{"state": {"waiting": {"reason": "CrashLoopBackOff"}}}]});
+        let joining = json!({"containerStatuses": [{"state": {"running": {}}}]});
+
+        assert_eq!(progress(&[("old", &crashed)]).stuck, [("a".to_owned(), "old".to_owned())]);
+        assert_eq!(progress(&[("failed", &joining)]).stuck.len(), 1);
+        assert_eq!(progress(&[("old", &joining), ("new", &crashed)]).stuck, []);
     }
 
     #[test]
