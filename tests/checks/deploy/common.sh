@@ -90,6 +90,64 @@ counts_on() {
   print_counts | python3 "$root/tests/checks/deploy/counts.py" || fail "the count has a gap"
 }
 
+# Adds a flow that listens on PORT for TCP and UDP, only on the host ORDINAL. It logs to the folders `tcp` and `udp`.
+add_listeners() { # PORT ORDINAL
+  cat > plant/listen.yaml <<END
+format: "2.0"
+nodes:
+  tcp: { type: SocketReader, config: { listen: "0.0.0.0:$1", senders: [0.0.0.0/0] } }
+  udp: { type: SocketReader, config: { listen: "0.0.0.0:$1", senders: [0.0.0.0/0], protocol: udp } }
+  log_tcp: { type: JSONLinesLog, from: tcp, config: { folder: tcp } }
+  log_udp: { type: JSONLinesLog, from: udp, config: { folder: udp } }
+place: { "*": { hosts: $name-$2 } }
+END
+}
+
+# Checks that each of 30 messages arrives, over both protocols. The test defines `print_received PROTOCOL`.
+reaches_listeners() { # ADDRESS PORT
+  local protocol
+  is_listening() { (echo probe > "/dev/$protocol/$1/$2") && print_received "$protocol" | grep probe; }
+  has_all() { [ "$(print_received "$protocol" | grep -c hello)" = 30 ]; }
+  for protocol in tcp udp; do
+    eventually is_listening "$@"
+    for _ in {1..30}; do echo hello > "/dev/$protocol/$1/$2"; done
+    eventually has_all
+  done
+}
+
+# Prints a workflow that writes to a serial port.
+serial_workflow() { # DEVICE
+  echo "{ format: '2.0', nodes: { write: { type: SerialWriter, config: { device: $1, message: hello } } } }"
+}
+
+# A container cannot be given a pseudo-terminal. So this is a null device, which only the group of serial ports may open.
+add_serial_port() {
+  mknod -m 660 serial c 1 3
+  chgrp 20 serial
+  serial_workflow "$scratch/serial" > plant/serial.yaml
+}
+# The node finds that out only after it has opened the device.
+opens_serial_port() { has 'it is not a serial port' kailash workflow run serial; }
+
+# Prints a flow that gathers items until its host has no memory left.
+hungry_flow() {
+  cat <<'END'
+format: "2.0"
+nodes:
+  clock: { type: Timer, config: { every: 0.05 } }
+  grow: { type: Expression, from: clock, config: { expression: "'x' * 1000000 + str(item)" } }
+  keep: { type: Window, from: grow, config: { size: 10000 } }
+END
+}
+
+# These variables have the characters that Compose or systemd would interpret.
+odd_variables=('PW=ab$cd9#x' 'SLASH=a\b\' "QUOTES='a \"b\" \`c\` \${D} %h" 'SPACES= a # b ')
+has_odd_variables() { # COMMAND-THAT-PRINTS-THE-ENVIRONMENT...
+  local line
+  "$@" | tr '\0' '\n' > environment
+  for line in "${odd_variables[@]}"; do grep -qxF -- "$line" environment || fail "the host lacks \`$line\`"; done
+}
+
 has_voters() { [ "$(kailash cluster status --json 2> /dev/null | grep -c '"voter": true')" = "$1" ]; }
 
 free_ports() { python3 "$root/tests/checks/deploy/ports.py" "$1"; }

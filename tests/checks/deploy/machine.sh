@@ -28,3 +28,16 @@ freeze_until_restarted() { # UNIT
   has_restarted() { [[ $(main_process "$1") != @(0|$frozen) ]]; }
   eventually has_restarted "$1"
 }
+
+# Creates the serial port /dev/ttyUSB0, which only the group `dialout` may open. What it is sent arrives in /root/received.
+plug_in_serial_port() {
+  quietly inside systemd-run python3 -c 'import os, shutil
+controller, port = os.openpty()
+shutil.chown(os.ttyname(port), "root", "dialout")
+os.chmod(port, 0o660)
+os.symlink(os.ttyname(port), "/dev/ttyUSB0")
+with open("/root/received", "wb", buffering=0) as received:
+    while True:
+        received.write(os.read(controller, 100))'
+  eventually inside test -e /dev/ttyUSB0
+}
