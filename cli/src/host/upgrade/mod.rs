@@ -8,7 +8,6 @@ mod records;
 mod services;
 mod source;
 pub(crate) mod trial;
-mod version;
 
 use std::{
     env,
@@ -124,9 +123,17 @@ async fn fetch(args: &Args, installation: &Installation) -> Result<File, Error> 
     source::fetch_signed(&source, signers, &installation.program.with_file_name("")).await
 }
 
+/// A version that does not follow Semantic Versioning might be any, so it counts as earlier.
+fn is_earlier(version: &str, other: &str) -> bool {
+    match (semver::Version::parse(version), semver::Version::parse(other)) {
+        (Ok(version), Ok(other)) => version.cmp_precedence(&other).is_lt(),
+        _ => true,
+    }
+}
+
 async fn check_compatible(installation: &Installation, version: &str) -> Result<(), Error> {
     // The archive of an earlier version keeps its valid signature, whatever has been repaired since.
-    if version::is_earlier(version, OWN_VERSION) {
+    if is_earlier(version, OWN_VERSION) {
         let message =
             format!("the archive has the version {version}, and this program is already {OWN_VERSION}");
         return Err(Error::invalid("upgrade.archive", message).with_hint("pass `--force` to roll back"));
@@ -166,5 +173,18 @@ fn switch(installation: &Installation, script: Option<&str>) -> Result<()> {
     match restarts.into_iter().find_map(Result::err) {
         Some(again) => bail!("{cause:#}; the former program is back, but with it, too, {again:#}"),
         None => bail!("{cause:#}; the former program is back, and ready"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prerelease_precedes_its_release_and_a_build_does_not_count() {
+        assert!(is_earlier("0.10.0-rc.1", "0.10.0"));
+        assert!(is_earlier("0.10.0-rc.2", "0.10.0-rc.10"));
+        assert!(!is_earlier("0.10.1-rc.1", "0.10.0"));
+        assert!(!is_earlier("1.0.0+1", "1.0.0+2"));
     }
 }
