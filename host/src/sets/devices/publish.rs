@@ -197,7 +197,7 @@ fn status_of(RolloutSnapshot { name, rollout, devices }: RolloutSnapshot) -> Rol
         let mut status = RolloutHostStatus::default();
         status.id = device.name.clone();
         status.serving = device.report.serving.clone();
-        status.ready = rollout.is_ready(device);
+        status.ready = rollout.is_ready(device) && device.sickness.is_none();
         status.calls = device.report.calls;
         status.errors = device.report.errors;
         status.error = rollout.remark(device);

@@ -6,7 +6,7 @@ use kailash_core::{Text, exec::Timestamp};
 
 use super::{DeviceRollout, DeviceTimes};
 use crate::{
-    hub::{DeviceStatus, DeviceSummary, contacts::online_window},
+    hub::{DeviceStatus, DeviceSummary, ProblemKind, contacts::online_window},
     uplink::{SetPhase, SetReport},
 };
 
@@ -34,6 +34,9 @@ impl RolloutSnapshot {
             let online_window = online_window(interval_s.unwrap_or_default());
             // After the hub's clock was set back, such a device would count as online until that time returns.
             let is_from_future = device.last_contact > Some(now.after(online_window));
+            let mut problems = device.health.problems.iter();
+            let sickness = problems.find(|problem| problem.kind != ProblemKind::DeadLetters);
+
             devices.push(RolloutDevice {
                 name: device.name.clone(),
                 labels: device.labels.clone(),
@@ -41,6 +44,7 @@ impl RolloutSnapshot {
                 last_contact: device.last_contact,
                 online_window,
                 times: DeviceTimes::default(),
+                sickness: sickness.map(|problem| problem.message.as_str().into()),
                 takes_sets: reports.is_some(),
                 report: report.cloned().unwrap_or_default(),
             });
@@ -64,6 +68,8 @@ pub struct RolloutDevice {
     pub online_window: Duration,
     /// What the controller has measured.
     pub times: DeviceTimes,
+    /// Why one of its flows does no work, in whatever set, or that others use its key.
+    pub sickness: Option<Text>,
     /// Whether it follows assignments.
     pub takes_sets: bool,
     /// Its last report on the set.

@@ -32,13 +32,15 @@ impl DeviceRollout {
         }
     }
 
-    /// Returns why `device` is away, has failed or waits. What it has said of an earlier attempt no longer holds.
+    /// Returns why `device` is away, is sick, has failed or waits. What it has said of an earlier attempt no longer holds.
     #[must_use]
     pub fn remark(&self, device: &RolloutDevice) -> Option<Text> {
         if self.skipped.contains(&device.name) {
             Some("skipped until `kailash rollout retry`".into())
         } else if let Some(absence) = device.absence() {
             Some(absence.into())
+        } else if device.sickness.is_some() && self.is_ready(device) {
+            device.sickness.clone()
         } else if device.report.attempt == self.attempt_of(&device.name) {
             device.report.detail.clone()
         } else if self.is_ready(device) {
