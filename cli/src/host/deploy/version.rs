@@ -44,3 +44,20 @@ impl Version {
         Ok(write_atomically(file, &serde_json::to_vec(self)?)?)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Deployments keep such records, so this text must never change.
+    const FROZEN: &str = r#"{"files": {"host.toml": "[runs]"}, "has_run": true,
+        "secrets": {"key": "k", "tokens": {"own": "a", "second": "b"}, "variables": {"PW": "x"}}}"#;
+
+    #[test]
+    fn record_of_the_first_release_opens() {
+        let version = Version::parse(FROZEN, "version.json").unwrap();
+
+        assert_eq!(version.file("host.toml").unwrap(), "[runs]");
+        assert_eq!(Vec::from_iter(version.secrets.files().into_values()), ["a", "k", "b"]);
+    }
+}
