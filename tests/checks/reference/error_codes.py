@@ -32,12 +32,13 @@ PUBLIC_TEST_SUPPORT = ("kailash-core/src/testing/node.rs", "testing/src/")
 # A literal that is passed to a constructor of errors, issues or findings always counts.
 NOT_CODES = {
     "hosts": "hooks.slack.com",
+    "labels": "kailash.mounts kailash.set",
     "files": """*.css *.jpg *.js *.svg *.xml addresses.json audit.jsonl catalog.json clock.json credentials.json cursor.json
         app.py function.toml function.wasm function.wat hub.db unfinished.tmp formats.json index.html keys.json
         kailash.toml models.sqlite tokenizer.json sensors.csv source.yaml today.jsonl workflow.test.yaml workflow.yaml cpu.cfs_* memory.current memory.max memory.stat
-        compose.*yaml downloads.json host.toml kubernetes.yaml own.der own.key requirements.txt upgrades.json""",
+        compose.*yaml downloads.json host.toml kubernetes.yaml own.der own.key requirements.txt upgrades.json version.json""",
     "settings": """*.tls.* audit.max_bytes columns.clear columns.f* columns.limit columns.rule columns.when
-        devices.ke*_days devices.max_* flows.max_memory_bytes host.data host.drain_s host.folder http.*_timeout_s
+        devices.ke*_days devices.max_* flows.max_memory_bytes host.data host.drain_s host.folder http.*_timeout_s identity.second_cluster_token
         http.listen http.max_body_bytes http.max_connections http.max_requests http.max_streams_per_client http.rate_per_s
         journal.cluster_bytes journal.keep_runs nodes.machine_writes nodes.python runs.max_* runs.slow_start_s runs.timeout_s
         devices.database distributed.redis edge.cloud_url workflows.folder cluster.founders cluster.join cluster.stop_wait_s
