@@ -21,7 +21,7 @@ use super::{document::DocumentVersions, idle_nodes::IdleNodes};
 /// For how long a node may leave its queue untouched before that counts as latency. Some need many seconds for an item.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) struct FlowSubject {
+pub(crate) struct FlowSubject {
     versions: DocumentVersions,
     flows: Flows,
     samplers: Mutex<HashMap<Text, VersionSampler>>,
@@ -71,6 +71,13 @@ impl VersionSampler {
 impl FlowSubject {
     pub(super) fn new(versions: DocumentVersions, flows: Flows) -> Self {
         Self { versions, flows, samplers: Mutex::default() }
+    }
+
+    /// Notes that the flow `name` was working before its switch, which a restart since then has made this host forget.
+    pub(crate) fn recall_working(&self, name: &Text) {
+        let restarted =
+            || VersionSampler { idle_nodes: IdleNodes::after_restart(), ..VersionSampler::default() };
+        self.samplers().entry(name.clone()).or_insert_with(restarted);
     }
 
     async fn release(&self, name: &str, state: SavedState) -> Result<()> {

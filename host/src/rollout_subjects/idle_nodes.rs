@@ -13,6 +13,7 @@ use kailash_host_runs::flows::{FlowCounts, NodeIntake};
 pub(super) struct IdleNodes {
     /// Whether the previous version has run, so that there is something to compare with.
     has_baseline: bool,
+    is_after_restart: bool,
     /// The nodes of the previous version, each with whether it was working.
     before: HashMap<Text, bool>,
     /// The number of items that each node had received at the switch, and at the first look after it took one more.
@@ -22,13 +23,24 @@ pub(super) struct IdleNodes {
     has_progressed: HashSet<Text>,
 }
 
+/// Returns whether a flow runs, and all its nodes do their work.
+pub(crate) fn is_flow_working(counts: &FlowCounts) -> bool {
+    counts.is_running && counts.nodes.iter().all(is_working)
+}
+
+fn is_working(node: &NodeIntake) -> bool {
+    let is_retrying = node.health.is_failing && node.queued > 0;
+    !node.health.is_disconnected() && !node.health.is_stalled() && !is_retrying
+}
+
 impl IdleNodes {
+    /// Starts after a restart of the host, for a flow whose previous version was working.
+    pub(super) fn after_restart() -> Self {
+        Self { has_baseline: true, is_after_restart: true, ..Self::default() }
+    }
+
     /// Starts with the counts of the previous version `before` the switch, and those from which the new one continues.
     pub(super) fn after(before: &FlowCounts, at_switch: &FlowCounts) -> Self {
-        let is_working = |node: &NodeIntake| {
-            let is_retrying = node.health.is_failing && node.queued > 0;
-            !node.health.is_disconnected() && !node.health.is_stalled() && !is_retrying
-        };
         Self {
             has_baseline: before.is_running,
             before: before.nodes.iter().map(|node| (node.node.clone(), is_working(node))).collect(),
@@ -47,7 +59,11 @@ impl IdleNodes {
             }
         }
         // A node with an error is the likelier cause.
-        idle.into_iter().min_by_key(|node| !node.has_error)
+        let mut found = idle.into_iter().min_by_key(|node| !node.has_error)?;
+
+        // After a power cut, a peer may start later than this host. Without an error, it has time until the deadline.
+        found.has_error &= !self.is_after_restart;
+        Some(found)
     }
 
     /// A new node is excused if any node was not working before, because it may have the same peer.

@@ -16,13 +16,14 @@ use kailash_host_fleet::rollouts::{DocumentKind, RolloutSubject, Rollouts};
 use kailash_host_runs::{flows::Flows, runs::Runs, workflows::Workflows};
 
 pub use self::document::DocumentVersions;
+pub(crate) use self::idle_nodes::is_flow_working;
 use self::{flow::FlowSubject, workflow::WorkflowSubject};
 
 /// The subjects to which a set passes its documents.
 #[derive(Clone)]
 pub(crate) struct DocumentSubjects {
     pub(crate) workflow: Arc<dyn RolloutSubject>,
-    pub(crate) flow: Arc<dyn RolloutSubject>,
+    pub(crate) flow: Arc<FlowSubject>,
     /// Registers a document without planning a run of it.
     pub(crate) plain: Arc<DocumentVersions>,
 }
@@ -42,7 +43,7 @@ pub(crate) fn register(
         plain: Arc::new(versions(DocumentKind::Workflow)),
     };
     rollouts.register(DocumentKind::Workflow.as_str(), Arc::clone(&subjects.workflow));
-    rollouts.register(DocumentKind::Flow.as_str(), Arc::clone(&subjects.flow));
+    rollouts.register(DocumentKind::Flow.as_str(), Arc::clone(&subjects.flow) as _);
     let pipelines = WorkflowSubject::new(versions(DocumentKind::Pipeline), runs);
     rollouts.register(DocumentKind::Pipeline.as_str(), Arc::new(pipelines));
     subjects

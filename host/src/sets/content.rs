@@ -71,7 +71,7 @@ pub(super) struct SetContent {
 }
 
 /// Marks a version that a device has got from its hub.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HubMark {
     /// The hub's name for it.
     pub(super) version: Text,
@@ -82,6 +82,9 @@ pub(super) struct HubMark {
     pub(super) program_version: Option<Text>,
     /// The folders of its files.
     pub(super) groups: BTreeSet<Text>,
+    /// Its flows that were working before it, which the gates must know also after a restart.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) working_flows: BTreeSet<Text>,
 }
 
 /// Returns the members of `version` that each host runs as flows. It decodes no document, because each report asks.

@@ -119,7 +119,8 @@ impl SetSubject {
             if is_flow && content.step.pruned.contains_key(&name) {
                 self.flows.drain(&name).await.map_err(|error| within(&name, error))?;
             }
-            let subject = if is_flow { &self.subjects.flow } else { &self.subjects.workflow };
+            let subject: &dyn RolloutSubject =
+                if is_flow { &*self.subjects.flow } else { &*self.subjects.workflow };
             subject.serve(&name, None).await.map_err(|error| within(&name, error))?;
         }
         Ok(())
@@ -165,6 +166,9 @@ impl RolloutSubject for SetSubject {
                 None => self.subjects.plain.serve(name, &version).await.map(drop),
             };
             served.map_err(|error| within(name, error))?;
+        }
+        for name in content.hub.iter().flat_map(|mark| &mark.working_flows) {
+            self.subjects.flow.recall_working(name);
         }
         if !renamed.is_empty() {
             self.release_others(set, &content, &[]).await?;

@@ -1,6 +1,6 @@
 //! Devices that reach their assigned version, whatever they have run or missed before.
 
-use kailash_test_support::{host::HostProcess, wait::Wait};
+use kailash_test_support::{free_address, host::HostProcess, wait::Wait};
 
 use crate::cli::fleet::{NORTH, TICKS, Van, assert_fails, hub};
 
@@ -107,4 +107,21 @@ fn new_schedule_calls_its_workflow_during_the_observation_and_leaves_with_it() {
     hub.folder.write("cold/report.yaml", failing);
     assert_fails(&hub, 1, "apply cold --observe 0 --min-calls 1", "the error rate is 100.0%");
     assert!(!van.kailash("schedule list").out.contains("often"));
+}
+
+#[test]
+fn restart_in_the_observation_does_not_pass_a_version_that_cannot_connect() {
+    let hub = hub();
+    let mut van = Van::enrol(&hub, "van", "");
+    hub.ok("apply cold --observe 0");
+
+    let reader = format!("  read: {{ type: SocketReader, config: {{ connect: '{}' }} }}\n", free_address());
+    hub.folder.write("cold/ticks.yaml", format!("{TICKS}{reader}  count: {{ type: Counter, from: read }}\n"));
+    hub.ok("apply cold --observe 3 --deadline 5 --no-wait");
+    let is_switched = || van.kailash("flow status ticks --json").out.contains("\"read\"").then_some(());
+    Wait::new("the switch").blocking(is_switched);
+    van.process.restart();
+
+    let status = hub.expect(1, "rollout status devices/cold --wait").out;
+    assert!(status.contains("cannot reach its peer"), "{status}");
 }

@@ -18,7 +18,7 @@ use super::{
     local::{AssignedSet, NextStep},
     release::{DeviceRelease, group_of},
 };
-use crate::sets::content::HubMark;
+use crate::{rollout_subjects::is_flow_working, sets::content::HubMark};
 
 /// Why each set has failed before its rollout. A restart forgets that, since it may bring another config.
 pub(super) type Refusals = BTreeMap<Text, Text>;
@@ -125,6 +125,9 @@ impl SetRound<'_> {
             return Ok(());
         }
 
+        // No operator is near a device.
+        let mut request = release.request(RolloutOptions { rollback_on_error: None, ..reply.options })?;
+        let is_working = |name: &&Text| is_flow_working(&self.agent.sets.flows.counts(name));
         let program = own_program(&release)?;
         let mark = HubMark {
             version: version.clone(),
@@ -132,9 +135,8 @@ impl SetRound<'_> {
             program: program.map(|source| source.program),
             program_version: program.map(|source| source.version.clone()),
             groups: groups_of(&release),
+            working_flows: request.documents.keys().filter(is_working).cloned().collect(),
         };
-        // No operator is near a device.
-        let mut request = release.request(RolloutOptions { rollback_on_error: None, ..reply.options })?;
 
         tracing::info!(target: "kailash::host::sets", set = %self.name, %version, "applying a set from the hub");
         self.agent.sets.check_takes_from_hub(self.name).await?;

@@ -135,7 +135,7 @@ impl SimulatedDevice {
             return;
         }
 
-        let mark = HubMark { version, attempt, program: None, program_version: None, groups: [].into() };
+        let mark = HubMark { version, attempt, ..HubMark::default() };
         let next = match &self.rollout {
             Some(last) => last.successor(mark, vec![HOST.into()], options(None), self.clock),
             None => FleetRollout::new(mark, vec![HOST.into()], options(None), self.clock),
