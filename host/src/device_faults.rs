@@ -34,7 +34,7 @@ const DEVICE_PROBLEMS: [(ProblemKind, FaultKind); 3] = [
 
 /// The hub writes the reports of devices at the same interval.
 #[cfg(feature = "sql")]
-const HEALTH_INTERVAL: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// A check may read all devices. In a large fleet, the watcher rests this many times as long.
 const REST_FACTOR: u32 = 20;
@@ -78,11 +78,7 @@ impl DeviceFaults {
 
     #[cfg(feature = "sql")]
     pub(crate) fn of_rollouts(hub: &Hub, monitoring: &Monitoring) -> Self {
-        Self {
-            side: Side::Rollouts(hub.clone()),
-            patience: MAX_CHECK_INTERVAL,
-            monitoring: monitoring.clone(),
-        }
+        Self { side: Side::Rollouts(hub.clone()), patience: Duration::ZERO, monitoring: monitoring.clone() }
     }
 
     #[cfg(feature = "sql")]
@@ -105,7 +101,7 @@ impl DeviceFaults {
             self.check().await;
             let interval = match self.side {
                 #[cfg(feature = "sql")]
-                Side::Health(_) => HEALTH_INTERVAL,
+                Side::Health(_) | Side::Rollouts(_) => REPORT_INTERVAL,
                 _ => self.patience / 4,
             };
             let interval = interval.max(started.elapsed() * REST_FACTOR);

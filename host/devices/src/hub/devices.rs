@@ -1,6 +1,6 @@
 //! Lists, changes, revokes and removes devices.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use kailash_core::{Error, Result, exec::Timestamp};
 use kailash_host_base::clock::HostClock;
@@ -19,6 +19,9 @@ const SELECT_DEVICES: &str = "SELECT name, labels, location, created_ms, key_exp
      CAST(COALESCE(LENGTH(key_hash), 0) AS BIGINT) AS has_key, contact_ms, online_until_ms, report, results, \
      lost_records, conflicts, COALESCE(flows, 'null') AS flows, flows_digest, flows_ms, \
      COALESCE(shared_until_ms, 0) AS shared_until_ms FROM hub_devices LEFT JOIN hub_health ON device = id";
+
+/// By how much the clocks of the processes of a hub may differ.
+pub(super) const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
 pub(super) fn unknown_device(name: &str) -> Error {
     Error::missing("hub.device_unknown", format!("there is no device {}", names::quoted(name)))
@@ -136,13 +139,15 @@ fn summary(row: &SqlRow, catalog: &PipelineCatalog, now: Timestamp) -> Result<De
     let name = row.text("name")?;
     let labels = row.json("labels")?;
     let expires_at = row.optional_time("key_expires_ms")?;
+    // After the hub's clock was set back, a dead device would count as online until that time returns.
+    let is_from_future = row.time("contact_ms")? > now.after(CLOCK_TOLERANCE);
     let status = if row.flag("is_revoked")? {
         DeviceStatus::Revoked
     } else if !row.flag("has_key")? {
         DeviceStatus::Pending
     } else if expires_at.is_some_and(|expiry| expiry <= now) {
         DeviceStatus::Expired
-    } else if row.time("online_until_ms")? > now {
+    } else if row.time("online_until_ms")? > now && !is_from_future {
         DeviceStatus::Online
     } else {
         DeviceStatus::Offline

@@ -11,6 +11,7 @@ use super::{
     HubBackup, HubMetrics, HubSummary,
     contacts::ContactBuffer,
     database::{HubDatabase, params},
+    devices::CLOCK_TOLERANCE,
     health::IS_SICK,
     replicas::ReplicaStore,
     retention::HistoryRetention,
@@ -33,7 +34,7 @@ impl DatabaseMaintenance {
     pub(super) async fn summary(&self) -> Result<HubSummary> {
         let sql = format!(
             "SELECT COUNT(*) AS devices, COUNT(*) FILTER (WHERE is_revoked <> 0) AS revoked, \
-                   COUNT(*) FILTER (WHERE is_revoked = 0 AND online_until_ms > ? \
+                   COUNT(*) FILTER (WHERE is_revoked = 0 AND contact_ms <= ? AND online_until_ms > ? \
                    AND (key_expires_ms = 0 OR key_expires_ms > ?)) AS online, \
                    CAST(COALESCE(SUM(results), 0) AS BIGINT) AS results, \
                    CAST(COALESCE(SUM(conflicts), 0) AS BIGINT) AS conflicts, \
@@ -42,7 +43,12 @@ impl DatabaseMaintenance {
         );
         self.contacts.flush().await;
         let now = self.clock.wall();
-        let row = self.database.read().await?.fetch_one(&sql, params![now, now, now]).await?;
+        let row = self
+            .database
+            .read()
+            .await?
+            .fetch_one(&sql, params![now.after(CLOCK_TOLERANCE), now, now, now])
+            .await?;
         let metrics = &self.metrics;
         metrics.devices.set(row.integer("devices")?);
         metrics.devices_online.set(row.integer("online")?);
@@ -61,12 +67,14 @@ impl DatabaseMaintenance {
     }
 
     pub(super) async fn silent_devices(&self, duration: Duration, limit: usize) -> Result<Vec<Text>> {
-        let sql = "SELECT name FROM hub_devices WHERE is_revoked = 0 AND contact_ms > 0 AND contact_ms < ? \
-                   ORDER BY name LIMIT ?";
+        // A device whose last contact lies far ahead has not synced since the hub's clock was set back.
+        let sql = "SELECT name FROM hub_devices WHERE is_revoked = 0 AND contact_ms > 0 \
+                   AND contact_ms NOT BETWEEN ? AND ? ORDER BY name LIMIT ?";
         self.contacts.flush().await;
         let now = self.clock.wall().unix_millis();
         let since = now.saturating_sub(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
-        let rows = self.database.read().await?.fetch(sql, params![since, limit]).await?;
+        let until = self.clock.wall().after(duration.max(CLOCK_TOLERANCE));
+        let rows = self.database.read().await?.fetch(sql, params![since, until, limit]).await?;
         rows.iter().map(|row| row.text("name")).collect()
     }
 

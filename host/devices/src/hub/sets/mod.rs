@@ -146,7 +146,7 @@ impl SetPublisher {
     /// Returns the rollout of a set.
     pub async fn snapshot(&self, name: &str) -> Result<RolloutSnapshot> {
         let rollout = load(&mut self.database.read().await?, name).await?.ok_or_else(|| not_found(name))?;
-        Ok(RolloutSnapshot::new(name.into(), rollout, &self.fleet().await?, self.clock.wall()))
+        Ok(RolloutSnapshot::new(name.into(), rollout, &self.fleet().await?))
     }
 
     /// Returns the readable rollouts that `is_wanted` accepts.
@@ -156,9 +156,7 @@ impl SetPublisher {
         let fleet = if wanted.is_empty() { Vec::new() } else { self.fleet().await? };
         Ok(wanted
             .into_iter()
-            .map(|(name, rollout)| {
-                RolloutSnapshot::new(name.clone(), rollout.clone(), &fleet, self.clock.wall())
-            })
+            .map(|(name, rollout)| RolloutSnapshot::new(name.clone(), rollout.clone(), &fleet))
             .collect())
     }
 

@@ -21,7 +21,7 @@ pub struct RolloutSnapshot {
 }
 
 impl RolloutSnapshot {
-    pub(super) fn new(name: Text, rollout: DeviceRollout, fleet: &[DeviceSummary], now: Timestamp) -> Self {
+    pub(super) fn new(name: Text, rollout: DeviceRollout, fleet: &[DeviceSummary]) -> Self {
         let mut devices = Vec::new();
         for device in fleet.iter().filter(|device| device.status != DeviceStatus::Revoked) {
             let reports = device.report.as_ref().and_then(|report| report.sets.as_ref());
@@ -32,15 +32,13 @@ impl RolloutSnapshot {
 
             let interval_s = device.report.as_ref().map(|report| report.sync_interval_s);
             let online_window = online_window(interval_s.unwrap_or_default());
-            // After the hub's clock was set back, such a device would count as online until that time returns.
-            let is_from_future = device.last_contact > Some(now.after(online_window));
             let mut problems = device.health.problems.iter();
             let sickness = problems.find(|problem| problem.kind != ProblemKind::DeadLetters);
 
             devices.push(RolloutDevice {
                 name: device.name.clone(),
                 labels: device.labels.clone(),
-                is_online: device.status == DeviceStatus::Online && !is_from_future,
+                is_online: device.status == DeviceStatus::Online,
                 last_contact: device.last_contact,
                 online_window,
                 times: DeviceTimes::default(),
