@@ -37,7 +37,9 @@ fn device_sets_its_flow_aside_in_another_fleet_and_continues_it_on_its_return() 
     van.ticks_on();
 
     hub.folder.write("warm/kailash.yaml", NORTH.replace("north", "south"));
-    hub.folder.write("warm/ticks.yaml", TICKS.replace("folder: ticks", "folder: south"));
+    // Its former name must not lead to the flow of the other set.
+    let renamed = TICKS.replace("folder: ticks", "folder: south") + "former_name: ticks";
+    hub.folder.write("warm/beats.yaml", renamed);
     hub.ok("hub update van --label fleet=south");
     let progress = hub.expect(0, "apply warm --observe 0").err;
     assert!(progress.contains("as `ticks.set-aside-1`"), "{progress}");

@@ -263,6 +263,7 @@ mod tests {
             (RESTART, HubRequests::Repair, 1, "device.request_expired"),
             (r#"{"type": "stop_flow", "flow": "doors"}"#, HubRequests::Repair, 0, "device.request_unknown"),
             (r#"{"type": "get_flow", "flow": "doors/tap"}"#, HubRequests::Repair, 0, "workflow.name"),
+            (r#"{"type": "restart_flow", "flow": "a.set-aside-1"}"#, HubRequests::Repair, 0, "hub.input"),
             (r#"{"type": "get_letter", "flow": "doors", "id": ".."}"#, HubRequests::Repair, 0, "hub.input"),
         ] {
             let now = asked + Duration::from_secs(seconds);

@@ -51,8 +51,8 @@ pub use requests::{
 };
 pub(crate) use sets::MAX_CHUNK_BYTES;
 pub use sets::{
-    ArtifactChunk, ChunkRequest, ReleaseReply, ReleaseRequest, SetAssignment, SetAssignments, SetPhase,
-    SetReport,
+    ArtifactChunk, ChunkRequest, ReleaseReply, ReleaseRequest, SET_ASIDE_INFIX, SetAssignment,
+    SetAssignments, SetPhase, SetReport,
 };
 
 /// Answers 200 if the hub is up.

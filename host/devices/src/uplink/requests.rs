@@ -156,6 +156,11 @@ impl FlowAction {
                 check_letter_ids(std::slice::from_ref(id))
             }
             Self::RetryLetters { ids, .. } | Self::RemoveLetters { ids, .. } => check_letter_ids(ids),
+            // It would run beside its successor, and no request could stop it.
+            Self::RestartFlow { flow } if flow.contains(super::SET_ASIDE_INFIX) => {
+                let message = format!("the flow `{flow}` was set aside, so a hub cannot start it");
+                Err(Error::invalid("hub.input", message).with_hint("give the device its former set again"))
+            }
             _ => Ok(()),
         }
     }

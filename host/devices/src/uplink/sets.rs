@@ -14,6 +14,9 @@ use serde::{Deserialize, Serialize};
 /// The most bytes in an [`ArtifactChunk`].
 pub(crate) const MAX_CHUNK_BYTES: u64 = 1 << 20;
 
+/// Stands between the name and the number of a flow that a device has set aside.
+pub const SET_ASIDE_INFIX: &str = ".set-aside-";
+
 /// What a hub wants of a device, by the name of the set. The device removes the sets that this lacks.
 pub type SetAssignments = BTreeMap<Text, SetAssignment>;
 
@@ -90,6 +93,9 @@ pub struct ReleaseReply {
     /// Whether the device comes from another version than the one that this was written to follow.
     #[serde(default)]
     pub is_catching_up: bool,
+    /// Whether the version has passed on other devices.
+    #[serde(default)]
+    pub has_passed_canaries: bool,
 }
 
 /// Asks for a part of an artifact of an assigned set.

@@ -6,10 +6,11 @@
 use std::time::Duration;
 
 use kailash_core::{Result, Text, Workflow, validate::Issues, workflow::Params};
+use kailash_host_devices::uplink::{ReleaseReply, SET_ASIDE_INFIX};
 use kailash_host_fleet::rollouts::{DocumentKind, SET_KIND};
 use tokio::time::sleep;
 
-use crate::sets::{SetRequest, Sets, content::SetContent, merge::within};
+use crate::sets::{SetRequest, Sets, conflict, content::SetContent, merge::within};
 
 /// With the suffix, a name must stay within the limit for workflows.
 const MAX_STEM_CHARS: usize = 80;
@@ -31,22 +32,22 @@ pub(super) struct Leftovers<'l> {
 impl Leftovers<'_> {
     /// Sets aside the flows that `request` cannot continue.
     ///
-    /// A running flow is touched only while the device `is_catching_up`. Otherwise the author of the version has
+    /// A running flow is touched only while the device is catching up. Otherwise the author of the version has
     /// overlooked its state, and should get the refusal.
     pub(super) async fn make_way(
         &self,
         request: &mut SetRequest,
-        is_catching_up: bool,
+        release: &ReleaseReply,
     ) -> Result<(), Issues> {
         let members = self.members_of(request).await?;
-        if is_catching_up {
+        if release.is_catching_up {
             // A version that the device has missed may have pruned a workflow of the same name.
             let flows = members.iter().filter(|member| member.is_flow);
             request.flows = flows.map(|member| member.workflow.name().clone()).collect();
 
-            if self.runs_unfit_flow(&members).await? {
-                // Each flow then stops, and those that fit continue in the new version.
-                self.sets.rollouts.remove(SET_KIND, self.set).await?;
+            if self.sets.rollouts.exists(SET_KIND, self.set) {
+                self.stop_if_unfit(&members, release.has_passed_canaries).await?;
+                self.warn_of_missed_renamings(&members);
             }
         }
         while self.sets.rollouts.is_removing_set() {
@@ -59,11 +60,9 @@ impl Leftovers<'_> {
         Ok(())
     }
 
-    /// Returns the flows that have made way for the members of the set.
+    /// Returns the flows that the device has set aside, for any of its sets.
     pub(super) fn flows_set_aside(&self) -> Vec<Text> {
-        let members = self.sets.workflows.members_of(self.set);
-        let numbered = members.iter().flat_map(|(name, _)| self.set_aside_for(name));
-        numbered.map(|(_, flow)| flow).collect()
+        self.sets.flows.names().into_iter().filter(|flow| flow.contains(SET_ASIDE_INFIX)).collect()
     }
 
     async fn members_of(&self, request: &SetRequest) -> Result<Vec<WantedMember>, Issues> {
@@ -82,16 +81,46 @@ impl Leftovers<'_> {
         Ok(members)
     }
 
-    /// Checks all members, so that the set does not stop for a version that cannot run anyway.
-    async fn runs_unfit_flow(&self, members: &[WantedMember]) -> Result<bool, Issues> {
-        let mut has_unfit_flow = false;
+    /// Stops the whole set if one of its flows cannot continue. Those that fit then continue in the new version.
+    async fn stop_if_unfit(&self, members: &[WantedMember], has_passed_canaries: bool) -> Result<(), Issues> {
+        // All members are checked, so that the set does not stop for a version that cannot run anyway.
+        let mut unfit = None;
         for member in members {
             let obstacle = self.obstacle(member).await;
             let obstacle = obstacle.map_err(|error| within(member.workflow.name(), error.into()))?;
-            let Some((flow, _)) = obstacle else { continue };
-            has_unfit_flow |= self.is_own(&flow) && !self.sets.flows.is_released(&flow).await;
+            if let Some((flow, reason)) = obstacle
+                && self.is_own(&flow)
+                && !self.sets.flows.is_released(&flow).await
+            {
+                unfit = Some((flow, reason));
+            }
         }
-        Ok(has_unfit_flow && self.sets.rollouts.exists(SET_KIND, self.set))
+        let Some((flow, reason)) = unfit else { return Ok(()) };
+
+        // The device gives up its way back, which a canary needs.
+        if !has_passed_canaries {
+            let message = format!(
+                "the canary lacks the previous version, and cannot continue its flow `{flow}`: {reason}"
+            );
+            return Err(conflict("flow.unfit", message)
+                .with_hint("apply again when it has caught up")
+                .into());
+        }
+        Ok(self.sets.rollouts.remove(SET_KIND, self.set).await?)
+    }
+
+    /// A document names only its last former name, so a flow that was renamed twice finds nothing to continue.
+    fn warn_of_missed_renamings(&self, members: &[WantedMember]) {
+        for member in members {
+            if member.workflow.document().former_name().is_some() && self.continued_flow(member).is_none() {
+                tracing::warn!(
+                    target: "kailash::host::sets",
+                    flow = %member.workflow.name(),
+                    hint = "a flow with an even earlier name stays stopped, and keeps its state",
+                    "a renamed flow starts empty, because the device has missed its former name"
+                );
+            }
+        }
     }
 
     async fn free_name(&self, member: &WantedMember) -> Result<()> {
@@ -108,20 +137,23 @@ impl Leftovers<'_> {
         }
 
         // A device that returns to its former set continues where it has left that.
-        let latest = self.set_aside_for(name).into_iter().rfind(|(_, flow)| self.is_own(flow));
-        if let Some((_, flow)) = latest.filter(|_| member.is_flow) {
-            flows.rename_released(&flow, name.clone()).await?;
-            self.set_obstacles_aside(member).await?;
+        for name in [Some(name.as_str()), member.workflow.document().former_name()].into_iter().flatten() {
+            let latest = self.set_aside_for(name).into_iter().rfind(|(_, flow)| self.is_own(flow));
+            if let Some((_, flow)) = latest.filter(|_| member.is_flow && workflows.owner(name).is_none()) {
+                flows.rename_released(&flow, name.into()).await?;
+                return self.set_obstacles_aside(member).await;
+            }
         }
         Ok(())
     }
 
     /// There may be one under the member's name, and another under its former name.
     async fn set_obstacles_aside(&self, member: &WantedMember) -> Result<()> {
-        let name = member.workflow.name();
         while let Some((flow, reason)) = self.obstacle(member).await?
             && self.sets.flows.is_released(&flow).await
         {
+            // After a power loss in the middle of this step, the flow has such a name already.
+            let name = flow.split(SET_ASIDE_INFIX).next().unwrap_or_default();
             let last_number = self.set_aside_for(name).pop().map_or(0, |(number, _)| number);
             let new_name = Text::from(format!("{}{}", prefix_for(name), last_number.saturating_add(1)));
             self.sets.flows.rename_released(&flow, new_name.clone()).await?;
@@ -166,7 +198,7 @@ impl Leftovers<'_> {
         self.sets.workflows.set_of(flow).as_ref() == Some(self.set)
     }
 
-    /// Returns the flows that have made way for the member `name`, ordered by their numbers.
+    /// Returns the flows that were set aside from the name `name`, ordered by their numbers.
     fn set_aside_for(&self, name: &str) -> Vec<(u32, Text)> {
         let prefix = prefix_for(name);
         let mut numbered = Vec::new();
@@ -181,5 +213,5 @@ impl Leftovers<'_> {
 }
 
 fn prefix_for(name: &str) -> String {
-    format!("{name:.MAX_STEM_CHARS$}.set-aside-")
+    format!("{name:.MAX_STEM_CHARS$}{SET_ASIDE_INFIX}")
 }

@@ -140,7 +140,7 @@ impl SetRound<'_> {
 
         tracing::info!(target: "kailash::host::sets", set = %self.name, %version, "applying a set from the hub");
         self.agent.sets.check_takes_from_hub(self.name).await?;
-        self.leftovers().make_way(&mut request, reply.is_catching_up).boxed().await.map_err(first_error)?;
+        self.leftovers().make_way(&mut request, &reply).boxed().await.map_err(first_error)?;
         let downloads = self.agent.downloads.clone();
         task::blocking(move || downloads.keep(&release.code)).await?;
         self.agent.sets.apply_marked(self.name, request, Some(mark)).await.map(drop).map_err(first_error)

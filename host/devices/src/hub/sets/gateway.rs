@@ -32,7 +32,8 @@ impl SetGateway {
         }
         let content = content_of(&mut self.database.read().await?, &set, &version).await?;
         let is_catching_up = rollout.is_catching_up(stable.as_ref(), &version);
-        Ok(ReleaseReply { content, options: rollout.options.clone(), is_catching_up })
+        let has_passed_canaries = !rollout.is_at_canaries(&version);
+        Ok(ReleaseReply { content, options: rollout.options.clone(), is_catching_up, has_passed_canaries })
     }
 
     pub(in crate::hub) async fn chunk(

@@ -198,10 +198,14 @@ impl DeviceRollout {
     }
 
     /// Returns whether a device that changes from its `stable` version to `version` takes another way than the canaries.
-    #[must_use]
-    pub fn is_catching_up(&self, stable: Option<&Text>, version: &Text) -> bool {
+    pub(super) fn is_catching_up(&self, stable: Option<&Text>, version: &Text) -> bool {
         let previous = self.previous.as_ref().map(|previous| &previous.version);
         *version != self.candidate.version || stable != previous
+    }
+
+    /// Returns whether the assigned `version` has yet to pass on any device.
+    pub(super) fn is_at_canaries(&self, version: &Text) -> bool {
+        !self.has_passed_canaries && self.stable().is_none_or(|stable| stable.version != *version)
     }
 
     /// Returns `None` for a device that should not have the set.
