@@ -57,8 +57,8 @@ select_workspace() { # PARTS
   fi
 }
 
-# Lets clippy compile our crates from here on. A separate `cargo clippy` would check every crate once more.
-lint_while_building() { compiler_wrapper=$(command -v clippy-driver || true); }
+# Lets clippy compile our crates from here on.
+lint_while_building() { compiler_wrapper=$PWD/tests/tools/compile; }
 
 tier_cargo() { RUSTC_WORKSPACE_WRAPPER=${compiler_wrapper:-} cargo "$@"; }
 
