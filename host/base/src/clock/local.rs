@@ -42,6 +42,11 @@ impl ClockCheckpoint {
         (skew != Some(0)).then(|| Self::without_skew(shift(self.steady, skew.unwrap_or(0).saturating_neg())))
     }
 
+    /// Returns the wall-clock time of the checkpoint, if the clock was set.
+    pub(super) fn wall(self) -> Option<Timestamp> {
+        Some(shift(self.steady, self.skew_micros?.saturating_neg())).filter(|wall| is_set(*wall))
+    }
+
     pub(super) fn has_skew_of(self, other: Self) -> bool {
         match (self.skew_micros, other.skew_micros) {
             (Some(own), Some(other)) => own.abs_diff(other) < JUMP_TOLERANCE_MICROS,

@@ -48,6 +48,8 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a run waits for the cluster time before it starts with this host's estimate.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(6);
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// For how long after a start the downtime ages nothing, so that NTP or an operator can correct a clock that is ahead.
+const DOWNTIME_DOUBT: Duration = Duration::from_secs(24 * 3600);
 
 /// The clock of a host. Clones share it.
 #[derive(Clone)]
@@ -58,6 +60,8 @@ struct Inner {
     local: Mutex<LocalTime>,
     /// `None` without a journal, because no wait survives a restart then.
     file: Option<PathBuf>,
+    /// The last wall-clock time that the previous process has saved.
+    stopped_at: Option<Timestamp>,
     /// The cluster, if it stores the journals.
     cluster: OnceLock<Coordinator>,
     wait_started: Notify,
@@ -74,8 +78,15 @@ impl HostClock {
             let written = if is_set(system.now()) { None } else { last_write(data) };
             ClockCheckpoint::without_skew(written.unwrap_or_else(|| system.now()))
         });
-        let local = Mutex::new(LocalTime::resume(checkpoint, &system));
-        Self(Arc::new(Inner { system, local, file, cluster: OnceLock::new(), wait_started: Notify::new() }))
+
+        Self(Arc::new(Inner {
+            local: Mutex::new(LocalTime::resume(checkpoint, &system)),
+            system,
+            file,
+            stopped_at: checkpoint.wall(),
+            cluster: OnceLock::new(),
+            wait_started: Notify::new(),
+        }))
     }
 
     /// Follows the cluster time from now on, if the cluster stores the journals.
@@ -145,7 +156,15 @@ impl HostClock {
 
     /// Returns the rule that selects ended runs older than `max_age`.
     pub fn retention(&self, max_age: Duration) -> RetentionCutoff {
-        let retention = self.local().retention(max_age, &self.0.system);
+        let mut retention = self.local().retention(max_age, &self.0.system);
+
+        let uptime = uptime(&self.0.system);
+        if let Some(stopped_at) = self.0.stopped_at
+            && uptime < DOWNTIME_DOUBT.min(max_age)
+        {
+            retention = retention.not_after(Some(stopped_at.after(uptime)), max_age);
+        }
+
         match self.0.cluster.get().map(Coordinator::time) {
             None => retention,
             Some(time) => retention.not_after(time.map(|time| time.wall), max_age),
@@ -239,4 +258,24 @@ fn last_write(data: &Path) -> Option<Timestamp> {
     let files = ["journal/log", "cluster"].into_iter().flat_map(|folder| readable_paths(&data.join(folder)));
     let newest = files.filter_map(|file| fs::symlink_metadata(file).ok()?.modified().ok()).max()?;
     Some(Timestamp::from_unix_millis(0).after(newest.duration_since(UNIX_EPOCH).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn start_with_a_clock_that_is_ahead_expires_only_what_was_old_at_the_stop() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut config = Config::default();
+        config.host.data = folder.path().to_owned();
+        let now = SystemClock::default().now();
+        let hours_ago = |hours: i64| Timestamp::from_unix_millis(now.unix_millis() - hours * 3_600_000);
+        save(&folder.path().join(FILE), ClockCheckpoint::without_skew(hours_ago(100))).unwrap();
+
+        let retention = HostClock::open(&config).retention(Duration::from_secs(90 * 3600));
+
+        assert!(!retention.is_expired(hours_ago(189)));
+        assert!(retention.is_expired(hours_ago(191)));
+    }
 }
