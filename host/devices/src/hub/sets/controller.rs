@@ -1,11 +1,11 @@
-//! Drives the rollouts that have not ended: reads their devices, takes a step, and stores a change.
+//! Drives the rollouts that are not decided yet: reads their devices, takes a step, and stores a change.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use kailash_core::{Result, Text};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{ContactWatch, RolloutSnapshot, SetPublisher, load};
+use super::{ContactWatch, DeviceRollout, RolloutSnapshot, SetPublisher, load};
 
 const STEP_INTERVAL: Duration = Duration::from_millis(250);
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
@@ -35,14 +35,16 @@ impl SetPublisher {
         }
     }
 
-    /// Advances the rollouts that have not ended, and keeps a watch for each of them.
+    /// Advances the rollouts, and keeps a watch for each that has not ended.
     async fn step(&self, watches: &mut HashMap<Text, ContactWatch>, listened: Duration) -> Result<()> {
-        let active = self.snapshots(|rollout| !rollout.has_ended()).await?;
-        watches.retain(|name, _| active.iter().any(|snapshot| snapshot.name == *name));
+        let active = self.snapshots(DeviceRollout::needs_steps).await?;
+        watches.retain(|name, _| active.iter().any(|set| set.name == *name && !set.rollout.has_ended()));
 
         for RolloutSnapshot { name, rollout, mut devices } in active {
             let now = self.clock.wall();
-            watches.entry(name.clone()).or_default().observe(&rollout, &mut devices, now, listened);
+            if !rollout.has_ended() {
+                watches.entry(name.clone()).or_default().observe(&rollout, &mut devices, now, listened);
+            }
 
             let mut next = rollout.clone();
             next.step(&devices, now);

@@ -14,6 +14,7 @@ struct TestFleet {
     now: Timestamp,
     watch: ContactWatch,
     listened: Duration,
+    has_few_calls: bool,
 }
 
 fn version(name: &str) -> AssignedVersion {
@@ -44,7 +45,8 @@ impl TestFleet {
         let mut first = DeviceRollout::after(None, version("1"), options.clone(), now).unwrap();
         first.step(&devices, now);
         let rollout = DeviceRollout::after(Some(first), version("2"), options, now).unwrap();
-        Self { rollout, devices, now, watch: ContactWatch::default(), listened: Duration::from_secs(3600) }
+        let listened = Duration::from_secs(3600);
+        Self { rollout, devices, now, watch: ContactWatch::default(), listened, has_few_calls: false }
     }
 
     /// Returns a fleet whose rollout has passed `a`, and has halted after the failures of `b` and `c`.
@@ -65,6 +67,24 @@ impl TestFleet {
         fleet.devices[0].is_online = false;
         fleet.step_after(200);
         fleet
+    }
+
+    /// Returns a fleet whose rollout has completed, although no device has had enough calls.
+    fn unproven() -> Self {
+        let mut fleet = Self::new(None);
+        fleet.has_few_calls = true;
+        fleet.step_after(1);
+        for index in 0..4 {
+            fleet.report(index, SetPhase::Running);
+        }
+        assert_eq!(fleet.state(), RolloutState::Completed);
+        fleet
+    }
+
+    /// Lets a device return to the version `1` when it has had enough calls.
+    fn fail_late(&mut self, index: usize) -> String {
+        self.devices[index].report.serving = Some("1".into());
+        self.report(index, SetPhase::Failed)
     }
 
     /// Restarts the hub after an hour, in which no device has reached it.
@@ -104,6 +124,7 @@ impl TestFleet {
         let serving = if phase == SetPhase::Running { version.clone() } else { device.report.serving.take() };
         device.report =
             SetReport { serving, version: version.unwrap(), attempt, phase, ..SetReport::default() };
+        device.report.unproven = self.has_few_calls;
         device.is_online = true;
         self.step_after(1)
     }
@@ -151,6 +172,25 @@ fn failed_canary_undoes_the_rollout() {
         Some("2"),
         "it may not have synced since"
     );
+}
+
+#[test]
+fn canary_that_fails_after_the_completion_undoes_an_unproven_version() {
+    let mut fleet = TestFleet::unproven();
+
+    assert_eq!(fleet.fail_late(1), "2222", "it is no canary");
+    assert_eq!(fleet.fail_late(0), "1111");
+    assert_eq!(fleet.state(), RolloutState::RollingBack);
+}
+
+#[test]
+fn canary_that_fails_late_does_not_undo_what_another_device_has_proven() {
+    let mut fleet = TestFleet::unproven();
+    fleet.has_few_calls = false;
+    fleet.report(3, SetPhase::Running);
+
+    assert!(!fleet.rollout.needs_steps());
+    assert_eq!(fleet.fail_late(0), "2222");
 }
 
 #[test]

@@ -58,6 +58,9 @@ pub struct DeviceRollout {
     /// The canaries that have got the candidate and then fallen silent.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     silent_canaries: BTreeSet<Text>,
+    /// The canaries that have passed with too few calls, until some device has proven the candidate.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    unproven_canaries: BTreeSet<Text>,
     /// The devices that an operator has left out.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     skipped: BTreeSet<Text>,
@@ -125,6 +128,7 @@ impl DeviceRollout {
             has_passed_canaries: false,
             queue: None,
             silent_canaries: BTreeSet::new(),
+            unproven_canaries: BTreeSet::new(),
             skipped: BTreeSet::new(),
             retries: BTreeMap::new(),
         }
@@ -170,6 +174,11 @@ impl DeviceRollout {
 
     pub(super) fn has_ended(&self) -> bool {
         self.state.has_ended()
+    }
+
+    /// Returns whether a [step](Self::step) may still change it.
+    pub(super) fn needs_steps(&self) -> bool {
+        !self.has_ended() || self.state == RolloutState::Completed && !self.unproven_canaries.is_empty()
     }
 
     /// Returns whether the device `name` may have the candidate by now.

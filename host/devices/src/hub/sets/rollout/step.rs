@@ -14,9 +14,13 @@ impl DeviceRollout {
     ///
     /// [`ContactWatch`]: crate::hub::sets::ContactWatch
     pub fn step(&mut self, devices: &[RolloutDevice], now: Timestamp) {
+        if self.needs_steps() {
+            self.follow_unproven_canaries(devices);
+        }
         if self.has_ended() {
             return;
         }
+
         let targets = devices.iter().filter(|device| self.is_target(device));
         let (admitted, others): (Vec<_>, Vec<_>) = targets.partition(|device| self.has_turn(&device.name));
 
@@ -34,6 +38,26 @@ impl DeviceRollout {
 
     fn is_target(&self, device: &RolloutDevice) -> bool {
         self.candidate.selector.matches(&device.name, &device.labels) && !self.skipped.contains(&device.name)
+    }
+
+    /// A canary that has passed with too few calls judges the version later. If it then returns, so do all devices.
+    fn follow_unproven_canaries(&mut self, devices: &[RolloutDevice]) {
+        let targets = Vec::from_iter(devices.iter().filter(|device| self.is_target(device)));
+        self.unproven_canaries.retain(|name| targets.iter().any(|device| device.name == *name));
+        if targets.iter().any(|device| self.has_passed(device) && !device.report.unproven) {
+            self.unproven_canaries.clear();
+        }
+
+        for device in targets {
+            if self.unproven_canaries.contains(&device.name)
+                && !self.lacks_previous(device)
+                && let Some(failure) = self.failure(device)
+            {
+                self.state = RolloutState::RolledBack;
+                self.reason = Some(failure);
+                return;
+            }
+        }
     }
 
     /// The version may be what keeps a canary from reporting. Only a whole observation in contact refutes that.
@@ -94,6 +118,11 @@ impl DeviceRollout {
             let known = all.iter().filter(|device| device.last_contact.is_some());
             let names = known.map(|device| device.name.clone());
             self.queue = Some(names.filter(|name| !self.admitted.contains(name)).collect());
+
+            if self.previous.is_some() && self.options.rollback_on_error() {
+                let unproven = canaries.iter().filter(|device| device.report.unproven);
+                self.unproven_canaries = unproven.map(|device| device.name.clone()).collect();
+            }
         }
     }
 
