@@ -16,7 +16,10 @@ use kailash_edge::desired::{CallSample, IdleNode};
 use kailash_host_fleet::rollouts::{DocumentKind, RolloutSubject, SubjectVersion};
 use kailash_host_runs::flows::{FlowCounts, FlowStatus, Flows, SavedState};
 
-use super::{document::DocumentVersions, idle_nodes::IdleNodes};
+use super::{
+    document::DocumentVersions,
+    idle_nodes::{IdleNodes, is_flow_working},
+};
 
 /// For how long a node may leave its queue untouched before that counts as latency. Some need many seconds for an item.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -142,6 +145,16 @@ impl RolloutSubject for FlowSubject {
             None if is_stopped => CallSample::default(),
             None => VersionSampler::default().sample(&counts, Instant::now()),
         }
+    }
+
+    /// A node that cannot work takes no items, so their ages look good. Its repair must not be measured against those.
+    fn baseline(&self, name: &str) -> CallSample {
+        let mut sample = self.observed(name);
+        let counts = self.flows.counts(name);
+        if counts.is_running && !is_flow_working(&counts) {
+            sample.p95_ms = sample.p95_ms.max(STALL_TIMEOUT.as_secs_f64() * 1e3);
+        }
+        sample
     }
 
     fn last_error(&self, name: &str) -> Option<Text> {

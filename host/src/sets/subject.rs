@@ -67,6 +67,13 @@ impl SetSubject {
         judged.into_iter().filter_map(|(name, kind)| Some((name, self.subject(kind)?)))
     }
 
+    /// Returns the sum of the samples of the members that the gates judge.
+    fn merge_samples(&self, set: &str, sample_of: fn(&dyn RolloutSubject, &str) -> CallSample) -> CallSample {
+        let functions = self.local(set, |local| local.judged_functions.clone());
+        let functions = functions.iter().map(|name| self.functions.observed(name));
+        CallSample::merge(self.judged(set).map(|(name, subject)| sample_of(subject, &name)).chain(functions))
+    }
+
     fn judge(&self, set: &str, content: &SetContent) {
         let changed = content.documents.iter().filter(|(name, _)| content.step.changed.contains(*name));
         self.local(set, |local| {
@@ -231,9 +238,11 @@ impl RolloutSubject for SetSubject {
     }
 
     fn observed(&self, set: &str) -> CallSample {
-        let functions = self.local(set, |local| local.judged_functions.clone());
-        let functions = functions.iter().map(|name| self.functions.observed(name));
-        CallSample::merge(self.judged(set).map(|(name, subject)| subject.observed(&name)).chain(functions))
+        self.merge_samples(set, |subject, name| subject.observed(name))
+    }
+
+    fn baseline(&self, set: &str) -> CallSample {
+        self.merge_samples(set, |subject, name| subject.baseline(name))
     }
 
     fn last_error(&self, set: &str) -> Option<Text> {

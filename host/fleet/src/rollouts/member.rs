@@ -9,7 +9,9 @@ use std::{
 
 use futures_util::FutureExt;
 use kailash_core::{Error, Result, Retry, Text, locks::MutexExt};
-use kailash_edge::desired::{FleetRollout, HostAssignment, HostReport, RolloutState, VersionRole};
+use kailash_edge::desired::{
+    CallSample, FleetRollout, HostAssignment, HostReport, RolloutState, VersionRole,
+};
 use kailash_host_base::supervisor::RestartBackoff;
 use tokio::{
     task::JoinSet,
@@ -385,7 +387,11 @@ impl RolloutService {
         };
         let assignment = rollout.assignment(&self.profile.id);
         let subject = self.subject(&key.kind);
-        let sample = subject.as_ref().map(|subject| subject.observed(&key.name)).unwrap_or_default();
+        let sample = match &subject {
+            Some(subject) if is_served(&VersionRole::Candidate) => subject.observed(&key.name),
+            Some(subject) => subject.baseline(&key.name),
+            None => CallSample::default(),
+        };
         let serves_own_version =
             subject.as_ref().is_some_and(|subject| subject.serves_own_version(&key.name));
         let candidate = subject.as_ref().filter(|_| is_served(&VersionRole::Candidate));

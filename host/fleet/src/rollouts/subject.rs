@@ -124,6 +124,11 @@ pub trait RolloutSubject: Send + Sync {
     /// Returns the calls since the last switch to another version.
     fn observed(&self, name: &str) -> CallSample;
 
+    /// Returns those calls as the measure for the next version.
+    fn baseline(&self, name: &str) -> CallSample {
+        self.observed(name)
+    }
+
     /// Returns the latest error since that switch, with its node.
     fn last_error(&self, _name: &str) -> Option<Text> {
         None
