@@ -82,6 +82,9 @@ pub(super) struct HubMark {
     pub(super) program_version: Option<Text>,
     /// The folders of its files.
     pub(super) groups: BTreeSet<Text>,
+    /// The hashes of its files, by which the device notices damage.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) files: BTreeMap<Text, ArtifactHash>,
     /// Its flows that were working before it, which the gates must know also after a restart.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) working_flows: BTreeSet<Text>,

@@ -98,6 +98,50 @@ fn device_deletes_the_files_of_a_version_that_it_gives_up() {
 }
 
 #[test]
+fn device_restores_a_damaged_file_at_a_retry_and_after_its_start() {
+    let hub = hub();
+    let mut van = Van::enrol(&hub, "van", "");
+    hub.folder.write("cold/files/model.bin", "weights");
+    hub.folder.write("cold/ticks.yaml", TICKS.replace("divisor: 1", "divisor: 1, model: files/model.bin"));
+    hub.ok("apply cold --observe 0");
+    let group = std::fs::read_dir(van.folder.path("hub-files/cold")).unwrap().next().unwrap();
+    let file = group.unwrap().path().join("model.bin");
+
+    std::fs::remove_file(&file).unwrap();
+    hub.ok("rollout retry devices/cold van --wait");
+    let is_restored = || std::fs::read(&file).ok().filter(|content| content == b"weights");
+    Wait::new("the deleted file").blocking(is_restored);
+    van.ticks_on();
+
+    std::fs::remove_file(&file).unwrap();
+    std::fs::write(&file, "wei").unwrap();
+    van.process.restart();
+    Wait::new("the cut file").blocking(is_restored);
+    van.ticks_on();
+}
+
+#[test]
+fn repair_of_a_flow_that_cannot_deliver_has_time_for_the_backlog() {
+    let server = hub();
+    let hub = hub();
+    let _van = Van::enrol(&hub, "van", "");
+    let send_to = |url: &str| {
+        let clock = "clock: { type: Timer, config: { every: 0.05 } }";
+        let send = format!("send: {{ type: HTTPRequest, from: clock, config: {{ url: '{url}/health' }} }}");
+        hub.folder.write("cold/ticks.yaml", format!("{{ format: '2.0', nodes: {{ {clock}, {send} }} }}"));
+    };
+
+    send_to(&server.url);
+    hub.ok("apply cold --observe 1");
+
+    drop(server);
+    hub.wait_for("hub devices van", "failing");
+
+    send_to(&hub.url);
+    hub.ok("apply cold --observe 1");
+}
+
+#[test]
 fn new_schedule_calls_its_workflow_during_the_observation_and_leaves_with_it() {
     let hub = hub();
     let van = Van::enrol(&hub, "van", "");

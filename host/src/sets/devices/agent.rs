@@ -50,6 +50,8 @@ pub(crate) struct SetAgent {
 struct AgentMemory {
     assignments: SetAssignments,
     refusals: Refusals,
+    /// The sets whose files were found intact or restored. Once is enough, because a node may keep changing a file.
+    checked: BTreeSet<Text>,
     /// The step of each set when the unused downloads were last deleted.
     tidied_at: Option<BTreeMap<Text, NextStep>>,
 }
@@ -105,7 +107,7 @@ impl SetAgent {
     }
 
     async fn follow_all(&self, memory: &mut AgentMemory) -> Result<()> {
-        let AgentMemory { assignments, refusals, tidied_at } = memory;
+        let AgentMemory { assignments, refusals, checked, tidied_at } = memory;
         let assignments = &*assignments;
         let all_local = &self.keep_assigned_sets(assignments).await?;
         self.device.report_sets(|reports| reports.retain(|name, _| assignments.contains_key(name)));
@@ -118,8 +120,17 @@ impl SetAgent {
             if let Some(refusal) = refusals.get(name) {
                 step = NextStep::GiveUp(refusal.clone());
             }
+
+            let round = SetRound { agent: self, assignments, all_local, name, assignment, version, local };
+            if step == NextStep::Nothing && !checked.contains(name) {
+                if round.lacks_file().await? {
+                    step = NextStep::RestoreFiles;
+                } else {
+                    checked.insert(name.clone());
+                }
+            }
             steps.insert(name.clone(), step);
-            rounds.push(SetRound { agent: self, assignments, all_local, name, assignment, version, local });
+            rounds.push(round);
         }
 
         if tidied_at.as_ref() != Some(&steps) {
@@ -128,7 +139,7 @@ impl SetAgent {
         }
 
         // A download may take hours, so it waits until the other sets have settled and reported.
-        rounds.sort_by_key(|round| steps[round.name] == NextStep::Install);
+        rounds.sort_by_key(|round| matches!(steps[round.name], NextStep::Install | NextStep::RestoreFiles));
         let mut is_settled = all_local.values().all(|local| local.status.state.has_ended());
         let are_several_changing = steps.values().filter(|step| !step.is_final()).count() > 1;
         for round in rounds {
@@ -139,6 +150,9 @@ impl SetAgent {
             let was_taken = round.run(step, are_several_changing, refusals).await;
             if was_taken && matches!(step, NextStep::Undo | NextStep::Install) {
                 is_settled = false;
+            }
+            if was_taken && *step == NextStep::RestoreFiles {
+                checked.insert(round.name.clone());
             }
         }
         Ok(())

@@ -22,6 +22,8 @@ pub(super) enum NextStep {
     Nothing,
     Wait,
     Install,
+    /// The version runs, but one of its files is missing or has changed.
+    RestoreFiles,
     Undo,
     /// Only another attempt can help.
     GiveUp(Text),

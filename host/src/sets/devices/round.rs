@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use kailash_core::{Error, Result, Text, from_value, validate::Issues};
 use kailash_host_devices::uplink::{ReleaseReply, SetAssignment, SetAssignments, SetPhase, SetReport};
 use kailash_host_fleet::rollouts::{RolloutOptions, SET_KIND, describe_failure};
-use kailash_host_runs::workflows::check_name;
+use kailash_host_runs::{flows::FlowStatus, workflows::check_name};
 use kailash_runtime::task;
 use semver::Version;
 
@@ -100,6 +100,7 @@ impl SetRound<'_> {
         match (step, self.version) {
             _ if self.agent.is_switching() => Ok(()),
             (NextStep::Install, Some(version)) => self.install(version).boxed().await,
+            (NextStep::RestoreFiles, Some(version)) => self.restore_files(version).boxed().await,
             (NextStep::Undo, _) => self.agent.sets.rollouts.undo(SET_KIND, self.name).await.map(drop),
             (NextStep::GiveUp(cause), version) if version != stable => {
                 self.take_back_program(version, cause.clone()).await
@@ -115,11 +116,9 @@ impl SetRound<'_> {
         check_name(self.name)?;
         self.report(SetPhase::Applying, None);
 
-        let mut assignments = self.agent.device.watch_assignments();
-        let is_outdated = |latest: &Option<SetAssignments>| latest.as_ref() != Some(self.assignments);
         let (release, reply) = tokio::select! {
             fetched = self.fetch(version) => fetched?,
-            () = assignments.wait_for(is_outdated).map(drop) => return Ok(()),
+            () = self.wait_for_other_assignments() => return Ok(()),
         };
         if self.agent.is_switching() {
             return Ok(());
@@ -135,6 +134,7 @@ impl SetRound<'_> {
             program: program.map(|source| source.program),
             program_version: program.map(|source| source.version.clone()),
             groups: groups_of(&release),
+            files: release.files.clone(),
             working_flows: request.documents.keys().filter(is_working).cloned().collect(),
         };
 
@@ -144,6 +144,53 @@ impl SetRound<'_> {
         let downloads = self.agent.downloads.clone();
         task::blocking(move || downloads.keep(&release.code)).await?;
         self.agent.sets.apply_marked(self.name, request, Some(mark)).await.map(drop).map_err(first_error)
+    }
+
+    async fn wait_for_other_assignments(&self) {
+        let mut assignments = self.agent.device.watch_assignments();
+        drop(assignments.wait_for(|latest| latest.as_ref() != Some(self.assignments)).await);
+    }
+
+    /// Returns whether a file of the running version is missing or has changed.
+    pub(super) async fn lacks_file(&self) -> Result<bool> {
+        // The hub hands out only the files of a version that it assigns.
+        let Some(stable) = self.stable().filter(|_| self.assignment.version.is_some()) else {
+            return Ok(false);
+        };
+
+        let folder = self.agent.files_of(self.name);
+        let hashes = stable.files.clone();
+        let is_lacking = move |(path, hash): (Text, _)| files::is_lacking(&folder.join(path.as_str()), hash);
+        task::blocking(move || Ok(hashes.into_iter().any(is_lacking))).await
+    }
+
+    async fn restore_files(&self, version: &Text) -> Result<()> {
+        let Self { agent, name: set, .. } = *self;
+        let hub = agent.device.set_downloader().await?;
+        let reply = hub.release(set, version, Some(version.clone())).await?;
+        let release: DeviceRelease = from_value(&reply.content)?;
+
+        let progress = |text: String| self.report(SetPhase::Applying, Some(text.into()));
+        let download = ReleaseDownload { agent, set, hub, progress: &progress };
+        tokio::select! {
+            fetched = download.fetch_content(&release) => fetched?,
+            () = self.wait_for_other_assignments() => return Ok(()),
+        }
+        let downloads = agent.downloads.clone();
+        task::blocking(move || downloads.keep(&release.code)).await?;
+        tracing::warn!(target: "kailash::host::sets", %set, "files of a set were missing or changed, and are restored");
+
+        // A node may have read the damaged file at its start.
+        let flows = &agent.sets.flows;
+        for (name, _) in agent.sets.workflows.members_of(set) {
+            if flows
+                .get(&name)
+                .is_ok_and(|flow| matches!(flow.standing, FlowStatus::Running | FlowStatus::Failed))
+            {
+                flows.restart(&name).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn fetch(&self, version: &Text) -> Result<(DeviceRelease, ReleaseReply)> {

@@ -118,7 +118,7 @@ impl SimulatedDevice {
         };
         match step {
             NextStep::Install if reaches_hub => self.install(report.version.clone(), assignment.attempt),
-            NextStep::Install | NextStep::Wait => {}
+            NextStep::Install | NextStep::RestoreFiles | NextStep::Wait => {}
             NextStep::Undo => self.rollout.as_mut().unwrap().undo(self.clock),
             NextStep::Nothing => report.phase = SetPhase::Running,
             NextStep::GiveUp(cause) => {
