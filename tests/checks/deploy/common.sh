@@ -20,7 +20,9 @@ clean_up() {
 } > /dev/null 2>&1
 trap 'clean_up || true' EXIT
 
-fail() { echo "$0: $*" >&2; exit 1; }
+# A test may replace this with commands that show the state of its hosts.
+describe_hosts() { :; }
+fail() { describe_hosts >&2 || true; echo "$0: $*" >&2; exit 1; }
 step() { echo "[$SECONDS s] $*"; }
 kailash() { "$program" "$@"; }
 
@@ -148,7 +150,12 @@ has_odd_variables() { # COMMAND-THAT-PRINTS-THE-ENVIRONMENT...
   for line in "${odd_variables[@]}"; do grep -qxF -- "$line" environment || fail "the host lacks \`$line\`"; done
 }
 
-has_voters() { [ "$(kailash cluster status --json 2> /dev/null | grep -c '"voter": true')" = "$1" ]; }
+# Otherwise it prints the members.
+has_voters() { # COUNT
+  [ "$(kailash cluster status --json 2> /dev/null | grep -c '"voter": true')" = "$1" ] && return
+  kailash cluster status || true
+  return 1
+}
 
 free_ports() { python3 "$root/tests/checks/deploy/ports.py" "$1"; }
 
