@@ -194,6 +194,7 @@ guides! {
         dead_letters_works_as_written: "dead-letters.md";
         debugging_works_as_written: "debugging.md";
         design_decisions_works_as_written: "design-decisions.md";
+        device_pasts_works_as_written: "device-pasts.md";
         deploy_works_as_written: "deploy.md";
         durability_works_as_written: "durability.md";
         edge_data_works_as_written: "edge-data.md";

@@ -25,6 +25,9 @@ async fn frames_are_shown_and_emitted_beside_the_inputs() {
     sender.send("null", b"abc").await;
     flow.wait_for_topic("default").await;
     assert!(flow.wait_for_topic("ticks").await["ticks"]["trace"]["t0"].is_f64());
+
+    // A frame is shown before it is emitted.
+    wait_until("the frame is logged", || !flow.folder.logged("frames").is_empty()).await;
     let (outputs, logged) = flow.stop().await;
     assert_eq!((&outputs["refused"], logged), (&json!(1), vec![json!({"$bytes": "YWJj"})]));
 }
