@@ -283,6 +283,11 @@ impl SupervisedFlow {
         self.phase.send_modify(|phase| *phase = (*phase).max(SupervisorPhase::Attempted));
     }
 
+    /// Waits until the first start has opened the flow's folder, or has failed. It does not wait out a drain before that.
+    pub(super) async fn wait_for_launch(&self) {
+        drop(tokio::time::timeout(START_TIMEOUT, self.wait_for_phase(SupervisorPhase::Attempted)).await);
+    }
+
     /// Waits until the nodes are ready for items, or the start has failed.
     pub(super) async fn wait_for_start(&self) {
         self.wait_for_phase(SupervisorPhase::Attempted).await;

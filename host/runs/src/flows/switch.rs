@@ -62,8 +62,12 @@ impl Flows {
         version: &Version,
         deployment: &Deployment,
     ) -> Result<FlowChange> {
-        if let Some(former) = former.filter(|former| former.flow.launched().is_none()) {
-            self.adopt(former).await;
+        if let Some(former) = former {
+            // Reading the folder locks it, which would fail a flow that is starting together with its host.
+            former.flow.wait_for_launch().await;
+            if former.flow.launched().is_none() {
+                self.adopt(former).await;
+            }
         }
 
         let folder_name = former.map_or(version.workflow.name(), |former| &former.name);
