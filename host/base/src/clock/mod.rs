@@ -48,7 +48,8 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a run waits for the cluster time before it starts with this host's estimate.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(6);
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// For how long after a start the downtime ages nothing, so that NTP or an operator can correct a clock that is ahead.
+/// For this long after a start, the downtime does not count towards the age of stored runs and results.
+/// The clock may be ahead, and NTP or an operator can correct it in that time.
 const DOWNTIME_DOUBT: Duration = Duration::from_secs(24 * 3600);
 
 /// The clock of a host. Clones share it.

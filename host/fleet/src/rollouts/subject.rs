@@ -124,7 +124,7 @@ pub trait RolloutSubject: Send + Sync {
     /// Returns the calls since the last switch to another version.
     fn observed(&self, name: &str) -> CallSample;
 
-    /// Returns those calls as the measure for the next version.
+    /// Returns the calls of the running version, as the gates should compare the next version with them.
     fn baseline(&self, name: &str) -> CallSample {
         self.observed(name)
     }

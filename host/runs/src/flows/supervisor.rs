@@ -283,7 +283,8 @@ impl SupervisedFlow {
         self.phase.send_modify(|phase| *phase = (*phase).max(SupervisorPhase::Attempted));
     }
 
-    /// Waits until the first start has opened the flow's folder, or has failed. It does not wait out a drain before that.
+    /// Waits until the first start has opened the flow's folder, or has failed.
+    /// The wait is limited, because that start may first drain items that a dead peer never takes.
     pub(super) async fn wait_for_launch(&self) {
         drop(tokio::time::timeout(START_TIMEOUT, self.wait_for_phase(SupervisorPhase::Attempted)).await);
     }

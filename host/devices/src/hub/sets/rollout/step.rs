@@ -40,7 +40,8 @@ impl DeviceRollout {
         self.candidate.selector.matches(&device.name, &device.labels) && !self.skipped.contains(&device.name)
     }
 
-    /// A canary that has passed with too few calls judges the version later. If it then returns, so do all devices.
+    /// A canary that has passed with too few calls judges the version later.
+    /// If it then goes back to the previous version, so do all devices.
     fn follow_unproven_canaries(&mut self, devices: &[RolloutDevice]) {
         let targets = Vec::from_iter(devices.iter().filter(|device| self.is_target(device)));
         self.unproven_canaries.retain(|name| targets.iter().any(|device| device.name == *name));
