@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Result, anyhow};
-use kailash_core::json::Lenient;
+use kailash_core::json::{Lenient, arrays_as_lists};
 use kailash_core::{Map, Path, Value, Workflow, nearest, validate::Issue};
 
 use crate::terminal::{
@@ -20,6 +20,9 @@ pub(crate) struct OutputOption {
     /// Print only this declared output or `NODE.OUTPUT`, or a dot path in it: text as it is, all else as JSON; repeatable
     #[arg(long = "output", value_name = "NAME")]
     names: Vec<String>,
+    /// Print the numeric arrays of --output as nested lists instead of base64
+    #[arg(long, requires = "names")]
+    arrays_as_lists: bool,
 }
 
 impl OutputOption {
@@ -57,7 +60,10 @@ impl OutputOption {
             })
         });
         let mut out = out();
-        for value in values.collect::<Result<Vec<Value>>>()? {
+        for mut value in values.collect::<Result<Vec<Value>>>()? {
+            if self.arrays_as_lists {
+                value = arrays_as_lists(&value);
+            }
             match value.as_str() {
                 // A value must not control the terminal, but a file or a pipe gets it unchanged.
                 Some(text) if std::io::stdout().is_terminal() => writeln!(out, "{}", sanitize(text))?,

@@ -99,6 +99,10 @@ impl RowFormat {
         buffer.clear();
         match cell {
             Cell::Null => {}
+            // NaN is how numpy and pandas say that a number is missing.
+            Cell::Float(number) if number.is_nan() => {}
+            Cell::Float(f64::INFINITY) => return Ok("inf"),
+            Cell::Float(f64::NEG_INFINITY) => return Ok("-inf"),
             Cell::Text(text) if !self.needs_escape(text) => return Ok(text),
             Cell::Text(text) => buffer.push_str(&self.escape(text)),
             other => other.push_json(buffer)?,

@@ -276,13 +276,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn nan_is_an_empty_cell_and_infinity_a_word() {
+        let fixture = WriterFixture::new();
+        let rows = value!([{"a": (f64::NAN), "b": (f64::INFINITY), "c": (f64::NEG_INFINITY)}]);
+        fixture.write(value!({}), rows).await.unwrap();
+        assert_eq!(fixture.content().lines().collect::<Vec<_>>(), ["a,b,c", ",inf,-inf"]);
+    }
+
+    #[tokio::test]
     async fn invalid_row_is_reported_and_leaves_the_old_file() {
         let fixture = WriterFixture::new();
         std::fs::write(fixture.0.path().join("out.csv"), "old").unwrap();
         for (data, message) in [
             (value!([[1], [1, 2]]), "the row has 2 fields, but the first row has 1"),
             (value!([{"a": 1}, [2]]), "a row must be a map like the first row, not list"),
-            (value!([{"a": 1}, {"a": (f64::NAN)}]), "NaN cannot be represented in JSON"),
+            (value!([{"a": 1}, {"a": [(f64::NAN)]}]), "NaN cannot be represented in JSON"),
         ] {
             let error = fixture.write(value!({}), data).await.unwrap_err();
             assert_eq!((error.code(), error.place()), ("csv.row", Some("row 2")));

@@ -14,7 +14,7 @@ use kailash_nodes_kit::{atomic::AtomicFile, policy::FileAccess};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::writer::serialize_error;
+use super::{writer::serialize_error, written_form};
 use crate::{
     appending::{Appender, writer_body},
     blocking_rows::{BlockingHandle, FileStage, RowWriter, write_rows, writer_outputs},
@@ -30,6 +30,8 @@ pub(crate) struct JsonLinesWriter {
     columns: Option<ColumnsConfig>,
     /// Whether to append to the file in place instead of replacing it.
     append: bool,
+    /// Whether numeric arrays are written as nested lists. Otherwise they are packed in base64, with their type.
+    arrays_as_lists: bool,
 }
 
 ports! {
@@ -64,9 +66,10 @@ impl NodeType for JsonLinesWriter {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let append = self.append;
+        let encoder = JsonEncoder { arrays_as_lists: self.arrays_as_lists };
         let dir = FileAccess::of(cx);
         let stage_dir = dir.clone();
-        let appender = append.then(|| JsonAppender(dir.clone()));
+        let appender = append.then(|| JsonAppender(dir.clone(), encoder));
         let write_all = move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
@@ -75,26 +78,26 @@ impl NodeType for JsonLinesWriter {
                 let path = dir.writable(&file_path)?;
                 if append {
                     let count = rows.len() as u64;
-                    cx.blocking(move || GrowingFile::new(path, JsonEncoder).append(&rows, true)).await?;
+                    cx.blocking(move || GrowingFile::new(path, encoder).append(&rows, true)).await?;
                     return Ok(writer_outputs(&file_path, count).into());
                 }
-                write_rows(move || JsonRowWriter::create(&path), rows, file_path, &cx).await
+                write_rows(move || JsonRowWriter::create(&path, encoder), rows, file_path, &cx).await
             }
         };
         let stage = move |mut inputs: Inputs, cx: &Context| {
             let file_path = inputs.text(In::FILE_PATH)?;
             let path = stage_dir.writable(&file_path)?;
             if append || cx.is_behind_durable_link() {
-                return Ok(GrowingFile::new(path, JsonEncoder).into_stage(file_path, !append));
+                return Ok(GrowingFile::new(path, encoder).into_stage(file_path, !append));
             }
-            let sink = BlockingHandle::lazy(move || JsonRowWriter::create(&path));
+            let sink = BlockingHandle::lazy(move || JsonRowWriter::create(&path, encoder));
             Ok(Box::new(FileStage { sink, file_path }) as Box<dyn Stage>)
         };
         ColumnsConfig::apply(self.columns.as_ref(), writer_body(write_all, appender).with_stage(stage))
     }
 }
 
-struct JsonAppender(FileAccess);
+struct JsonAppender(FileAccess, JsonEncoder);
 
 impl Appender for JsonAppender {
     type Encoder = JsonEncoder;
@@ -104,11 +107,14 @@ impl Appender for JsonAppender {
     }
 
     fn file(&self, file_path: &Text, _: Inputs) -> Result<GrowingFile<JsonEncoder>> {
-        Ok(GrowingFile::new(self.0.writable(file_path)?, JsonEncoder))
+        Ok(GrowingFile::new(self.0.writable(file_path)?, self.1))
     }
 }
 
-struct JsonEncoder;
+#[derive(Clone, Copy)]
+struct JsonEncoder {
+    arrays_as_lists: bool,
+}
 
 impl RowEncoder for JsonEncoder {
     fn start(&mut self, _: &Path, _: Option<&Value>, _: bool) -> Result<Vec<u8>> {
@@ -116,7 +122,7 @@ impl RowEncoder for JsonEncoder {
     }
 
     fn encode(&mut self, row: &Value) -> Result<Vec<u8>> {
-        Ok((row.to_json()? + "\n").into_bytes())
+        Ok((written_form(row, self.arrays_as_lists).to_json()? + "\n").into_bytes())
     }
 
     fn line_end(&self) -> Vec<u8> {
@@ -128,18 +134,19 @@ struct JsonRowWriter {
     file: AtomicFile,
     path: PathBuf,
     rows: u64,
+    encoder: JsonEncoder,
 }
 
 impl JsonRowWriter {
-    fn create(path: &Path) -> Result<Self> {
-        Ok(Self { file: AtomicFile::create(path)?, path: path.to_owned(), rows: 0 })
+    fn create(path: &Path, encoder: JsonEncoder) -> Result<Self> {
+        Ok(Self { file: AtomicFile::create(path)?, path: path.to_owned(), rows: 0, encoder })
     }
 }
 
 impl RowWriter for JsonRowWriter {
     fn write_row(&mut self, row: &Value) -> Result<()> {
         self.rows += 1;
-        serde_json::to_writer(&mut self.file, row)
+        serde_json::to_writer(&mut self.file, &*written_form(row, self.encoder.arrays_as_lists))
             .map_err(|error| serialize_error(&self.path, error).at(format!("row {}", self.rows)))?;
         self.file.write_all(b"\n").map_err(|error| Error::io(&self.path, error))
     }

@@ -13,12 +13,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::ser::{PrettyFormatter, Serializer};
 
+use super::written_form;
+
 /// Writes a JSON file.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct JsonWriter {
     /// Whether to create missing parent directories.
     create_directories: bool,
+    /// Whether numeric arrays are written as nested lists. Otherwise they are packed in base64, with their type.
+    arrays_as_lists: bool,
 }
 
 const MAX_INDENT: i64 = 16;
@@ -57,7 +61,7 @@ impl NodeType for JsonWriter {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
-        let create_directories = self.create_directories;
+        let Self { create_directories, arrays_as_lists } = *self;
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
@@ -69,7 +73,7 @@ impl NodeType for JsonWriter {
                     if create_directories {
                         create_parent_dirs(&path)?;
                     }
-                    write(&path, &data, indent)
+                    write(&path, &written_form(&data, arrays_as_lists), indent)
                 });
                 written.await?;
                 Ok(Outcome::Done(Outputs::one(file_path)))
