@@ -212,4 +212,15 @@ impl Emit for ObservedEmitter<'_> {
         self.call.is_blocked.store(false, Ordering::Relaxed);
         result
     }
+
+    fn retries_items(&self) -> bool {
+        self.out.retries_items()
+    }
+
+    async fn wait_to_retry(&mut self, attempt: u32, error: &Error) -> Result<bool> {
+        self.call.is_blocked.store(true, Ordering::Relaxed);
+        let result = self.out.wait_to_retry(attempt, error).await;
+        self.call.is_blocked.store(false, Ordering::Relaxed);
+        result
+    }
 }

@@ -125,7 +125,11 @@ fn check(args: &Args) -> Result<ValidDocument, Refusal> {
         let as_run = without_caller_inputs(LocalRuntime::new(services).check(&workflow, &params));
         match as_run {
             // A run of an endless source would never deliver a result.
-            Ok(()) => Ok(workflow.endless_source().is_some() && as_flow().is_ok()),
+            Ok(()) if workflow.endless_source().is_some() => Ok(as_flow().is_ok()),
+            Ok(()) => {
+                let suggests_flow = workflow.node_for_flows().is_some() && !workflow.has_signature();
+                Ok(suggests_flow && as_flow().is_ok())
+            }
             // A flow would start without the variable, and then fail on every item.
             Err(RunError::Refused(issues))
                 if workflow.has_signature() && issues.errors().any(|issue| issue.code == "input.missing") =>

@@ -81,14 +81,18 @@ impl Sets {
         Ok(SetPlan { content: next, changes, needs_rollout })
     }
 
-    /// Returns a source without a limit, if `workflow` has one and nothing schedules or calls it.
-    pub(super) fn unused_endless_source<'w>(
-        &self,
-        content: &SetContent,
-        workflow: &'w Workflow,
-    ) -> Option<&'w Text> {
+    /// Returns whether `workflow` has a node for flows, and nothing would run it as a workflow.
+    pub(super) fn is_flow_by_default(&self, content: &SetContent, workflow: &Workflow) -> bool {
+        workflow.node_for_flows().is_some() && !self.is_run(content, workflow)
+    }
+
+    /// Returns whether `workflow` is made for callers, or a schedule or another document starts its runs.
+    fn is_run(&self, content: &SetContent, workflow: &Workflow) -> bool {
+        if workflow.has_signature() {
+            return true;
+        }
+
         let name = workflow.name();
-        let source = workflow.endless_source().filter(|_| !workflow.has_signature())?;
         let is_scheduled =
             content.schedules.values().any(|schedule| schedule.workflow.as_ref() == Some(name));
         let is_called_in_set =
@@ -100,7 +104,7 @@ impl Sets {
             write(other.workflow.document(), Dialect::Own)
                 .is_ok_and(|document| starts_runs_of(&document, name))
         });
-        (!is_scheduled && !is_called_in_set && !is_called).then_some(source)
+        is_scheduled || is_called_in_set || is_called
     }
 }
 
@@ -231,10 +235,9 @@ impl Planner<'_> {
             }
             self.next.step.changed.insert(name.clone());
         }
-        if let Some(source) = self
-            .sets
-            .unused_endless_source(&self.next, &workflow)
-            .filter(|_| member.kind == MemberKind::Workflow)
+        if let Some(source) = workflow.endless_source()
+            && member.kind == MemberKind::Workflow
+            && !self.sets.is_run(&self.next, &workflow)
         {
             change.details.push(format!(
                 "warning: nothing runs it, although `{source}` has no limit; list it under `flows` in kailash.yaml"
@@ -270,7 +273,7 @@ impl Planner<'_> {
             || before.map_or_else(|| self.sets.has_flow(name), |kind| kind != MemberKind::Workflow)
             || self.sets.runs.check_not_flow(workflow, &Params::default()).is_err()
             || before.is_none() && self.continued_flow(name, workflow).is_some()
-            || is_new && self.sets.unused_endless_source(&self.next, workflow).is_some();
+            || is_new && self.sets.is_flow_by_default(&self.next, workflow);
         let kind = match (is_flow, workflow.document().place.is_some()) {
             (false, _) => MemberKind::Workflow,
             (true, false) => MemberKind::Flow,

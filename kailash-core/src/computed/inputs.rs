@@ -260,14 +260,17 @@ impl Answer {
                 (!values.is_empty()).then(|| values.into())
             }
         };
-        answer.map_or_else(
-            || Outputs::none(1),
-            |answer| {
-                let mut fields =
-                    item.into_map().unwrap_or_else(|other| Map::from_iter([(VALUE_FIELD.into(), other)]));
-                fields.insert(self.field.clone(), answer);
-                Outputs::one(fields)
-            },
-        )
+        match answer {
+            Some(answer) => Outputs::one(item_with_answer(item, &self.field, answer)),
+            None => Outputs::none(1),
+        }
     }
+}
+
+/// Returns `item` with `answer` in `field`, as `into` emits it.
+#[must_use]
+pub fn item_with_answer(item: Value, field: &Text, answer: Value) -> Value {
+    let mut fields = item.into_map().unwrap_or_else(|other| Map::from_iter([(VALUE_FIELD.into(), other)]));
+    fields.insert(field.clone(), answer);
+    fields.into()
 }

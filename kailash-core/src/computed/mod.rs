@@ -24,7 +24,7 @@ pub(crate) use self::{
     guarded::GuardedInputs,
     inputs::{ComputedInputs, IncomingNames},
 };
-pub use self::{scope::INNER_NODE, syntax::TextSyntax};
+pub use self::{inputs::item_with_answer, scope::INNER_NODE, syntax::TextSyntax};
 
 /// The name of the whole item in expressions, and of the port that carries it.
 pub(crate) const ITEM: &str = "item";

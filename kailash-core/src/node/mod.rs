@@ -49,8 +49,8 @@ pub use types::{BuildContext, Configured, NodeType, Setup};
 pub use upstream::{Lane, LaneLag, Reach, Upstream};
 pub use warmup::Warmup;
 
-#[doc(hidden)]
-pub use crate::computed::INNER_NODE;
 pub use crate::computed::TextSyntax;
+#[doc(hidden)]
+pub use crate::computed::{INNER_NODE, item_with_answer};
 #[doc(hidden)]
 pub use crate::deprecated::node::*;

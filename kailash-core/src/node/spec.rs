@@ -197,6 +197,12 @@ pub struct Spec {
     pub roles: Vec<(Text, Role)>,
     /// Whether the body itself resolves the files, and checks the files and addresses, that its inputs name.
     pub checks_access: bool,
+    /// See [`Spec::streams_lists`].
+    #[doc(hidden)]
+    pub streams_lists: bool,
+    /// See [`Spec::places_answer`].
+    #[doc(hidden)]
+    pub places_answer: bool,
 }
 
 impl Spec {
@@ -220,6 +226,8 @@ impl Spec {
             seconds: &[],
             roles: Vec::new(),
             checks_access: false,
+            streams_lists: false,
+            places_answer: false,
         }
     }
 
@@ -242,6 +250,24 @@ impl Spec {
     #[must_use]
     pub fn checks_access(mut self) -> Self {
         self.checks_access = true;
+        self
+    }
+
+    /// Lets a body that is only a stage work in a run without stream connections. The run then passes it the list at
+    /// each streaming input, and any other value as one item.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn streams_lists(mut self) -> Self {
+        self.streams_lists = true;
+        self
+    }
+
+    /// Declares that the node applies `into` by itself, with [`Setup::answer_field`](super::Setup::answer_field). It
+    /// thus stays a stage, and is not called for each item.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn places_answer(mut self) -> Self {
+        self.places_answer = true;
         self
     }
 

@@ -59,6 +59,22 @@ pub trait Emit: Send {
         Err(error)
     }
 
+    /// Returns whether the node has a `retry` that [`Emit::wait_to_retry`] applies. Not a stable interface.
+    #[doc(hidden)]
+    fn retries_items(&self) -> bool {
+        false
+    }
+
+    /// Waits as the node's `retry` demands after `attempt` (from 1) at an item has failed with `error`. Returns whether
+    /// a further attempt is allowed. Not a stable interface.
+    ///
+    /// # Errors
+    /// Kind `Cancelled` if the work stops meanwhile.
+    #[doc(hidden)]
+    async fn wait_to_retry(&mut self, _attempt: u32, _error: &Error) -> Result<bool> {
+        Ok(false)
+    }
+
     /// Waits until all items that a source has emitted are as durable as its links guarantee. The source may then
     /// acknowledge them upstream.
     ///

@@ -135,6 +135,13 @@ impl Setup<'_> {
     pub fn constant_start(&self, input: &str) -> Option<&str> {
         self.nesting.constant_start(input)
     }
+
+    /// Returns the node's `into`, for a type that [places its answer](Spec::places_answer).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn answer_field(&self) -> Option<&Text> {
+        self.nesting.answer_field()
+    }
 }
 
 /// The context of [`NodeType::build`].

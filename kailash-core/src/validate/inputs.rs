@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::{Issue, validator::Validator};
 use crate::{
-    Error, Kind, Text, nearest,
+    Error, Text, nearest,
     workflow::{DeclaredInput, Edge, InputDraft, InputType, Node},
 };
 
@@ -105,7 +105,7 @@ impl Validator<'_> {
             };
             return Err(Issue::error("input.target.duplicate", message).hint("list each target only once"));
         }
-        let expected = node.config.ports.inputs.get(index).map_or(Kind::Any, |port| port.kind);
+        let expected = node.accepted_kind(index);
         if !expected.accepts_kind(draft.kind.kind()) {
             let kind = draft.kind.as_str();
             let name = &draft.name;

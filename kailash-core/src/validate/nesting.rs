@@ -30,6 +30,8 @@ pub struct Nesting {
     constants: Rc<ConstantBudget>,
     /// The constant starts of the computed inputs of the node that is being configured.
     constant_starts: Vec<(Text, String)>,
+    /// The `into` of that node.
+    answer_field: Option<Text>,
 }
 
 impl Default for Nesting {
@@ -42,6 +44,7 @@ impl Default for Nesting {
             folder: Path::new("").into(),
             constants: Rc::default(),
             constant_starts: Vec::new(),
+            answer_field: None,
         }
     }
 }
@@ -50,12 +53,16 @@ impl Nesting {
     /// Returns the nesting level one deeper, which shares the same budget.
     #[must_use]
     pub fn inner(&self) -> Self {
-        Self { depth: self.depth + 1, constant_starts: Vec::new(), ..self.clone() }
+        Self { depth: self.depth + 1, constant_starts: Vec::new(), answer_field: None, ..self.clone() }
     }
 
-    /// Returns this level for a node whose computed inputs start with these texts.
-    pub(super) fn with_constant_starts(&self, constant_starts: Vec<(Text, String)>) -> Self {
-        Self { constant_starts, ..self.clone() }
+    /// Returns this level for a node whose computed inputs start with these texts, and whose `into` is `answer_field`.
+    pub(super) fn for_node(&self, constant_starts: Vec<(Text, String)>, answer_field: Option<Text>) -> Self {
+        Self { constant_starts, answer_field, ..self.clone() }
+    }
+
+    pub(crate) fn answer_field(&self) -> Option<&Text> {
+        self.answer_field.as_ref()
     }
 
     pub(crate) fn constant_start(&self, input: &str) -> Option<&str> {

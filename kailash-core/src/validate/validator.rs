@@ -142,13 +142,14 @@ fn configure_short(
     incoming: &IncomingNames<'_>,
 ) -> Result<NodeConfig, Vec<Issue>> {
     let mut expanded = ExpandedConfig::new(&draft.config, registered, nesting)?;
-    let of_node = nesting.with_constant_starts(expanded.constant_starts());
+    let of_node = nesting.for_node(expanded.constant_starts(), draft.into.clone());
     let mut config = registered.configure(&expanded.constants, registry, &of_node)?;
 
     let escaped = expanded.escape_for_scope(&draft.config, &config, nesting);
     escaped.map_err(|error| vec![Issue::from_error(&error).in_config()])?;
-    ComputedInputs::attach(&mut config, expanded, draft.into.as_ref(), incoming)
-        .map_err(|issue| vec![issue])?;
+
+    let into = draft.into.as_ref().filter(|_| !registered.spec().places_answer);
+    ComputedInputs::attach(&mut config, expanded, into, incoming).map_err(|issue| vec![issue])?;
     Ok(config)
 }
 

@@ -182,6 +182,24 @@ impl Workflow {
         self.nodes().iter().find(|node| node.config.node.is_endless()).map(|node| &node.id)
     }
 
+    /// Returns the first node that suggests a flow, although a run can execute it: a source without a limit, or a node
+    /// such as `Python`, which is made for streams and may be one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn node_for_flows(&self) -> Option<&Text> {
+        if let Some(source) = self.endless_source() {
+            return Some(source);
+        }
+
+        for (index, node) in self.nodes().iter().enumerate() {
+            let is_streamed_to = |edge: &Edge| edge.to == index && edge.stream.is_some();
+            if node.registered.spec().streams_lists && !self.edges().iter().any(is_streamed_to) {
+                return Some(&node.id);
+            }
+        }
+        None
+    }
+
     /// Returns the nodes, in document order.
     #[must_use]
     pub fn nodes(&self) -> &[Node] {

@@ -15,6 +15,17 @@ impl Node {
         self.config.computed.as_ref()?.item
     }
 
+    /// Returns the kind of the whole values that `input` takes in a run. Where the run streams the items of a list, any
+    /// other value is one item, as in a flow.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn accepted_kind(&self, input: usize) -> Kind {
+        match self.config.ports.inputs.get(input) {
+            Some(port) if !(port.streams && self.registered.spec().streams_lists) => port.kind,
+            _ => Kind::Any,
+        }
+    }
+
     /// Returns whether the node computes inputs or has `into`.
     #[must_use]
     pub fn is_computed(&self) -> bool {

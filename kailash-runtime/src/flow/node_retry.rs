@@ -10,7 +10,7 @@ use kailash_core::{
 use super::{
     error_handling::reopen_delay,
     node_task::{NodeTask, deferred},
-    scope::FlowPhase,
+    scope::{FlowPhase, FlowScope},
 };
 use crate::run::jitter;
 
@@ -55,19 +55,20 @@ impl NodeTask {
     /// Code `flow.left` if the flow stops meanwhile and all inputs are durable: the next start delivers the items
     /// again.
     pub(super) async fn wait_to_retry(&self, delay: Duration) -> Result<()> {
-        let stopping = async {
-            self.flow.wait_for_phase(FlowPhase::Stopping).await;
-            if !self.inbox.has_only_durable_links() {
-                std::future::pending::<()>().await;
-            }
-        };
-        tokio::select! {
-            () = tokio::time::sleep(delay) => Ok(()),
-            () = stopping => Err(deferred()),
-        }
+        self.flow.wait_to_retry(delay, self.inbox.has_only_durable_links()).await
     }
 
     pub(super) fn jitter(&self, attempt: u32) -> f64 {
         jitter(self.flow.id, self.cx.key(), attempt)
+    }
+}
+
+impl FlowScope {
+    /// Waits for `delay`. If the node `can_leave` its items to the next start, a stop ends the wait with `flow.left`.
+    pub(super) async fn wait_to_retry(&self, delay: Duration, can_leave: bool) -> Result<()> {
+        tokio::select! {
+            () = tokio::time::sleep(delay) => Ok(()),
+            () = self.wait_for_phase(FlowPhase::Stopping), if can_leave => Err(deferred()),
+        }
     }
 }

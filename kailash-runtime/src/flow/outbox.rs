@@ -5,14 +5,15 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kailash_core::{
     Error, Map, Path, Result, Text, Value,
-    exec::Clock,
-    node::{Emit, Item, Origin},
+    exec::{Clock, RetryPolicy},
+    node::{Emit, Item, Origin, UnitKey},
 };
 
 use super::{
     dead_letters::DeadLetterWriter, error_handling::ErrorHandler, memory_link::LinkProducer,
     replica_order::OrderTicket, scope::FlowScope,
 };
+use crate::run::jitter;
 
 /// Sees the items that a node emits. The arguments are its id, the index of the output, and the items.
 pub(crate) type ItemObserver = dyn Fn(&Text, usize, &[Item]) + Send + Sync;
@@ -59,6 +60,17 @@ pub(super) struct Outbox {
     /// For each output, whether its lists are split into items.
     pub(super) split_outputs: Vec<bool>,
     pub(super) observer: Option<Arc<ItemObserver>>,
+    /// Set for a stage that has a `retry`.
+    pub(super) retry: Option<ItemRetry>,
+}
+
+/// What a stage needs to retry a single item by itself.
+pub(super) struct ItemRetry {
+    pub(super) policy: RetryPolicy,
+    pub(super) flow: Arc<FlowScope>,
+    pub(super) unit: UnitKey,
+    /// Whether the next start delivers the item again.
+    pub(super) can_leave: bool,
 }
 
 impl Outbox {
@@ -88,6 +100,7 @@ impl Outbox {
             dead_letters: None,
             split_outputs: Vec::new(),
             observer: None,
+            retry: None,
         }
     }
 
@@ -213,6 +226,20 @@ impl Outbox {
 impl Emit for Outbox {
     async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
         self.fail(item, None, error).await
+    }
+
+    fn retries_items(&self) -> bool {
+        self.retry.is_some()
+    }
+
+    async fn wait_to_retry(&mut self, attempt: u32, error: &Error) -> Result<bool> {
+        let Some(retry) = &self.retry else { return Ok(false) };
+        let random = jitter(retry.flow.id, retry.unit, attempt);
+        let Some(delay) = retry.policy.next_delay(attempt, error, random) else { return Ok(false) };
+
+        self.errors.record_retry(attempt, error);
+        retry.flow.wait_to_retry(delay, retry.can_leave).await?;
+        Ok(true)
     }
 
     async fn emit(&mut self, port: usize, mut items: Vec<Item>) -> Result<()> {

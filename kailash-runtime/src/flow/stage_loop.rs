@@ -19,6 +19,7 @@ use super::{
     change::ParkedBody,
     error_handling::item_retry_delay,
     node_task::{NodeExit, NodeTask, catch_panic, elapsed},
+    outbox::ItemRetry,
 };
 use crate::{
     plan::{FlowMember, StreamForm},
@@ -32,6 +33,13 @@ impl NodeTask {
         plan: &FlowMember,
         factory: &dyn StageFactory,
     ) -> Result<NodeExit> {
+        self.outbox.retry = plan.options.retry.clone().map(|policy| ItemRetry {
+            policy,
+            flow: Arc::clone(&self.flow),
+            unit: self.cx.key(),
+            can_leave: self.inbox.has_only_durable_links(),
+        });
+
         let mut stage = self.open_stage(plan, factory).await?;
         self.inbox.reload.set_allowed(self.can_roll_back(&mut *stage));
         // Persist what the stage prepared on resume, such as a new file, in case it crashes during its first batch.

@@ -334,7 +334,7 @@ impl<'p> ParamBinder<'p> {
             return;
         }
         if let Some(declared) = ports.inputs.get(input)
-            && !declared.kind.accepts(value)
+            && !node.accepted_kind(input).accepts(value)
             && (declared.required || !value.is_null())
         {
             let message = format!("`{name}` expects {}, not {}", declared.kind, value.kind());

@@ -193,6 +193,12 @@ pub(crate) struct PipelineMember {
     pub(crate) null_if_dead: bool,
     /// For each output whether its items are collected into a list.
     pub(crate) collects: Vec<bool>,
+    /// The streaming inputs that get whole values, whose items the run passes to the stage.
+    pub(crate) lists: Vec<usize>,
+    /// Whether the stage works as a source if none of those has a value, because no connection leads to them.
+    pub(crate) is_unlinked: bool,
+    /// The policy for a failed item, which a stage may apply.
+    pub(crate) retry: Option<kailash_core::exec::RetryPolicy>,
 }
 
 /// How a node processes a stream.

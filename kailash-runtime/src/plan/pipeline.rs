@@ -55,17 +55,37 @@ pub(super) fn plan(
         });
         let inputs = first_input..first_input + definition.inputs.len();
         first_input = inputs.end;
+
+        let is_streamed = |input: &usize| links.iter().any(|link| link.to == index && link.input == *input);
+        let mut lists = list_inputs(definition);
+        let is_unlinked = !lists.is_empty()
+            && !workflow.edges().iter().any(|edge| edge.to == *node && lists.contains(&edge.input));
+        lists.retain(|input| !is_streamed(input));
+
         members.push(PipelineMember {
             open: (source.outermost && ports.open_inputs).then(|| position(*node)),
             inputs,
             has_branch: has_branch[index],
             null_if_dead: ports.open_inputs,
             collects: collects.collect(),
+            lists,
+            is_unlinked,
+            retry: definition.options.retry.clone(),
             form,
         });
     }
     let order = topological_order(nodes.len(), &links);
     Ok(PipelinePlan { members, links, order })
+}
+
+/// Returns the inputs of `node` at which a run may stream the items of a whole value.
+fn list_inputs(node: &Node) -> Vec<usize> {
+    if !node.registered.spec().streams_lists {
+        return Vec::new();
+    }
+
+    let inputs = &node.config.ports.inputs;
+    (0..inputs.len()).filter(|input| inputs[*input].streams).collect()
 }
 
 /// Checks that both ends of a stream connection stream, which only a run requires.
@@ -93,7 +113,9 @@ fn stream_form(
     let reject = |message: &str| Err(stream_error(&source.workflow.nodes()[node], message));
     let Some(body) = source.bodies[node].take() else { return reject("its body is already used") };
     let stream_input = links.iter().find(|link| link.to == index).map(|link| link.input);
+    let streams_lists = source.workflow.nodes()[node].registered.spec().streams_lists;
     match (body.streaming, stream_input, body.lift, body.whole) {
+        (Some(stage @ Streaming::Stage(_)), None, ..) if streams_lists => Ok(StreamForm::Native(stage)),
         (Some(source @ Streaming::Source(_)), None, ..) => Ok(StreamForm::Native(source)),
         (Some(stage @ Streaming::Stage(_)), Some(_), ..) => Ok(StreamForm::Native(stage)),
         (_, Some(_), Some(_), Some(Whole::Scope(_))) => reject("a workflow cannot be a stage"),

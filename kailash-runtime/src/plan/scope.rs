@@ -144,6 +144,13 @@ impl PlanCompiler<'_> {
         let mut options = None;
         let (effect, keyed) = combined_effect(source.workflow, group.nodes());
         let work = match group {
+            NodeGroup::Single(node) if is_lone_stage(source, *node) => {
+                let own = &source.workflow.nodes()[*node].options;
+                if !own.is_default() {
+                    options = Some(Box::new(own.clone()));
+                }
+                compile_pipeline(source, builder, &[*node], incoming, &[])?
+            }
             NodeGroup::Single(node) => {
                 let definition = &source.workflow.nodes()[*node];
                 builder.add_member(source.workflow, *node);
@@ -191,20 +198,10 @@ impl PlanCompiler<'_> {
             }
             NodeGroup::Cycle(nodes) => self.compile_cycle(source, builder, nodes, incoming, scoped_edges)?,
             NodeGroup::Pipeline(nodes) => {
-                let mut has_branch = Vec::with_capacity(nodes.len());
                 for node in nodes {
                     reject_options(&source.workflow.nodes()[*node], "a node with stream connections")?;
-                    let first = builder.plan.inputs.len();
-                    builder.add_member(source.workflow, *node);
-                    add_inputs(source, builder, *node, incoming);
-                    has_branch.push(builder.has_branch_from(position(first)));
-                    for edge in inner.iter().filter(|edge| edge.stream.is_some() && edge.to == *node) {
-                        builder.plan.inputs[first + edge.input].required = false;
-                    }
                 }
-                let plan = pipeline::plan(source, nodes, inner, &has_branch)?;
-                builder.hide_streamed_lists(&plan, member_start);
-                UnitWork::Pipeline(Arc::new(plan))
+                compile_pipeline(source, builder, nodes, incoming, inner)?
             }
         };
         let has_branch = builder.has_branch_from(first_input);
@@ -298,6 +295,38 @@ impl PlanCompiler<'_> {
         self.scopes[scope as usize] = plan;
         Ok(UnitWork::Cycle(Box::new(CyclePlan { scope, max_iterations, limits, checks, names, back_slots })))
     }
+}
+
+/// Returns whether `node` has only a stage, to which a run passes the items of whole values.
+fn is_lone_stage(source: &WorkflowSource<'_>, node: usize) -> bool {
+    let has_only_streams = source.bodies[node].as_ref().is_some_and(|body| body.whole.is_none());
+    has_only_streams && source.workflow.nodes()[node].registered.spec().streams_lists
+}
+
+/// Compiles `nodes`, which the stream connections among `inner` join, into one unit.
+fn compile_pipeline(
+    source: &mut WorkflowSource<'_>,
+    builder: &mut ScopeBuilder,
+    nodes: &[usize],
+    incoming: &[ScopedEdge],
+    inner: &[&Edge],
+) -> Result<UnitWork> {
+    let member_start = position(builder.plan.members.len());
+    let mut has_branch = Vec::with_capacity(nodes.len());
+    for node in nodes {
+        let first = builder.plan.inputs.len();
+        builder.add_member(source.workflow, *node);
+        add_inputs(source, builder, *node, incoming);
+        has_branch.push(builder.has_branch_from(position(first)));
+
+        for edge in inner.iter().filter(|edge| edge.stream.is_some() && edge.to == *node) {
+            builder.plan.inputs[first + edge.input].required = false;
+        }
+    }
+
+    let plan = pipeline::plan(source, nodes, inner, &has_branch)?;
+    builder.hide_streamed_lists(&plan, member_start);
+    Ok(UnitWork::Pipeline(Arc::new(plan)))
 }
 
 /// Returns the strongest effect of `nodes`, and whether all effectful ones honour idempotency keys.

@@ -55,7 +55,7 @@ impl ScopeBuilder {
         self.plan.inputs.push(InputPlan {
             sources: InputSources::None,
             bound,
-            kind: declared.map_or(Kind::Any, |declared| declared.kind),
+            kind: node.accepted_kind(input),
             required: declared.is_some_and(|declared| declared.required),
         });
         self.plan.input_names.push(node.inputs[input].clone());

@@ -20,6 +20,7 @@ mod journaling;
 mod lifecycle;
 mod pipeline;
 mod pipeline_links;
+mod pipeline_nodes;
 mod read;
 mod results;
 mod settings;

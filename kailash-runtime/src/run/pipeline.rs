@@ -14,8 +14,8 @@ use kailash_core::{
     exec::Monotonic,
     expr::{EvaluationTime, MemoryCeiling},
     node::{
-        Context, Emit, Inputs, Item, Outcome, Outputs, Progress, Run as NodeRun, StreamAdapter, Streaming,
-        UnitKey, Whole,
+        Context, Emit, Inputs, Item, Outcome, Outputs, Run as NodeRun, StreamAdapter, Streaming, UnitKey,
+        Whole,
     },
 };
 use tokio::{
@@ -27,6 +27,7 @@ use super::{
     Run, body_guard,
     engine::ComputeMode,
     pipeline_links::{BreakGuard, LINK_CLOSED, LinkBatch, LinkDelivery, PipelineEmitter},
+    pipeline_nodes::{run_source, run_stage, take_lists},
     spans::instrumented,
     stream_warnings::{CollectedSize, report_deferred_warning},
 };
@@ -101,6 +102,7 @@ fn connect(run: &Arc<Run>, plan: &Arc<PipelinePlan>, args: Vec<Option<MemberArgs
             links,
             collected: collected.collect(),
             size: CollectedSize::new(args.cx.clone()),
+            retry: plan.members[index].retry.clone().map(|policy| (policy, args.cx.clone())),
         };
         let span = run.shared.node_span(args.cx.key());
         let run = Arc::clone(run);
@@ -131,37 +133,20 @@ async fn run_member(
     mut receiver: Receiver<LinkDelivery>,
     emitter: &mut PipelineEmitter,
 ) -> Result<Outputs> {
-    let MemberArgs { inputs, cx } = args;
+    let MemberArgs { mut inputs, cx } = args;
     let cx = &cx;
     match &member.form {
-        StreamForm::Native(Streaming::Source(factory)) => {
-            let mut source = factory.open(inputs, cx)?;
-            while source.pull(cx, emitter).await? == Progress::More {
-                cx.check()?;
-            }
-            source.finish(cx).await
-        }
+        StreamForm::Native(Streaming::Source(factory)) => run_source(&**factory, inputs, cx, emitter).await,
         StreamForm::Native(Streaming::Stage(factory)) => {
-            let mut stage = factory.open(inputs, cx)?;
-            loop {
-                let wait = stage.next_wake(cx);
-                let delivery = tokio::select! {
-                    biased;
-                    () = tokio::time::sleep(wait.unwrap_or_default()), if wait.is_some() => {
-                        stage.wake(cx, emitter).await?;
-                        continue;
-                    }
-                    delivery = receiver.recv() => delivery,
-                };
-                let Some((port, batch)) = delivery else { break };
-                cx.check()?;
-                match batch {
-                    LinkBatch::Items(items) => stage.process(port, items, cx, emitter).await?,
-                    LinkBatch::Columns(columns) => stage.process_columns(port, columns, cx, emitter).await?,
-                }
+            let lists = take_lists(member, &mut inputs);
+            if member.is_unlinked
+                && lists.is_empty()
+                && let Some(source) = factory.as_source()
+            {
+                return run_source(&*source, inputs, cx, emitter).await;
             }
-            emitter.check_stream_is_whole()?;
-            stage.finish(cx, emitter).await
+
+            run_stage(factory.open(inputs, cx)?, lists, receiver, cx, emitter).await
         }
         StreamForm::Adapted { body, adapter, port } => {
             let cx = &cx.clone().for_stream();

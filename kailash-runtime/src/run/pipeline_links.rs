@@ -9,11 +9,12 @@ use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Value,
     columns::Columns,
-    node::{Emit, Item, Outputs},
+    exec::RetryPolicy,
+    node::{Context, Emit, Item, Outputs},
 };
 use tokio::sync::mpsc::Sender;
 
-use super::stream_warnings::CollectedSize;
+use super::{jitter, stream_warnings::CollectedSize};
 use crate::schedule::too_many_outputs_error;
 
 /// The error code of a node whose neighbour has stopped. That one reports the actual cause.
@@ -56,6 +57,8 @@ pub(super) struct PipelineEmitter {
     /// For each output, the items so far, if they are collected into a list.
     pub(super) collected: Vec<Option<Vec<Value>>>,
     pub(super) size: CollectedSize,
+    /// The node's policy for a failed item, and its context.
+    pub(super) retry: Option<(RetryPolicy, Context)>,
 }
 
 impl PipelineEmitter {
@@ -108,6 +111,31 @@ fn link_closed_error() -> Error {
 impl Emit for PipelineEmitter {
     async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
         if items.is_empty() { Ok(()) } else { self.send(port, LinkBatch::Items(items)).await }
+    }
+
+    async fn leave_out(&mut self, item: Item, mut error: Error) -> Result<()> {
+        // The item has used up its attempts, and repeating the node would repeat all items before it.
+        if self.retries_items() {
+            error = error.with_retry(Retry::Never);
+        }
+        if error.item().is_none() && !item.value.is_null() {
+            error = error.with_item(&item.value);
+        }
+        Err(error)
+    }
+
+    fn retries_items(&self) -> bool {
+        self.retry.is_some()
+    }
+
+    async fn wait_to_retry(&mut self, attempt: u32, error: &Error) -> Result<bool> {
+        let Some((policy, cx)) = &self.retry else { return Ok(false) };
+        let Some(delay) = policy.next_delay(attempt, error, jitter(cx.unit().run, cx.key(), attempt)) else {
+            return Ok(false);
+        };
+
+        tokio::time::sleep(delay).await;
+        Ok(true)
     }
 
     fn carries_columns(&self) -> bool {

@@ -75,7 +75,7 @@ impl Leftovers<'_> {
 
             let is_flow = request.flows.contains(name)
                 || self.sets.runs.check_not_flow(&workflow, &Params::default()).is_err()
-                || self.sets.unused_endless_source(&content, &workflow).is_some();
+                || self.sets.is_flow_by_default(&content, &workflow);
             members.push(WantedMember { workflow, is_flow });
         }
         Ok(members)

@@ -32,6 +32,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::cut_lines::CutLines;
+use crate::json::written_form;
 
 /// Appends items to JSON Lines files and rotates them by size.
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
@@ -41,11 +42,13 @@ pub struct JsonLinesLog {
     max_bytes: u64,
     /// The number of newest files to retain; 0 retains all.
     max_files: u32,
+    /// Whether numeric arrays are written as nested lists. Otherwise they are packed in base64, with their type.
+    arrays_as_lists: bool,
 }
 
 impl Default for JsonLinesLog {
     fn default() -> Self {
-        Self { max_bytes: 64 << 20, max_files: 0 }
+        Self { max_bytes: 64 << 20, max_files: 0, arrays_as_lists: false }
     }
 }
 
@@ -70,6 +73,7 @@ impl NodeType for JsonLinesLog {
             .checks_access()
             .ports(Out)
             .effect(Effect::Idempotent)
+            .streams_lists()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -143,7 +147,7 @@ impl Stage for LinesLogStage {
         let mut lines = Vec::new();
         let mut rows = self.stored(POSITION_KEYS[2]).unwrap_or(0);
         for item in items {
-            match item.value.to_json() {
+            match written_form(&item.value, files.settings.arrays_as_lists).to_json() {
                 Ok(line) => {
                     lines.extend_from_slice(line.as_bytes());
                     lines.push(b'\n');
@@ -337,7 +341,12 @@ mod tests {
     #[test]
     fn data_after_the_last_checkpoint_is_not_written_twice() {
         let dir = tempfile::tempdir().unwrap();
-        let files = || RotatingFiles::new(dir.path().into(), JsonLinesLog { max_bytes: 4, max_files: 0 });
+        let files = || {
+            RotatingFiles::new(
+                dir.path().into(),
+                JsonLinesLog { max_bytes: 4, max_files: 0, arrays_as_lists: false },
+            )
+        };
         let mut first = files();
         first.open(None, None).unwrap();
         first.append(b"1\n").unwrap();
