@@ -33,7 +33,7 @@ const TRACE_FILTER: &str = "info,openraft=error,kailash=trace";
 const RUN_SPANS_FILTER: &str = "kailash::run=debug,kailash::node=debug";
 
 /// The default filter: warnings that data is probably not what a workflow expects, and what the processes of nodes print.
-const DEFAULT_FILTER: &str = "off,kailash::data=warn,kailash::print=info";
+const DEFAULT_FILTER: &str = "off,kailash::data=warn,kailash::print=info,kailash::python=info";
 
 /// OpenTelemetry's variables for the address of a collector.
 const OTLP_ENDPOINTS: [&str; 3] = [

@@ -3,7 +3,7 @@
 //! A node turns its config into a [`script::Script`]. The pool in [`python`] runs it in a worker process, which Landlock
 //! and seccomp confine unless the node is trusted.
 //!
-//! [`Python`] and [`Program`] are nodes of flows, whose replicas each keep a process of their own.
+//! [`Python`] and [`Program`] work on items, and each of their replicas keeps a process of its own.
 
 mod assignments;
 mod async_python_code;

@@ -28,8 +28,10 @@ use tokio::{
 };
 
 use crate::{
-    process::{self, Answer, Emitted, Fault, Launcher, NodeProcess, Request, log_printed, process_config},
-    python::supervisor::{ProcessSupervisor, SpawnedProcess},
+    process::{
+        self, Answer, Emitted, Fault, Launcher, NodeProcess, Request, Work, log_printed, process_config,
+    },
+    python::supervisor::{ProcessSupervisor, SpawnedProcess, inherited_variables},
 };
 
 /// The maximum length of a line of stderr; a longer one is logged in parts.
@@ -40,8 +42,8 @@ process_config! {
     #[serde(deny_unknown_fields)]
     pub struct Program {
         /// The program and its arguments, which no shell interprets. It starts in the document's folder, and gets only
-        /// `PATH` of the host's environment. It reads a line `{input, item, meta, key, state}` for each item, and answers
-        /// each with one line `{items, meta, state, error, end}`, in which every field is optional.
+        /// `PATH`, `TMPDIR` and `TZ` of the host's environment. It reads a line `{input, item, meta, key, state}` for each
+        /// item, and answers each with one line `{items, meta, state, error, end}`, in which every field is optional.
         #[schemars(transform = Role::Command)]
         command: Vec<String>,
     }
@@ -49,7 +51,7 @@ process_config! {
 
 impl NodeType for Program {
     fn spec() -> Spec {
-        process::spec("Program", "Passes the items of a flow through a program, as lines of JSON.")
+        process::spec("Program", "Passes items through a program, as lines of JSON.")
             .effect(Effect::Effectful)
             .config_ports()
     }
@@ -60,6 +62,7 @@ impl NodeType for Program {
                 .at("command")
                 .with_hint("command: [sh, double.sh]"));
         }
+        self.answer_field = setup.answer_field().cloned();
         self.process_config().configure(setup)
     }
 
@@ -96,7 +99,7 @@ impl ProgramLauncher {
         command
             .args(&self.command[1..])
             .env_clear()
-            .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
+            .envs(inherited_variables(&["PATH", "TMPDIR", "TZ"]))
             .env("LANG", "C.UTF-8")
             .envs(environment.iter().map(|(name, value)| (name.as_str(), value.as_str())))
             .current_dir(Path::new(".").join(&self.files.dir.0))
@@ -114,7 +117,7 @@ impl Launcher for ProgramLauncher {
             let (stderr, stderr_writer) = io::pipe()?;
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(stderr_writer);
             let SpawnedProcess { supervisor, stdin, stdout } =
-                ProcessSupervisor::start(move || command.spawn()).await?;
+                ProcessSupervisor::start_watched(move || command.spawn()).await?;
             let stderr = ChildStderr::from_std(OwnedFd::from(stderr).into())?;
             io::Result::Ok(ProgramProcess {
                 supervisor,
@@ -231,7 +234,10 @@ impl NodeProcess for ProgramProcess {
         let item = request.items.first();
         self.key = request.keys[0].clone();
         let line = serde_json::to_vec(&RequestLine {
-            input: item.map(|_| request.input),
+            input: match request.work {
+                Work::Process(input) => Some(input),
+                Work::Pull | Work::Rest => None,
+            },
             item: item.map(|item| &item.value),
             meta: item.and_then(|item| item.meta.as_deref()),
             key: Value::from_json(&self.key).unwrap_or_default(),

@@ -25,6 +25,9 @@ use crate::{
 /// The name of the pool service in error messages.
 pub(crate) const POOL_SERVICE: &str = "python";
 
+/// `tempfile` hides the refusal of the sandbox behind an error of its own.
+pub(crate) const TEMPORARY_FILE_HINT: &str = "the sandbox allows no temporary file: use `io.BytesIO`, or set `sandbox_mode: trusted` if you trust the code";
+
 /// Returns the spec shared by all node types that run Python statements.
 pub(crate) fn spec(name: &'static str, summary: &'static str) -> Spec {
     let result = "The value of the variable `result` after the last statement.";
@@ -214,11 +217,19 @@ impl SandboxMode {
         mapped.with_source(error)
     }
 
+    /// Returns whether an exception with `message` means that the sandbox has refused a temporary file.
+    pub(crate) fn denies_temporary_file(self, message: &str) -> bool {
+        self == Self::Restricted && message.contains("No usable temporary directory")
+    }
+
     fn raised(self, exception: &str, message: &str, new: &dyn Fn(ErrorKind, &'static str) -> Error) -> Error {
         match exception {
             "PermissionError" if self == Self::Restricted => new(ErrorKind::Denied, "python.denied")
                 .with_retry(Retry::Never)
                 .with_hint("the sandbox forbids it; set `sandbox_mode` to trusted if you trust the code"),
+            _ if self.denies_temporary_file(message) => new(ErrorKind::Denied, "python.denied")
+                .with_retry(Retry::Never)
+                .with_hint(TEMPORARY_FILE_HINT),
             "NameError" => {
                 let name = message.split('\'').nth(1).unwrap_or("it");
                 new(ErrorKind::Node, "python.raised")

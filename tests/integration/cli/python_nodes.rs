@@ -62,13 +62,13 @@ pub(super) fn failures(folder: &Folder) -> Value {
 }
 
 /// Starts the flow, with its stderr in `stderr`.
-fn start(folder: &Folder, options: &[&str]) -> KillOnDrop {
+pub(super) fn start(folder: &Folder, options: &[&str]) -> KillOnDrop {
     let mut command = folder.command(&[&["flow", "run", "flow.json"], options].concat());
     command.stdout(Stdio::null()).stderr(File::create(folder.path("stderr")).unwrap());
     KillOnDrop(command.spawn().unwrap())
 }
 
-const NUMBERS: &str = "def numbers(count=5):\n    yield from range(count)\n";
+pub(super) const NUMBERS: &str = "def numbers(count=5):\n    yield from range(count)\n";
 
 #[test]
 fn functions_generators_and_async_code_emit_no_item_or_many_with_metadata() {
@@ -493,6 +493,30 @@ class Hold:
         let folder = chain(code, &[with_numpy(entry("source")), with_numpy(entry("Hold"))]);
         folder.write("flow.json", folder.read("flow.json").replacen('{', r#"{"links": "reliable","#, 1));
         assert_eq!(items(&folder), json!((1..=20).collect::<Vec<_>>()));
+    }
+
+    #[test]
+    fn frame_that_the_code_returns_and_changes_later_leaves_as_it_was() {
+        let code = r#"
+import numpy as np
+def source():
+    yield from (np.zeros((600, 1000), np.uint8) for _ in range(6))
+class Draw:
+    def setup(self):
+        self.last = np.zeros(1)
+        self.count = 0
+    def loop(self, frame):
+        self.last[:] = 255
+        self.count += 1
+        frame[:] = self.count
+        self.last = frame
+        return frame
+def extremes(frame):
+    return [frame.min(), frame.max()]
+"#;
+        let folder = chain(code, &["source", "Draw", "extremes"].map(|name| with_numpy(entry(name))));
+        folder.write("flow.json", folder.read("flow.json").replacen('{', r#"{"links": "reliable","#, 1));
+        assert_eq!(items(&folder), json!((1..=6).map(|n| [n, n]).collect::<Vec<_>>()));
     }
 
     #[cfg(feature = "vision")]

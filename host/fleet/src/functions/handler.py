@@ -2,10 +2,14 @@
 import inspect
 import os
 import sys
+import time
 import types
 
+if "TZ" in os.environ:
+    environment = {"TZ": os.environ["TZ"], **environment}
 os.environ.clear()
 os.environ.update(environment)
+time.tzset()
 # A worker serves one version of one function, so its module is loaded once.
 module = sys.modules.get("kailash_function")
 if module is None:

@@ -5,7 +5,7 @@ use std::{path::PathBuf, sync::Arc};
 use async_trait::async_trait;
 use kailash_core::{
     Error, Map, Result, Text, Value,
-    node::{Context, Item},
+    node::{Context, Item, item_with_answer},
 };
 
 use super::KeyStates;
@@ -26,6 +26,11 @@ pub(crate) trait NodeProcess: Send {
     /// Lets the code acquire what it needs.
     async fn set_up(&mut self) -> Result<()>;
 
+    /// Returns what the loaded code does beyond answering items.
+    fn traits(&self) -> CodeTraits {
+        CodeTraits::default()
+    }
+
     /// Sends the first item of `request`, and as many more as suit the process. Returns their number.
     async fn send(&mut self, request: Request<'_>, cx: &Context) -> Result<usize, Fault>;
 
@@ -38,10 +43,30 @@ pub(crate) trait NodeProcess: Send {
     async fn stop(&mut self, is_busy: bool) -> Result<()>;
 }
 
-/// Items to process. A request to a source has none.
+/// What the code of a process does beyond answering items.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CodeTraits {
+    /// Whether it answers [`Work::Rest`].
+    pub(crate) has_rest: bool,
+    /// Whether it takes the items of a request together, and so fails them together.
+    pub(crate) takes_batch: bool,
+}
+
+/// What a request asks for.
+#[derive(Clone, Copy)]
+pub(crate) enum Work<'r> {
+    /// The answers to its items, which have arrived at this input.
+    Process(&'r str),
+    /// The next items of a source.
+    Pull,
+    /// What its keys still hold when the input has ended.
+    Rest,
+}
+
+/// Work for a process. Only [`Work::Process`] has items.
 #[derive(Clone, Copy)]
 pub(crate) struct Request<'r> {
-    pub(crate) input: &'r str,
+    pub(crate) work: Work<'r>,
     pub(crate) items: &'r [Item],
     /// The key of each item. A source has one key, too.
     pub(crate) keys: &'r [Text],
@@ -80,6 +105,29 @@ impl Emitted {
             None => input.and_then(|item| item.meta.clone()),
         };
         Item { value: self.value, origin: input.and_then(|item| item.origin), meta }
+    }
+}
+
+impl Answer {
+    /// Turns each answer into its item with the answer in `field`. An item without one passes with null there.
+    pub(super) fn place_into(&mut self, field: &Text, inputs: &[Item]) {
+        let mut answers = std::mem::take(&mut self.emitted).into_iter().peekable();
+        for (index, input) in inputs.iter().enumerate() {
+            let first = self.emitted.len();
+            while let Some(answer) = answers.next_if(|answer| answer.index == index) {
+                self.emitted.push(answer);
+            }
+
+            let has_failed = self.failed.iter().any(|(failed, _)| *failed == index);
+            if self.emitted.len() == first && !has_failed {
+                self.emitted.push(Emitted { index, value: Value::Null, meta: None });
+            }
+
+            for answer in &mut self.emitted[first..] {
+                answer.value =
+                    item_with_answer(input.value.clone(), field, std::mem::take(&mut answer.value));
+            }
+        }
     }
 }
 

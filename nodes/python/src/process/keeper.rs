@@ -10,7 +10,7 @@ use std::{
 use kailash_core::{Error, ErrorKind, Result, Retry, exec::RetryDelays, node::Context};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{NodeProcess, ProcessNode};
+use super::{CodeTraits, NodeProcess, ProcessNode};
 
 const RESTART_DELAYS: RetryDelays = RetryDelays::from_millis(100, 2000);
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
@@ -32,6 +32,8 @@ pub(super) struct ProcessKeeper {
     process: Option<Box<dyn NodeProcess>>,
     /// Whether the process has a request that it has not answered.
     pub(super) is_busy: bool,
+    /// Those of the code that was set up last.
+    pub(super) traits: CodeTraits,
     code: Option<CodeVersion>,
     checked_at: Instant,
 }
@@ -39,7 +41,15 @@ pub(super) struct ProcessKeeper {
 impl ProcessKeeper {
     pub(super) fn new(node: &Arc<ProcessNode>, is_source: bool) -> Self {
         let node = Arc::clone(node);
-        Self { node, is_source, process: None, is_busy: false, code: None, checked_at: Instant::now() }
+        Self {
+            node,
+            is_source,
+            process: None,
+            is_busy: false,
+            traits: CodeTraits::default(),
+            code: None,
+            checked_at: Instant::now(),
+        }
     }
 
     /// Returns the process, and starts it if there is none.
@@ -78,6 +88,7 @@ impl ProcessKeeper {
     async fn set_up(&mut self, mut process: Box<dyn NodeProcess>) -> Result<Box<dyn NodeProcess>> {
         let limit = self.node.timeout.max(MIN_START_TIMEOUT);
         timeout(limit, process.set_up()).await.unwrap_or_else(|_| Err(hung("set up", limit)))?;
+        self.traits = process.traits();
         Ok(process)
     }
 

@@ -27,7 +27,7 @@ use kailash_nodes_kit::{
 
 pub use self::keeper::WatchCode;
 pub(crate) use self::{
-    exchange::{Answer, Emitted, Fault, Launcher, NodeProcess, Request, log_printed},
+    exchange::{Answer, CodeTraits, Emitted, Fault, Launcher, NodeProcess, Request, Work, log_printed},
     states::KeyStates,
 };
 use self::{keeper::ProcessKeeper, source::ProcessSource, stage::ProcessStage};
@@ -65,6 +65,9 @@ macro_rules! process_config {
             #[serde(default)]
             #[schemars(transform = kailash_core::node::Role::Environment)]
             environment: std::collections::BTreeMap<kailash_core::Text, kailash_core::Text>,
+            /// The node's `into`, which is no key of its config.
+            #[serde(skip)]
+            answer_field: Option<kailash_core::Text>,
             $($fields)*
         }
 
@@ -76,6 +79,7 @@ macro_rules! process_config {
                     max_keys: self.max_keys,
                     fps: self.fps,
                     timeout: self.timeout,
+                    answer_field: self.answer_field.as_ref(),
                 }
             }
         }
@@ -91,12 +95,19 @@ pub(crate) fn spec(name: &'static str, summary: &'static str) -> Spec {
         .role("data", Role::Data)
         .outputs([Output::new("items", Kind::List, "The items that the code emits.").streaming()])
         .host_local()
+        .streams_lists()
+        .places_answer()
         .state(StateSpec::new(&[""]).by_key("key"))
         .seconds(&["timeout"])
 }
 
 fn input(name: &str) -> Input {
-    Input::optional(name, Kind::List, "The items. Without a link, the node is a source.").streaming()
+    Input::optional(
+        name,
+        Kind::List,
+        "The items. Without a link, the node is a source. In a run, a value that is no list is one item.",
+    )
+    .streaming()
 }
 
 /// The parameters that [`process_config`] declares.
@@ -106,6 +117,7 @@ pub(crate) struct ProcessConfig<'c> {
     pub(crate) max_keys: Option<usize>,
     pub(crate) fps: Option<f64>,
     pub(crate) timeout: Option<f64>,
+    pub(crate) answer_field: Option<&'c Text>,
 }
 
 impl ProcessConfig<'_> {
@@ -120,6 +132,11 @@ impl ProcessConfig<'_> {
         if setup.config.contains_key("data") {
             return invalid("data", "`data` is the input of the node, which only a link can set");
         }
+        if let Some(field) = self.answer_field {
+            let summary = format!("The items, each with its answer in `{field}`.");
+            setup.ports.outputs = [Output::new("item", Kind::List, &summary).streaming()].into();
+        }
+
         let Some(names) = self.inputs else { return Ok(()) };
         let mut seen = HashSet::new();
         let is_taken =
@@ -143,6 +160,7 @@ impl ProcessConfig<'_> {
             launcher,
             id: cx.node.clone(),
             inputs: cx.inputs.to_vec(),
+            answer_field: self.answer_field.cloned(),
             key: KeyReader::new(self.key)?,
             max_keys: self.max_keys.unwrap_or(1_000_000),
             frame_time: self.fps.map(|fps| seconds(1.0 / fps)).transpose()?,
@@ -158,6 +176,7 @@ struct ProcessNode {
     launcher: Arc<dyn Launcher>,
     id: Text,
     inputs: Vec<Text>,
+    answer_field: Option<Text>,
     key: KeyReader,
     max_keys: usize,
     frame_time: Option<Duration>,
@@ -182,6 +201,13 @@ impl StageFactory for ProcessFactory {
     fn as_source(&self) -> Option<Arc<dyn SourceFactory>> {
         let node = Arc::clone(&self.0);
         Some(Arc::new(move |_: Inputs, _: &Context| {
+            if node.answer_field.is_some() {
+                return Err(Error::invalid(
+                    "config.invalid",
+                    "`into` adds to an item, and this node is a source",
+                )
+                .with_hint("remove it, or give the node a `from`"));
+            }
             Ok(Box::new(ProcessSource::new(ProcessKeeper::new(&node, true))) as Box<dyn Source>)
         }))
     }

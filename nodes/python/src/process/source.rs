@@ -12,7 +12,7 @@ use kailash_nodes_kit::pull::within_pull;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{
-    Answer, Fault, KeyStates, Request,
+    Answer, Fault, KeyStates, Request, Work,
     keeper::{ProcessKeeper, hung},
 };
 
@@ -56,7 +56,7 @@ impl ProcessSource {
         if !was_busy {
             self.requested_at = Instant::now();
             let keys = [KeyStates::ONLY_KEY.into()];
-            let request = Request { input: "", items: &[], keys: &keys, states: &self.states };
+            let request = Request { work: Work::Pull, items: &[], keys: &keys, states: &self.states };
             timeout(limit, process.send(request, cx)).await.map_err(|_| has_hung())??;
         }
 

@@ -1,20 +1,21 @@
 //! The stage that passes items through a process.
 //!
 //! A crash does not tell which item has caused it. The items of that request are therefore sent again one by one, and
-//! only an item that also fails alone is given up.
+//! only an item that also fails alone is given up. A node with `retry` sends all items one by one, so that a further
+//! attempt keeps their order and starts from the state before the failed one.
 
 use std::{collections::HashMap, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{
-    Result, Text,
+    Error, Result, Text,
     exec::RetryDelays,
     node::{Context, Emit, Item, MAIN_PORT, Outputs, Stage, StageState},
 };
 use tokio::time::{sleep, timeout};
 
 use super::{
-    Answer, Fault, KeyStates, Request,
+    Answer, Fault, KeyStates, Request, Work,
     keeper::{ProcessKeeper, hung},
 };
 
@@ -52,15 +53,14 @@ impl ProcessStage {
     /// Sends the first of `items`, and returns how many it has sent with the outcome.
     async fn exchange(
         &mut self,
-        port: usize,
+        work: Work<'_>,
         (items, keys): (&[Item], &[Text]),
         cx: &Context,
     ) -> Result<(usize, Result<Answer>)> {
         let limit = self.keeper.node.timeout;
-        let input = self.keeper.node.inputs[port].clone();
-        let request = Request { input: &input, items, keys, states: &self.states };
+        let request = Request { work, items, keys, states: &self.states };
         let process = self.keeper.process(cx).await?;
-        let mut sent = items.len();
+        let mut sent = keys.len();
         let answered = timeout(limit, async {
             sent = process.send(request, cx).await?;
             process.receive().await
@@ -86,6 +86,34 @@ impl ProcessStage {
         }
         Ok(())
     }
+
+    /// Emits what the code still holds for each key, if it has a method for that.
+    async fn emit_rest(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        if !self.keeper.traits.has_rest {
+            return Ok(());
+        }
+
+        let has_keys = !self.keeper.node.key.is_empty();
+        let keys = if has_keys { self.states.keys() } else { vec![KeyStates::ONLY_KEY.into()] };
+        let mut next = 0;
+        while next < keys.len() {
+            cx.check()?;
+            let end = keys.len().min(next + MAX_REQUEST_ITEMS);
+            let (sent, answer) = self.exchange(Work::Rest, (&[], &keys[next..end]), cx).await?;
+            let answer = answer?;
+            next += answer.taken.clamp(1, sent);
+            self.apply(answer, &[], out).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the error of a request that has had one item.
+fn failure_of(answer: &Result<Answer>) -> Option<&Error> {
+    match answer {
+        Ok(answer) => answer.failed.first().map(|(_, error)| error),
+        Err(error) => Some(error),
+    }
 }
 
 #[async_trait]
@@ -103,7 +131,9 @@ impl Stage for ProcessStage {
 
         self.states.0.join_budget(cx);
         let (items, keys) = self.with_keys(items, out).await?;
+        let input = self.keeper.node.inputs[port].clone();
         let mut next = 0;
+        let mut attempt = 0;
         // The items before this index were part of a failed request.
         let mut suspects_end = 0;
         let mut delays = FULL_SINK_DELAYS;
@@ -116,13 +146,30 @@ impl Stage for ProcessStage {
                 next += 1;
                 continue;
             }
+
             let is_suspect = next < suspects_end;
-            let range = next..items.len().min(next + if is_suspect { 1 } else { self.request_items });
-            let (sent, answer) =
-                self.exchange(port, (&items[range.clone()], &keys[range.clone()]), cx).await?;
+            let is_alone = is_suspect || out.retries_items() && !self.keeper.traits.takes_batch;
+            let range = next..items.len().min(next + if is_alone { 1 } else { self.request_items });
+            let batch = (&items[range.clone()], &keys[range.clone()]);
+            let (sent, answer) = self.exchange(Work::Process(&input), batch, cx).await?;
+
+            if sent == 1
+                && let Some(error) = failure_of(&answer)
+            {
+                attempt += 1;
+                if out.wait_to_retry(attempt, error).await? {
+                    suspects_end = suspects_end.max(next + 1);
+                    continue;
+                }
+            }
+            attempt = 0;
+
             match answer {
-                Ok(answer) => {
+                Ok(mut answer) => {
                     let taken = answer.taken.min(sent);
+                    if let Some(field) = &self.keeper.node.answer_field {
+                        answer.place_into(field, &items[next..next + taken]);
+                    }
                     self.apply(answer, &items[range], out).await?;
                     next += taken;
                     self.request_items = if taken < sent { taken.max(1) } else { 2 * self.request_items };
@@ -174,7 +221,8 @@ impl Stage for ProcessStage {
         self.keeper.stop().await
     }
 
-    async fn finish(&mut self, _: &Context, _: &mut dyn Emit) -> Result<Outputs> {
+    async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {
+        self.emit_rest(cx, out).await?;
         self.keeper.stop().await.map(|()| Outputs::default())
     }
 }

@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 
-use kailash_core::{Error, ErrorKind, FormatVersion, Result, Retry, Text, Value, from_value};
+use kailash_core::{
+    Error, ErrorKind, FormatVersion, Result, Retry, Text, Value, from_value, node::is_runtime_entry,
+};
 use kailash_nodes_kit::key::{Key, KeyEntries, KeyReader};
 
 /// The format of the entries: one for each key, under its JSON. It also covers the pickles in `harness/state.py`.
@@ -20,6 +22,14 @@ impl KeyStates {
 
     pub(crate) fn get(&self, key: &str) -> Option<&Value> {
         self.0.state.get(key)
+    }
+
+    /// Returns the keys that have a state, in a stable order.
+    pub(super) fn keys(&self) -> Vec<Text> {
+        let mut keys: Vec<Text> = self.0.state.iter().map(|(key, _)| key.clone()).collect();
+        keys.retain(|key| key != FORMAT_ENTRY && !is_runtime_entry(key));
+        keys.sort_unstable();
+        keys
     }
 
     /// Refuses states that a later release has stored.

@@ -41,7 +41,7 @@ pub enum Sandbox {
     /// The kernel denies the code access to files, sockets, processes and signals. The code can read the files that
     /// Python needs (its library, shared libraries, time zones) and can use threads.
     Restricted,
-    /// The code has the permissions of this process, with an empty environment and the same memory, time and output
+    /// The code has the permissions of this process, with only `TMPDIR` and `TZ` of its environment, and the same memory, time and output
     /// limits. A child process that it moves to another process group outlives it.
     Trusted,
 }
@@ -74,9 +74,9 @@ pub struct Reply {
     ///
     /// Bytes and arrays are encoded as in [`Call`], multi-dimensional arrays as nested lists. Tuples and sets become
     /// lists (sets sorted if possible), numpy scalars and `Decimal` become numbers, and dates and times use ISO format.
-    /// A pandas data frame becomes a list of records. Keys that are numbers, booleans or `None` become strings, as in
-    /// Python's `json`. An integer beyond 64 bits is written with all its digits; parsers without big integers read it
-    /// as a float. The value may be nested as deeply as Python can write it, which exceeds the limit of many parsers.
+    /// A pandas data frame becomes a list of records, which include its labels. Keys that are numbers, booleans or `None` become strings, as in
+    /// Python's `json`. An integer beyond 64 bits is refused, because a reader would round it.
+    /// The value may be nested as deeply as Python can write it, which exceeds the limit of many parsers.
     pub value: Vec<u8>,
     /// The captured standard output and standard error, in order. Output beyond
     /// [`PythonSettings::max_captured_output`](kailash_nodes_kit::python_settings::PythonSettings::max_captured_output) is truncated, and a final

@@ -21,6 +21,7 @@ mod seccomp;
 pub(crate) mod supervisor;
 #[cfg(test)]
 mod tests;
+mod watchdog;
 pub(crate) mod worker;
 
 pub use call::{Call, Mode, Reply, Sandbox};

@@ -2,8 +2,9 @@
 //!
 //! Each worker needs a dedicated thread for two reasons. Landlock confines a thread and its children, so the thread
 //! that spawns a confined worker must do nothing else. Also, the kernel kills a worker when its spawning thread exits,
-//! so no worker outlives this process.
+//! so no worker outlives this process. Other programs do not ask the kernel for that, and get a [`Watchdog`].
 
+use std::ffi::OsString;
 use std::io::{self, Read};
 use std::path::Path;
 use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, Stdio};
@@ -13,10 +14,13 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::interpreter::Interpreter;
+use super::watchdog::Watchdog;
 use super::{PythonError, Sandbox, sandbox};
 
 /// The Python program of a worker. Its parts share one namespace.
 const HARNESS: &str = concat!(
+    include_str!("harness/plain.py"),
+    "\n\n",
     include_str!("harness/values.py"),
     "\n\n",
     include_str!("harness/run.py"),
@@ -30,7 +34,7 @@ const HARNESS: &str = concat!(
     include_str!("harness/main.py"),
 );
 
-/// The complete environment of a worker. It disables the thread pools of numeric libraries and the per-thread allocator
+/// The fixed part of a worker's environment. It disables the thread pools of numeric libraries and the per-thread allocator
 /// arenas, which would count against the memory limit.
 const ENVIRONMENT: [(&str, &str); 6] = [
     ("LANG", "C.UTF-8"),
@@ -80,11 +84,26 @@ impl ProcessSupervisor {
     pub(crate) async fn start<E: From<io::Error> + Send + 'static>(
         spawn: impl FnOnce() -> Result<Child, E> + Send + 'static,
     ) -> Result<SpawnedProcess, E> {
+        Self::start_on_thread(spawn, false).await
+    }
+
+    /// Like [`Self::start`], for a program that must not outlive this process and does not see to that itself.
+    pub(crate) async fn start_watched(
+        spawn: impl FnOnce() -> io::Result<Child> + Send + 'static,
+    ) -> io::Result<SpawnedProcess> {
+        Self::start_on_thread(spawn, true).await
+    }
+
+    async fn start_on_thread<E: From<io::Error> + Send + 'static>(
+        spawn: impl FnOnce() -> Result<Child, E> + Send + 'static,
+        is_watched: bool,
+    ) -> Result<SpawnedProcess, E> {
         let (commands, command_rx) = mpsc::channel();
         let (start_tx, started) = oneshot::channel();
         let (exit_tx, exit_status) = oneshot::channel();
         std::thread::Builder::new().name("kailash-python".into()).spawn(move || match spawn() {
             Ok(mut child) => {
+                let _watchdog = if is_watched { Watchdog::join(child.id()) } else { None };
                 let start = (child.id(), child.stdin.take(), child.stdout.take());
                 if start_tx.send(Ok(start)).is_err() {
                     tracing::debug!(
@@ -161,17 +180,25 @@ impl ProcessSupervisor {
     }
 }
 
+/// Returns those of the variables `names` that this process has.
+pub(crate) fn inherited_variables(names: &[&'static str]) -> Vec<(&'static str, OsString)> {
+    names.iter().filter_map(|name| Some((*name, std::env::var_os(name)?))).collect()
+}
+
 /// Spawns a worker in `folder`. A restricted one confines the calling thread too.
 pub(super) fn spawn_worker(
     interpreter: &Interpreter,
     confinement: Sandbox,
     folder: &Path,
 ) -> Result<Child, PythonError> {
+    // Restricted code can write no temporary file.
+    let inherited: &[&str] = if confinement == Sandbox::Trusted { &["TMPDIR", "TZ"] } else { &["TZ"] };
     let mut command = Command::new(&interpreter.executable);
     command
         .args(["-I", "-B", "-X", "utf8", "-c", HARNESS])
         .env_clear()
         .envs(ENVIRONMENT)
+        .envs(inherited_variables(inherited))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());

@@ -148,6 +148,7 @@ fn describe(config: &Python, node: &Text) -> Result<Map> {
         "images": to_value(&config.images)?,
         "split_lists": config.split_lists,
         "takes_batch": config.takes_batch,
+        "into": config.answer_field.clone(),
         "fps": config.fps,
         "has_key": config.key.is_some(),
     });
@@ -174,6 +175,7 @@ impl Launcher for PythonLauncher {
             self.settings.clone(),
             self.sandbox,
             self.frames.clone(),
+            cx.clone(),
         );
         // The variables are set once the sandbox is complete: one such as `LD_PRELOAD` would run code before that.
         let environment: Map = environment.into_iter().map(|(name, value)| (name, value.into())).collect();

@@ -91,7 +91,7 @@ enum ImageForm {
 
 impl NodeType for Python {
     fn spec() -> Spec {
-        let summary = "Runs a function, a generator or a class from a Python file on the items of a flow.";
+        let summary = "Runs a function, a generator or a class from a Python file on items.";
         crate::process::spec("Python", summary).config_ports()
     }
 
@@ -102,6 +102,7 @@ impl NodeType for Python {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.effect = self.sandbox_mode.effect();
+        self.answer_field = setup.answer_field().cloned();
         self.process_config().configure(setup)
     }
 

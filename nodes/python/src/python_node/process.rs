@@ -14,18 +14,22 @@ use super::{
 };
 use crate::{
     SandboxMode,
-    process::{Answer, Emitted, Fault, NodeProcess, Request, log_printed},
+    process::{Answer, CodeTraits, Emitted, Fault, NodeProcess, Request, Work, log_printed},
     python::{PythonError, worker::PythonWorker},
+    script::TEMPORARY_FILE_HINT,
 };
 
 /// The modules of the harness, each after those that it imports.
-const MODULES: [(&str, &str); 7] = [
+const MODULES: [(&str, &str); 10] = [
     ("arrays", include_str!("harness/arrays.py")),
+    ("calls", include_str!("harness/calls.py")),
     ("shapes", include_str!("harness/shapes.py")),
     ("state", include_str!("harness/state.py")),
     ("edgeflow", include_str!("harness/edgeflow.py")),
     ("reflow", include_str!("harness/reflow.py")),
     ("loader", include_str!("harness/loader.py")),
+    ("reports", include_str!("harness/reports.py")),
+    ("scripts", include_str!("harness/scripts.py")),
     ("session", include_str!("harness/session.py")),
 ];
 
@@ -39,6 +43,7 @@ enum Command<'c> {
     SetUp,
     Process { input: &'c str, items: Vec<Value>, metas: Vec<Value>, keys: &'c [Text], states: Map },
     Pull { keys: &'c [Text], states: Map },
+    Rest { keys: &'c [Text], states: Map },
     Stop,
 }
 
@@ -54,6 +59,20 @@ struct Reply {
     has_ended: bool,
     /// The offset and length of each range of shared memory that an array still uses.
     holds: Vec<(u64, u64)>,
+    warnings: Vec<Warning>,
+    /// Whether its values must be searched for tags, which all start with `$`.
+    #[serde(skip)]
+    has_tags: bool,
+    /// The [`CodeTraits`], in the reply to [`Command::Load`].
+    has_rest: bool,
+    takes_batch: bool,
+}
+
+/// A way in which the code will not do what its author expects.
+#[derive(Deserialize)]
+struct Warning {
+    text: String,
+    hint: String,
 }
 
 #[derive(Deserialize)]
@@ -74,6 +93,9 @@ pub(super) struct PythonProcess {
     sandbox: SandboxMode,
     frames: Option<Frames>,
     tagger: ValueTagger,
+    traits: CodeTraits,
+    /// Takes the warnings and the printed text.
+    cx: Context,
 }
 
 impl PythonProcess {
@@ -83,9 +105,10 @@ impl PythonProcess {
         settings: PythonSettings,
         sandbox: SandboxMode,
         frames: Option<Frames>,
+        cx: Context,
     ) -> Self {
         let tagger = ValueTagger::new(SharedMemory::of_worker(worker.pid()).ok());
-        Self { node, worker, settings, sandbox, frames, tagger }
+        Self { node, worker, settings, sandbox, frames, tagger, traits: CodeTraits::default(), cx }
     }
 
     /// Installs the harness, which imports and constructs `node`.
@@ -97,7 +120,7 @@ impl PythonProcess {
         let max_reply = self.settings.max_reply;
         let command =
             Command::Load { node: crate::non_finite::tag(&node), tag: &tag, shared_bytes, max_reply };
-        self.call(&modules, &command).await.map_err(|error| {
+        let reply = self.call(&modules, &command).await.map_err(|error| {
             if error.code() != "python.raised" {
                 return error;
             }
@@ -105,21 +128,47 @@ impl PythonProcess {
             let invalid = Error::invalid("python.load", error.message());
             let invalid = error.place().into_iter().fold(invalid, Error::at);
             error.hint().into_iter().fold(invalid, Error::with_hint)
-        })
+        })?;
+
+        self.traits = CodeTraits { has_rest: reply.has_rest, takes_batch: reply.takes_batch };
+        Ok(())
     }
 
-    async fn call(&mut self, modules: &str, command: &Command<'_>) -> Result<()> {
+    async fn call(&mut self, modules: &str, command: &Command<'_>) -> Result<Reply> {
         let answered = async {
             self.write(modules, command).await?;
-            self.receive().await
+            self.read().await
         };
-        answered.await.map(drop).map_err(|(Fault::Lost(error) | Fault::Refused(error))| error)
+        answered.await.map_err(|(Fault::Lost(error) | Fault::Refused(error))| error)
     }
 
     async fn write(&mut self, modules: &str, command: &Command<'_>) -> Result<(), Fault> {
         let message = serde_json::to_vec(command).map_err(|error| Fault::Refused(bad_value(&error)))?;
         self.worker.send_to_node(modules, &message).await;
         Ok(())
+    }
+
+    async fn read(&mut self) -> Result<Reply, Fault> {
+        let mut printed = String::new();
+        let body = self.worker.receive_from_node(&self.settings, &mut printed).await;
+        if !printed.is_empty() {
+            log_printed(&self.node, &printed);
+            self.cx.print(&printed);
+        }
+
+        let body = body.map_err(|error| self.lost(error))?;
+        let mut reply: Reply =
+            serde_json::from_slice(&body).map_err(|error| Fault::Lost(bad_value(&error)))?;
+        reply.has_tags = body.contains(&b'$');
+        self.tagger.memory.iter_mut().for_each(|memory| memory.retain(&reply.holds));
+        for Warning { text, hint } in std::mem::take(&mut reply.warnings) {
+            self.cx.warn("python.behaviour", 1, || Error::invalid("python.behaviour", text).with_hint(hint));
+        }
+
+        match reply.error.take() {
+            Some(exception) => Err(Fault::Refused(self.raised(exception))),
+            None => Ok(reply),
+        }
     }
 
     /// Returns `value` with the pixels of its image files, if the code wants them.
@@ -150,6 +199,11 @@ impl PythonProcess {
                     "list a file in `models`; devices, sockets and writing need `sandbox_mode: trusted`",
                 )
             }
+            _ if self.sandbox.denies_temporary_file(&text) => {
+                Error::new(ErrorKind::Denied, "python.denied", text)
+                    .with_retry(Retry::Never)
+                    .with_hint(TEMPORARY_FILE_HINT)
+            }
             _ => hint.into_iter().fold(Error::node("python.raised", text), Error::with_hint),
         };
         place.into_iter().fold(error, Error::at)
@@ -169,8 +223,10 @@ impl PythonProcess {
         self.tagger.message_bytes = 0;
         let mut emitted = Vec::with_capacity(reply.emitted.len());
         for (index, mut value, mut meta) in reply.emitted {
-            self.tagger.untag(&mut value)?;
-            self.tagger.untag(&mut meta)?;
+            if reply.has_tags {
+                self.tagger.untag(&mut value)?;
+                self.tagger.untag(&mut meta)?;
+            }
             emitted.push(Emitted { index, value, meta: meta.into_map().ok() });
         }
         let mut states = reply.states;
@@ -193,7 +249,11 @@ fn bad_value(error: &serde_json::Error) -> Error {
 #[async_trait]
 impl NodeProcess for PythonProcess {
     async fn set_up(&mut self) -> Result<()> {
-        self.call("", &Command::SetUp).await
+        self.call("", &Command::SetUp).await.map(drop)
+    }
+
+    fn traits(&self) -> CodeTraits {
+        self.traits
     }
 
     async fn send(&mut self, request: Request<'_>, cx: &Context) -> Result<usize, Fault> {
@@ -204,7 +264,11 @@ impl NodeProcess for PythonProcess {
         let mut count = 0;
         while count < request.keys.len() && self.tagger.message_bytes < MAX_REQUEST_BYTES {
             let key = &request.keys[count];
-            if let Some(state) = request.states.get(key).filter(|_| !states.contains_key(key)) {
+            let is_repeated = count > 0 && *key == request.keys[count - 1];
+            if !is_repeated
+                && !states.contains_key(key)
+                && let Some(state) = request.states.get(key)
+            {
                 states.insert(key.clone(), self.tagger.tag(state));
             }
             if let Some(item) = request.items.get(count) {
@@ -214,10 +278,21 @@ impl NodeProcess for PythonProcess {
             }
             count += 1;
         }
-        let keys = &request.keys[..count];
-        let command = match request.items {
-            [] => Command::Pull { keys, states },
-            _ => Command::Process { input: request.input, items, metas, keys, states },
+
+        let mut keys = &request.keys[..count];
+        let command = match request.work {
+            Work::Pull => Command::Pull { keys, states },
+            Work::Rest => Command::Rest { keys, states },
+            Work::Process(input) => {
+                // Small items pass faster without lists that say nothing.
+                if metas.iter().all(Value::is_null) {
+                    metas.clear();
+                }
+                if keys.iter().all(|key| *key == keys[0]) {
+                    keys = &keys[..1];
+                }
+                Command::Process { input, items, metas, keys, states }
+            }
         };
         self.write("", &command).await.map(|()| count)
     }
@@ -227,17 +302,8 @@ impl NodeProcess for PythonProcess {
     }
 
     async fn receive(&mut self) -> Result<Answer, Fault> {
-        let mut printed = String::new();
-        let body = self.worker.receive_from_node(&self.settings, &mut printed).await;
-        log_printed(&self.node, &printed);
-        let body = body.map_err(|error| self.lost(error))?;
-        let mut reply: Reply =
-            serde_json::from_slice(&body).map_err(|error| Fault::Lost(bad_value(&error)))?;
-        self.tagger.memory.iter_mut().for_each(|memory| memory.retain(&reply.holds));
-        match reply.error.take() {
-            Some(exception) => Err(Fault::Refused(self.raised(exception))),
-            None => self.answer_of(reply).map_err(Fault::Lost),
-        }
+        let reply = self.read().await?;
+        self.answer_of(reply).map_err(Fault::Lost)
     }
 
     async fn stop(&mut self, is_busy: bool) -> Result<()> {
@@ -247,6 +313,6 @@ impl NodeProcess for PythonProcess {
                 return Err(error);
             }
         }
-        self.call("", &Command::Stop).await
+        self.call("", &Command::Stop).await.map(drop)
     }
 }

@@ -3,10 +3,12 @@
 //! ```text
 //! 0 ──── written here, and mapped by numpy ──── HALF ──── written by the worker, and read here ──── SHARED_BYTES
 //! ```
-//! An array is copied once in each direction. The code may keep an array, so each answer lists the ranges of the first
+//! An answer may also point into the first half, where the code has changed a frame in place. The code may keep an array, so each answer lists the ranges of the first
 //! half that are still in use. What does not fit travels in the message.
 
 use std::{fs::File, io, ops::Range, os::unix::fs::FileExt};
+
+use rustix::buffer::spare_capacity;
 
 /// The size of the file. Only the pages that were used take memory.
 pub(super) const SHARED_BYTES: u64 = 128 << 20;
@@ -56,10 +58,28 @@ impl SharedMemory {
         Some(start)
     }
 
-    /// Reads `count` numbers that the worker has written at `offset`.
+    /// Reads `len` bytes of an answer at `offset`. Frames are bytes, and clearing their buffer first would take a
+    /// further pass over it.
+    pub(super) fn read_bytes(&self, offset: u64, len: usize) -> Option<Vec<u8>> {
+        if offset.checked_add(len as u64)? > SHARED_BYTES {
+            return None;
+        }
+
+        let mut bytes = Vec::with_capacity(len);
+        while bytes.len() < len {
+            let position = offset + bytes.len() as u64;
+            if rustix::io::pread(&self.file, spare_capacity(&mut bytes), position).ok()? == 0 {
+                return None;
+            }
+        }
+        bytes.truncate(len);
+        Some(bytes)
+    }
+
+    /// Reads `count` numbers of an answer at `offset`.
     pub(super) fn read<T: bytemuck::Pod>(&self, offset: u64, count: usize) -> Option<Vec<T>> {
         let len = u64::try_from(count.checked_mul(size_of::<T>())?).ok()?;
-        if offset < HALF || offset.checked_add(len)? > SHARED_BYTES {
+        if offset.checked_add(len)? > SHARED_BYTES {
             return None;
         }
         let mut numbers = vec![T::zeroed(); count];
@@ -73,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_avoid_what_the_worker_holds_and_reads_stay_in_its_half() {
+    fn writes_avoid_what_the_worker_holds_and_reads_stay_in_the_file() {
         let file = tempfile::tempfile().unwrap();
         file.set_len(SHARED_BYTES).unwrap();
         let mut memory = SharedMemory { file, used: Vec::new() };
@@ -84,7 +104,9 @@ mod tests {
         assert_eq!(memory.write(&[1]), None);
 
         assert_eq!(memory.read::<f32>(HALF, 2), Some(vec![0.0; 2]));
-        for (offset, count) in [(0, 1), (SHARED_BYTES - 3, 1), (HALF, usize::MAX), (u64::MAX, 1)] {
+        assert_eq!(memory.read_bytes(128, 3), Some(vec![1; 3]));
+        assert_eq!(memory.read_bytes(SHARED_BYTES - 2, 3), None);
+        for (offset, count) in [(SHARED_BYTES - 3, 1), (HALF, usize::MAX), (u64::MAX, 1)] {
             assert_eq!(memory.read::<f32>(offset, count), None);
         }
     }

@@ -110,8 +110,8 @@ impl ValueTagger {
             self.message_bytes.checked_add(count).filter(|sum| *sum as u64 <= SHARED_BYTES)?;
         let memory = self.memory.as_ref()?;
         let numbers = match dtype.as_str() {
-            BYTES => return memory.read::<u8>(offset, count).map(Value::bytes),
-            "u8" => Numbers::U8(memory.read(offset, count)?.into()),
+            BYTES => return memory.read_bytes(offset, count).map(Value::bytes),
+            "u8" => Numbers::U8(memory.read_bytes(offset, count)?.into()),
             "i16" => Numbers::I16(memory.read(offset, count)?.into()),
             "i32" => Numbers::I32(memory.read(offset, count)?.into()),
             "i64" => Numbers::I64(memory.read(offset, count)?.into()),

@@ -118,7 +118,7 @@ def run_node(modules, message):
             module = sys.modules["_kailash." + name] = MODULE("_kailash." + name)
             module.__package__ = "_kailash"
             exec(compile(source, "<%s>" % module.__name__, "exec"), module.__dict__)
-        SESSIONS.append(module.Session(plain, tag_non_finite))
+        SESSIONS.append(module.Session(sys.modules["__main__"]))
     return SESSIONS[0].handle(message)
 
 

@@ -2,6 +2,7 @@
 import array
 import binascii
 import json
+import re
 import sys
 
 
@@ -51,8 +52,6 @@ class NumberKeys(dict):
 def has_number_keys(raw):
     global NUMBER_KEY
     if NUMBER_KEY is None:
-        import re
-
         NUMBER_KEY = re.compile(rb'"-?[0-9]+(\.[0-9]+)?":')
     return NUMBER_KEY.search(raw) is not None
 
@@ -131,68 +130,43 @@ def base64_of(raw):
     return binascii.b2a_base64(raw, newline=False).decode("ascii")
 
 
-def plain(value):
+def towards_json(value):
     """Converts a value that JSON cannot represent by one step towards JSON."""
     if isinstance(value, (bytes, bytearray, memoryview)):
         return {"$bytes": base64_of(value)}
-    if isinstance(value, (set, frozenset)):
-        try:
-            return sorted(value)
-        except Exception:
-            return list(value)
     if isinstance(value, array.array):
-        return plain_array(value)
-    modules = sys.modules
-    known = modules.get("datetime")
-    if known and isinstance(value, (known.date, known.time)):
-        return None if type(value).__name__ == "NaTType" else value.isoformat()
-    known = modules.get("decimal")
-    if known and isinstance(value, known.Decimal):
-        return float(value)
-    known = modules.get("numpy")
-    if known and isinstance(value, known.ndarray):
-        return plain_ndarray(value)
-    if known and isinstance(value, known.generic):
-        return plain_scalar(value)
-    known = modules.get("pandas")
-    if known and isinstance(value, known.DataFrame):
-        if FRAMES[0]:
-            return {"$frame": value.to_dict("split")}
-        return value.to_dict("records")
-    if known and isinstance(value, (known.Series, known.Index)):
-        return value.tolist()
-    raise TypeError("of type %s, which cannot be returned" % type(value).__name__)
+        return tag_array(value)
+    if is_dense(value):
+        return tag_ndarray(value)
+    if FRAMES[0] and is_a(value, "pandas", "DataFrame"):
+        return {"$frame": value.to_dict("split")}
+    return plain(value)
 
 
-def plain_array(value):
+def tag_array(value):
     name = ("f" if value.typecode in "fd" else "i" if value.typecode.islower() else "u")
     name += str(value.itemsize * 8)
     if value.typecode in "uw" or name not in ARRAY_CODES:
-        return value.tolist()
+        return plain(value)
     if sys.byteorder == "big":
         value = value[:]
         value.byteswap()
     return {"$array": {"dtype": name, "data": base64_of(value.tobytes())}}
 
 
-def plain_ndarray(value):
+def tag_ndarray(value):
     name = value.dtype.kind + str(value.dtype.itemsize * 8)
     if value.ndim != 1 or name not in ARRAY_CODES:
-        return value.tolist()
+        return plain(value)
     little = value.astype(value.dtype.newbyteorder("<"), copy=False)
     return {"$array": {"dtype": name, "data": base64_of(little.tobytes())}}
 
 
-def plain_scalar(value):
-    inner = value.item()
-    if type(inner) is type(value):  # such as a long double, which has no exact Python number
-        return float(value)
-    return inner
-
-
 _encode = json.JSONEncoder(
-    ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=plain
+    ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=towards_json
 ).encode
+# Matches every integer beyond 64 bits in JSON, and a few texts.
+LONG_INTEGER = re.compile(r"[\[:,-][0-9]{19}")
 
 
 def encode(value):
@@ -204,11 +178,20 @@ def encode(value):
             if not FRAMES[0]:
                 raise
             text = _encode(tag_non_finite(value))
+        if LONG_INTEGER.search(text) or text[:19].isdigit():
+            check_integers(value)
         return text.encode("utf-8")
     except MemoryError:
         raise
     except Exception as error:
         raise NotJson(misfit(value, "result", ()) or "result: %s" % error) from None
+
+
+def check_integers(value):
+    """A reader of JSON would round an integer beyond 64 bits."""
+    found = misfit(value, "result", ())
+    if found:
+        raise ValueError(found)
 
 
 def tag_non_finite(value):
@@ -222,7 +205,7 @@ def tag_non_finite(value):
         return {key: tag_non_finite(item) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
         return [tag_non_finite(item) for item in value]
-    return tag_non_finite(plain(value))
+    return tag_non_finite(towards_json(value))
 
 
 def misfit(value, place, above):
@@ -240,10 +223,8 @@ def misfit(value, place, above):
             return "%s is %r, which JSON cannot hold" % (place, float(value))
         return None
     if isinstance(value, int):
-        try:
-            int.__repr__(value)
-        except ValueError:
-            return "%s is an integer of too many digits" % place
+        if not -(2**63) <= value < 2**64:
+            return "%s is an integer of too many digits: convert it with `str` or `float`" % place
         return None
     if id(value) in above:
         return "%s contains itself" % place
@@ -253,8 +234,8 @@ def misfit(value, place, above):
     if isinstance(value, dict):
         for key, item in value.items():
             if not (key is None or isinstance(key, (str, int, float))):
-                return "%s has a key of type %s" % (place, type(key).__name__)
-            found = misfit(key, "a key of " + place, above)
+                return "%s has a key of type %s: convert it with `str`" % (place, type(key).__name__)
+            found = None if isinstance(key, int) else misfit(key, "a key of " + place, above)
             found = found or misfit(item, "%s[%r]" % (place, key), above)
             if found:
                 return found
@@ -266,7 +247,9 @@ def misfit(value, place, above):
                 return found
         return None
     try:
-        closer = plain(value)
+        closer = towards_json(value)
+    except CannotLeave as error:
+        return "%s is %s: %s" % (place, *error.args)
     except Exception as error:
         return "%s is %s" % (place, error)
     return misfit(closer, place, above)

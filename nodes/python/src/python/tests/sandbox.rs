@@ -234,7 +234,7 @@ async fn limits_can_be_read_but_not_raised() {
 #[tokio::test]
 async fn the_environment_is_not_that_of_the_parent() {
     assert!(std::env::var_os("PATH").is_some(), "the parent has an environment to hide");
-    let code = "import os\nresult = sorted(os.environ)";
+    let code = "import os\nresult = sorted(os.environ.keys() - {'TZ'})";
     let expected = json!([
         "LANG",
         "MALLOC_ARENA_MAX",

@@ -116,7 +116,7 @@ async fn keys_become_text() {
     );
     assert_eq!(
         encoding_error("result = {'a': [{(1, 2): 3}]}").await,
-        "result['a'][0] has a key of type tuple"
+        "result['a'][0] has a key of type tuple: convert it with `str`"
     );
 }
 
@@ -127,10 +127,14 @@ async fn dates_and_decimals_are_encoded() {
 }
 
 #[tokio::test]
-async fn integers_beyond_64_bits_are_read_as_floats() {
-    assert_eq!(result("result = 2 ** 70").await, json!(2f64.powi(70)));
-    let reply = pool().call(call("result = 2 ** 70")).await.unwrap();
-    assert_eq!(reply.value, b"1180591620717411303424");
+async fn integers_beyond_64_bits_are_refused() {
+    assert_eq!(result("result = [2 ** 64 - 1, -2 ** 63]").await, json!([u64::MAX, i64::MIN]));
+    assert_eq!(result("result = 'id:' + '1' * 30").await, json!(format!("id:{}", "1".repeat(30))));
+    for code in
+        ["result = 2 ** 64", "result = -2 ** 63 - 1", "result = {'id': 2 ** 70}", "result = [1, 2 ** 70]"]
+    {
+        assert!(encoding_error(code).await.contains("convert it with `str`"), "{code}");
+    }
 }
 
 #[tokio::test]
@@ -141,12 +145,13 @@ async fn unsupported_value_is_reported_with_its_path() {
     );
     assert_eq!(encoding_error("result = -float('inf')").await, "result is -inf, which JSON cannot hold");
     assert_eq!(
-        encoding_error("result = {'f': print}").await,
-        "result['f'] is of type builtin_function_or_method, which cannot be returned"
+        encoding_error("result = {'f': 1j}").await,
+        "result['f'] is of type complex, which cannot be returned: return its `real` and `imag` parts"
     );
-    assert_eq!(
-        encoding_error("class Thing: pass\nresult = [Thing()]").await,
-        "result[0] is of type Thing, which cannot be returned"
+    let message = encoding_error("class Thing: pass\nresult = [Thing()]").await;
+    assert!(
+        message.starts_with("result[0] is of type Thing, which cannot be returned: return dicts"),
+        "{message}"
     );
     assert_eq!(encoding_error("result = []\nresult.append(result)").await, "result[0] contains itself");
     assert_eq!(

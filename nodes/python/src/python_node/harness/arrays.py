@@ -12,6 +12,8 @@ from typing import Any
 
 SHARED_DESCRIPTOR = 202
 MIN_SHARED_BYTES = 2048
+# A lent array ends its request, which costs more than the copy of a smaller one.
+MIN_LENT_BYTES = 512 << 10
 ALIGNMENT = 64
 NON_FINITE = ("nan", "inf", "-inf")
 # The types of Kailash, and those of numpy that they can hold.
@@ -42,9 +44,14 @@ class ArrayCodec:
         # Whether the code has pictures in OpenCV's order. In the flow they are always RGB.
         self.is_bgr = False
         self.views: list[tuple[weakref.ref[Any], int, int]] = []
+        # Whether the answer may point to an array of the request in place of a copy.
+        self.may_lend = False
+        # The answer must leave before the code can change such an array, or once it fills half of its memory.
+        self.is_answer_due = False
 
     def begin_answer(self) -> None:
         self.next_offset = len(self.memory) // 2
+        self.is_answer_due = False
 
     def holds(self) -> list[tuple[int, int]]:
         """Returns the ranges that the code's arrays still use, and that the next request must leave alone."""
@@ -97,6 +104,11 @@ class ArrayCodec:
     def write_array(self, array: Any) -> dict[str, Any]:
         array = self.swap_colours(array)
         dtype = CARRIERS[array.dtype.name]
+        offset = self.offset_in_request(array) if self.may_lend else None
+        if offset is not None:
+            self.is_answer_due = True
+            return {self.tag: [offset, dtype, array.shape]}
+
         offset = self.allocate(array.size * int(dtype[1:]) // 8)
         if offset is None:
             data = base64_of(array.astype(DTYPES[dtype], copy=False).tobytes())
@@ -104,15 +116,22 @@ class ArrayCodec:
         numpy().frombuffer(self.memory, DTYPES[dtype], array.size, offset).reshape(array.shape)[...] = array
         return {self.tag: [offset, dtype, array.shape]}
 
+    def offset_in_request(self, array: Any) -> int | None:
+        """Returns where `array` is, if it is a frame or another array of a request in a form that the host reads."""
+        is_plain = array.flags.c_contiguous and array.dtype.isnative and array.dtype.name in DTYPES.values()
+        if not is_plain or array.nbytes < MIN_LENT_BYTES or not self.memory:
+            return None
+        offset: int = array.ctypes.data - numpy().frombuffer(self.memory, "uint8", 1).ctypes.data
+        return offset if 0 <= offset <= len(self.memory) // 2 - array.nbytes else None
+
     def allocate(self, size: int) -> int | None:
         offset = self.next_offset
         if size < MIN_SHARED_BYTES or offset + size > len(self.memory):
             return None
         self.next_offset += size + -size % ALIGNMENT
+        if self.next_offset > len(self.memory) * 3 // 4:
+            self.is_answer_due = True
         return offset
-
-    def is_half_full(self) -> bool:
-        return self.next_offset > len(self.memory) * 3 // 4
 
 
 def base64_of(raw: bytes) -> str:

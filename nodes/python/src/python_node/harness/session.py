@@ -2,25 +2,23 @@
 
 from __future__ import annotations
 
-import contextlib
 import copy
 import functools
-import importlib
 import inspect
 import json
 import os
 import signal
 import time
-import traceback
-import types
-from collections.abc import Iterator
 from typing import Any, Callable
 
 from .arrays import ArrayCodec, NodeError
+from .calls import END, GENERATORS, Awaiter, Producer
 from .edgeflow import EdgeNode, call_of, construct
 from .loader import NodeCode, check_arguments, provide_modules
 from .reflow import is_end_of_stream
-from .shapes import Flattener, restore
+from .reports import ResumeWatch, Warnings, describe
+from .scripts import hidden_neighbours, stand_in_for_main
+from .shapes import Flattener, WorkerValues, is_flat_dict, restore, shape_with_answer
 from .state import InitialValue, KeyedObject, UnstoredObject
 
 # The time after which a request ends with the current item, so that slow code emits each result at once.
@@ -30,24 +28,21 @@ LIMIT = 100
 # The wait after such a source has returned an empty list.
 IDLE_SECONDS = 0.02
 SHAPE = "python"
-MAX_TEXT = 8192
-END = object()
-GENERATORS = (types.GeneratorType, types.AsyncGeneratorType)
+# The method that returns or yields what a class still holds when its input ends.
+REST = "emit_rest"
 
 encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, check_circular=False, separators=(",", ":")).encode
 
 
 class Session:
-    def __init__(self, plain: Callable[[Any], Any], tag_non_finite: Callable[[Any], Any]) -> None:
-        """Takes two functions of the worker's values.py."""
-        self.plain = plain
-        self.tag_non_finite = tag_non_finite
+    def __init__(self, worker: WorkerValues) -> None:
+        self.worker = worker
+        self.warnings = Warnings()
+        self.resume_watch = ResumeWatch(self.warnings)
         self.arrays = ArrayCodec("", 0)
         self.keyed: KeyedObject | None = None
-        self.event_loop: Any = None
-        self.generator: Any = None
-        self.source_meta: dict[str, Any] = {}
-        self.is_pulling = False
+        self.awaiter = Awaiter()
+        self.producer = Producer(self.awaiter, self.watch_generator)
 
     def handle(self, message: bytes) -> bytes:
         self.arrays.begin_answer()
@@ -62,7 +57,7 @@ class Session:
         except BaseException as error:
             if self.keyed:
                 self.keyed.abandon()
-            failure = self.describe(error)
+            failure = describe(error, self.code)
         return self.encode({"error": failure})
 
     def run(self, message: bytes) -> Any:
@@ -71,22 +66,25 @@ class Session:
 
     def encode(self, reply: dict[str, Any]) -> bytes:
         reply["holds"] = self.arrays.holds()
+        reply["warnings"] = self.warnings.take()
         try:
             return encode(reply).encode()
         except ValueError:
-            return encode(self.tag_non_finite(reply)).encode()
+            return encode(self.worker.tag_non_finite(reply)).encode()
 
-    def load(self, node: dict[str, Any], tag: str, shared_bytes: int, max_reply: int) -> None:
+    def load(self, node: dict[str, Any], tag: str, shared_bytes: int, max_reply: int) -> dict[str, Any]:
         self.max_reply = max_reply
         self.arrays = ArrayCodec(tag, shared_bytes)
-        self.flatten = Flattener(self.arrays, self.plain).flatten
+        self.flatten = Flattener(self.arrays, self.worker).flatten
         self.code = NodeCode(os.fsdecode(node["path"]), node["entry"])
         os.environ.update(node["environment"])
-        signal.signal(signal.SIGTERM, self.interrupt)
+        time.tzset()
+        signal.signal(signal.SIGTERM, self.producer.interrupt)
         provide_modules()
-        entry = self.code.find_entry()
+        entry = self.import_code()
         self.classes = self.code.classes(entry)
         self.splits_lists = node["split_lists"]
+        self.into = node["into"]
         self.arrays.is_bgr = node["images"] == "bgr"
 
         self.call = entry
@@ -99,6 +97,19 @@ class Session:
             check_arguments(entry, [], self.arguments)
             self.call = getattr(self.construct(lambda arguments: entry(**arguments)), self.code.method)
         self.check_parameters(node["is_source"], node["takes_batch"])
+        return {
+            "has_rest": self.keyed is not None and hasattr(self.keyed.object, REST),
+            "takes_batch": self.takes_batch,
+        }
+
+    def import_code(self) -> Any:
+        stand_in_for_main(self.code)
+        try:
+            return self.code.find_entry()
+        finally:
+            for file in hidden_neighbours(self.code):
+                text = f"the code imports a module of the library in place of its neighbour `{file}`"
+                self.warnings.add(text, "rename the file, or name the folder in `path` and import it with a dot")
 
     def construct(self, make: Callable[[dict[str, Any]], Any], kind: type[KeyedObject] = KeyedObject) -> Any:
         """Makes the object that holds the state. It takes the arguments, so the calls get none."""
@@ -151,57 +162,110 @@ class Session:
             self.keyed.end_setup()
 
     def stop(self) -> None:
-        # A generator that a stop has interrupted cannot be closed.
-        with contextlib.suppress(RuntimeError):
-            if self.generator is not None:
-                self.wait(self.generator.aclose() if inspect.isasyncgen(self.generator) else self.generator.close())
-        self.call_hook("teardown")
+        self.producer.close()
+        if self.call_hook("teardown") is not None:
+            text = "`teardown()` has returned a value, which is not emitted"
+            self.warnings.add(text, f"return what the class still holds from a method `{REST}()`")
 
-    def call_hook(self, name: str) -> None:
+    def call_hook(self, name: str) -> Any:
         if self.keyed and hasattr(self.keyed.object, name):
-            self.wait(getattr(self.keyed.object, name)())
+            return self.awaiter.wait(getattr(self.keyed.object, name)())
+        return None
 
     def process(
         self, input: str, items: list[Any], metas: list[Any], keys: list[str], states: dict[str, bytes]
     ) -> dict[str, Any]:
-        keyed = self.keyed
-        if keyed:
-            keyed.begin(states)
+        """A request without metadata has no `metas`, and one whose items share a key names it once."""
+        metas = metas or [None] * len(items)
+        keys = keys * len(items) if len(keys) == 1 else keys
+        if self.keyed:
+            self.keyed.begin(states)
         if self.takes_batch:
             return self.process_batch(input, items, metas, keys)
-        deadline = time.monotonic() + REQUEST_SECONDS
+
+        # This loop decides how many small items a node passes each second, so the usual case avoids every call.
+        is_simple = not (self.extras or self.into)
+        call = functools.partial(self.call, **self.arguments) if self.arguments else self.call
+        keyed = self.keyed
+        now = time.monotonic
+        deadline = now() + REQUEST_SECONDS
         emitted: list[Any] = []
         failed = []
         for index, item in enumerate(items):
-            emitted_before = len(emitted)
             try:
-                if keyed:
+                if keyed and keys[index] != keyed.key:
                     keyed.select(keys[index])
-                self.process_item(index, item, metas[index], input, emitted)
+                if not is_simple or metas[index] is not None:
+                    emitted += self.process_item(index, item, metas[index], input)
+                elif is_flat_dict(result := call(item)):
+                    emitted.append((index, result.copy(), None))
+                elif result is not None:
+                    emitted += self.outputs(index, result, None)
             except MemoryError:
                 raise
             except BaseException as error:
-                del emitted[emitted_before:]
-                failed.append((index, self.describe(error)))
-            if time.monotonic() > deadline or self.arrays.is_half_full():
+                failed.append((index, describe(error, self.code)))
+            if now() > deadline or self.arrays.is_answer_due:
                 break
         return {"taken": index + 1, "emitted": emitted, "failed": failed, "states": self.save_states()}
 
-    def process_item(self, index: int, item: Any, meta: Any, input: str, emitted: list[Any]) -> None:
+    def process_item(self, index: int, item: Any, meta: Any, input: str) -> list[Any]:
+        is_map = type(item) is dict
         shape = meta.pop(SHAPE, None) if meta else None
         if shape:
             item = restore(item, shape, self.classes)
         if self.extras and meta is None:
             meta = {}
-        result = self.wait(self.call(item, **(self.named(meta, input) if self.extras else self.arguments)))
-        for value in self.iterate(result) if isinstance(result, GENERATORS) else (result,):
-            self.emit(index, value, meta, emitted)
+
+        outputs = self.outputs(index, self.call(item, **self.named(meta, input)), meta)
+        if self.into:
+            for position, (_, answer, answer_meta) in enumerate(outputs):
+                answer_meta = answer_meta or {}
+                whole = shape_with_answer(shape, is_map, self.into, answer_meta.pop(SHAPE, None))
+                outputs[position] = index, answer, {**answer_meta, SHAPE: whole} if whole else answer_meta
+        return outputs
+
+    def outputs(self, index: int, result: Any, meta: Any) -> list[Any]:
+        """Returns the items in what a call has returned."""
+        result = self.awaiter.wait(result)
+        outputs: list[Any] = []
+        if isinstance(result, GENERATORS):
+            for value in self.awaiter.iterate(result):
+                self.emit(index, value, meta, outputs)
+            return outputs
+
+        # A generator could still change an array that it has yielded, but this call is over.
+        self.arrays.may_lend = True
+        try:
+            self.emit(index, result, meta, outputs)
+        finally:
+            self.arrays.may_lend = False
+        return outputs
 
     def emit(self, index: int, value: Any, meta: Any, emitted: list[Any]) -> None:
         if self.splits_lists and isinstance(value, list):
             emitted.extend(self.output(index, item, meta) for item in value)
         elif value is not None:
             emitted.append(self.output(index, value, meta))
+
+    def rest(self, keys: list[str], states: dict[str, bytes]) -> dict[str, Any]:
+        """Collects what the first of `keys` still hold."""
+        assert self.keyed
+        self.keyed.begin(states)
+        deadline = time.monotonic() + REQUEST_SECONDS
+        emitted: list[Any] = []
+        failed = []
+        for index, key in enumerate(keys):
+            try:
+                self.keyed.select(key)
+                emitted += self.outputs(index, getattr(self.keyed.object, REST)(), None)
+            except MemoryError:
+                raise
+            except BaseException as error:
+                failed.append((index, describe(error, self.code)))
+            if time.monotonic() > deadline or self.arrays.is_answer_due:
+                break
+        return {"taken": index + 1, "emitted": emitted, "failed": failed, "states": self.save_states()}
 
     def process_batch(self, input: str, items: list[Any], metas: list[Any], keys: list[str]) -> dict[str, Any]:
         count = len(items)
@@ -210,7 +274,7 @@ class Session:
             self.keyed.select(keys[0])
         metas = [meta or {} for meta in metas[:count]]
         batch = [restore(item, meta.pop(SHAPE, None), self.classes) for item, meta in zip(items, metas)]
-        taken = self.wait(self.call(batch, **self.named(metas, input)))
+        taken = self.awaiter.wait(self.call(batch, **self.named(metas, input)))
         if taken is not None and (type(taken) is not int or not 0 <= taken <= count):
             hint = "return how many items it has taken, or nothing for all"
             raise NodeError(f"the sink has returned {taken!r:.40} for a batch of {count}", hint)
@@ -220,42 +284,27 @@ class Session:
         if self.keyed:
             self.keyed.begin(states)
             self.keyed.select(keys[0])
+        emitted: list[Any] = []
         try:
-            self.is_pulling = True
-            value = self.produce()
-            self.is_pulling = False
-            emitted: list[Any] = []
+            value = self.producer.next_value(lambda meta: self.call(**self.named(meta, "")))
             if value is not END:
-                self.emit(0, value, self.source_meta, emitted)
+                self.emit(0, value, self.producer.meta, emitted)
             if self.splits_lists and not emitted and value is not END:
                 time.sleep(IDLE_SECONDS)
-            reply = {"emitted": emitted, "has_ended": value is END}
         except MemoryError:
             raise
         except BaseException as error:
-            self.is_pulling = False
-            reply = {"has_ended": True} if is_end_of_stream(error) else {"failed": [(0, self.describe(error))]}
-        return {**reply, "states": self.save_states()}
+            reply = {"has_ended": True} if is_end_of_stream(error) else {"failed": [(0, describe(error, self.code))]}
+            return {**reply, "states": self.save_states()}
 
-    def produce(self) -> Any:
-        if self.generator is None:
-            self.source_meta = {}
-            result = self.wait(self.call(**self.named(self.source_meta, "")))
-            if not isinstance(result, GENERATORS):
-                return END if result is None else result
-            self.generator = result
-            self.values = self.iterate(result)
-        # After an exception the generator is spent, and the next request calls the code again.
-        generator, self.generator = self.generator, None
-        value = next(self.values, END)
-        self.generator = generator
-        return value
+        saved = self.save_states()
+        if emitted and self.keyed and self.producer.generator is not None:
+            self.resume_watch.after_item(self.keyed.last_saved)
+        return {"emitted": emitted, "has_ended": value is END, "states": saved}
 
-    def interrupt(self, _number: int, _frame: Any) -> None:
-        """Ends the wait of a source, so that it can be torn down."""
-        if self.is_pulling:
-            self.is_pulling = False
-            raise KeyboardInterrupt
+    def watch_generator(self) -> None:
+        if self.keyed:
+            self.resume_watch.begin(self.keyed.dump_current())
 
     def named(self, meta: Any, input: str) -> dict[str, Any]:
         extras = {"meta": meta, "input": input}
@@ -269,39 +318,3 @@ class Session:
     def save_states(self) -> list[tuple[str, Any]]:
         saved = self.keyed.save() if self.keyed else []
         return [(key, state and self.arrays.write_bytes(state)) for key, state in saved]
-
-    def wait(self, result: Any) -> Any:
-        """Awaits what `async` code returns. One event loop serves all calls, so that connections survive."""
-        if not hasattr(type(result), "__await__"):
-            return result
-        if self.event_loop is None:
-            self.event_loop = importlib.import_module("asyncio").new_event_loop()
-        return self.event_loop.run_until_complete(result)
-
-    def iterate(self, generator: Any) -> Iterator[Any]:
-        if inspect.isgenerator(generator):
-            yield from generator
-            return
-        with contextlib.suppress(StopAsyncIteration):
-            while True:
-                yield self.wait(generator.__anext__())
-
-    def describe(self, error: BaseException) -> dict[str, Any]:
-        name = type(error).__name__
-        if isinstance(error, NodeError):
-            return {"name": name, "text": printable(error.args[0]), "hint": error.args[1]}
-        report = traceback.TracebackException.from_exception(error)
-        own = [index for index, frame in enumerate(report.stack) if self.code.is_own_file(frame.filename)]
-        place = f"{report.stack[own[-1]].filename} line {report.stack[own[-1]].lineno}" if own else None
-        del report.stack[: own[0] if own else len(report.stack)]
-        *frames, summary = report.format()
-        text = (summary + "".join(frames)).rstrip().replace(self.code.root, "")
-        hint = None
-        if isinstance(error, ModuleNotFoundError):
-            hint = "name a virtual environment in `venv`; to import a neighbouring file, name its folder in `path`"
-        place = place and printable(place.replace(self.code.root, ""))
-        return {"name": name, "text": printable(text), "place": place, "hint": hint}
-
-
-def printable(text: str) -> str:
-    return text[:MAX_TEXT].encode("utf-8", "backslashreplace").decode()

@@ -7,26 +7,52 @@ value, so a shape applies only where it still fits.
 
 from __future__ import annotations
 
+import array
+import contextlib
 import dataclasses
 import datetime
 import enum
 import functools
+import importlib
 import json
 import sys
 from collections import deque, namedtuple
 from collections.abc import Iterable, Mapping
-from typing import Any, Callable, Optional
+from typing import Any, Optional, Protocol
 
 from .arrays import CARRIERS, DTYPES, ArrayCodec, NodeError
 
 # The kind, the name of the type, its fields or its length, and the shapes of its parts.
 Shape = Optional[list[Any]]
 SCALARS = frozenset([str, float, bool, type(None)])
-TEXT = frozenset([str])
 MIN_INTEGER = -(2**63)
 MAX_INTEGER = 2**64 - 1
 TIMES = {"datetime": datetime.datetime, "date": datetime.date, "time": datetime.time}
+# The types of the module `array` that an array of Kailash can hold.
+ARRAY_TYPECODES = "Bhilqfd"
 ALL_PARTS = "*"
+
+
+class WorkerValues(Protocol):
+    """What plain.py and values.py of the worker define."""
+
+    CannotLeave: type[Exception]
+
+    def plain(self, value: Any) -> Any: ...
+    def is_dense(self, value: Any) -> bool: ...
+    def tag_array(self, value: Any) -> Any: ...
+    def tag_non_finite(self, value: Any) -> Any: ...
+
+
+def is_flat_dict(value: Any) -> bool:
+    """Whether `value` is the most usual kind of item, a dict of scalars under text keys."""
+    if type(value) is not dict:
+        return False
+    for key, field in value.items():
+        kind = type(field)
+        if type(key) is not str or kind not in SCALARS and not (kind is int and MIN_INTEGER <= field <= MAX_INTEGER):
+            return False
+    return True
 
 
 def are_scalars(values: Iterable[Any]) -> bool:
@@ -39,15 +65,15 @@ def are_scalars(values: Iterable[Any]) -> bool:
 class Flattener:
     """Copies values into what JSON can hold. The code may change an object after it has emitted it."""
 
-    def __init__(self, arrays: ArrayCodec, plain: Callable[[Any], Any]) -> None:
+    def __init__(self, arrays: ArrayCodec, worker: WorkerValues) -> None:
         self.arrays = arrays
-        self.plain = plain
+        self.worker = worker
 
     def flatten(self, value: Any) -> tuple[Any, Shape]:
         kind = type(value)
         if kind in SCALARS:
             return value, None
-        if kind is dict and are_scalars(value.values()) and TEXT.issuperset(map(type, value)):
+        if is_flat_dict(value):
             return value.copy(), None
         if isinstance(value, enum.Enum):
             return self.flatten(value.value)[0], ["enum", kind.__name__, None, {}]
@@ -66,17 +92,18 @@ class Flattener:
             return self.flatten_sequence(value)
         if isinstance(value, (bytes, bytearray, memoryview)):
             return self.arrays.write_bytes(bytes(value)), None
-        if kind in TIMES.values():
-            return value.isoformat(), ["time", kind.__name__, None, {}]
-        numpy = sys.modules.get("numpy")
-        if numpy and isinstance(value, numpy.ndarray) and value.ndim and value.dtype.name in CARRIERS:
+        if isinstance(value, array.array) and value.typecode in ARRAY_TYPECODES:
+            return self.worker.tag_array(value), None
+        if self.worker.is_dense(value) and value.ndim and value.dtype.name in CARRIERS:
             is_widened = value.dtype.name not in DTYPES.values()
             return self.arrays.write_array(value), ["array", value.dtype.name, None, {}] if is_widened else None
+
         try:
-            closer = self.plain(value)
-        except TypeError:
-            hint = "emit dicts, lists, tuples, dataclasses, numbers, text, bytes, times or numpy arrays"
-            raise NodeError(f"a value of the type `{kind.__name__}` cannot leave the node", hint) from None
+            closer = self.worker.plain(value)
+        except self.worker.CannotLeave as error:
+            raise NodeError(f"a value is {error.args[0]}", error.args[1]) from None
+        if closer is not None and isinstance(value, (*TIMES.values(), datetime.timedelta)):
+            return closer, time_shape(value)
         return self.flatten(closer)
 
     def flatten_fields(self, fields: Iterable[tuple[Any, Any]]) -> tuple[dict[Any, Any], dict[str, Shape]]:
@@ -108,6 +135,52 @@ class Flattener:
         return items, ["list", None, None, parts] if parts else None
 
 
+def time_shape(value: Any) -> Shape:
+    """The name of a time zone takes the place of the fields, because the text has only its offset."""
+    if isinstance(value, datetime.timedelta):
+        return ["duration", type(value).__name__, None, {}]
+    if isinstance(value, datetime.datetime):
+        name = "Timestamp" if type(value).__name__ == "Timestamp" else "datetime"
+        zone = getattr(value.tzinfo, "key", None) or getattr(value.tzinfo, "zone", None)
+        return ["time", name, zone, {}]
+    return ["time", "date" if isinstance(value, datetime.date) else "time", None, {}]
+
+
+def restore_time(text: str, name: str, zone: str | None) -> Any:
+    """Code that has not imported pandas gets a `datetime` for a `Timestamp`, unless that would drop nanoseconds."""
+    pandas = sys.modules.get("pandas")
+    if name == "Timestamp" and pandas and isinstance(text, str):
+        time = pandas.Timestamp(text)
+    elif name == "Timestamp":
+        time = datetime.datetime.fromisoformat(text)
+        if time.isoformat() != text:
+            return text
+    else:
+        time = TIMES[name].fromisoformat(text)  # type: ignore[attr-defined]
+
+    if zone and time.tzinfo:
+        with contextlib.suppress(KeyError, OSError):
+            return time.astimezone(importlib.import_module("zoneinfo").ZoneInfo(zone))
+    return time
+
+
+def restore_duration(seconds: float, name: str) -> Any:
+    pandas = sys.modules.get("pandas")
+    duration = datetime.timedelta(seconds=seconds)
+    return pandas.Timedelta(round(seconds * 1e9)) if name == "Timedelta" and pandas else duration
+
+
+def shape_with_answer(item: Shape, is_map: bool, field: str, answer: Shape) -> Shape:
+    """Returns the shape of an item to which `into` has added `field`."""
+    parts = {"value": item}
+    if is_map:
+        parts = dict(item[3]) if item else {}
+    parts[field] = answer
+
+    parts = {name: shape for name, shape in parts.items() if shape}
+    return ["dict", None, None, parts] if parts else None
+
+
 def fields_of(kind: Any) -> list[str]:
     if dataclasses.is_dataclass(kind):
         return [field.name for field in dataclasses.fields(kind)]
@@ -128,11 +201,13 @@ def restore(value: Any, shape: Any, classes: Mapping[str, Any]) -> Any:
         if kind == "enum" and issubclass(classes[name], enum.Enum):
             return classes[name](value)
         if kind == "time":
-            return TIMES[name].fromisoformat(value)  # type: ignore[attr-defined]
+            return restore_time(value, name, layout)
+        if kind == "duration":
+            return restore_duration(value, name)
         if kind == "array" and value.dtype.name == DTYPES[CARRIERS[name]]:
             narrow = value.astype(name)
             return narrow if (narrow == value).all() else value
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except (AttributeError, KeyError, OverflowError, TypeError, ValueError):
         pass
     return value
 

@@ -119,9 +119,12 @@ class KeyedObject:
         saved = [(key, self.dump(state)) for key, state in self.parked.items()]
         self.parked = {}
         if self.key is not None:
-            self.last_saved = self.dump(KeyState(self.own(self.attributes), self.digests))
+            self.last_saved = self.dump_current()
             saved.append((self.key, self.last_saved))
         return saved
+
+    def dump_current(self) -> bytes | None:
+        return self.dump(KeyState(self.own(self.attributes), self.digests))
 
     def abandon(self) -> None:
         """Ends a request whose changes do not count."""
@@ -181,6 +184,9 @@ class UnstoredObject(KeyedObject):
 
     def select(self, key: str) -> None:
         pass
+
+    def dump_current(self) -> bytes | None:
+        return None
 
 
 class InitialValue:
