@@ -89,6 +89,11 @@ impl AviReader {
         Fingerprint::from_file(&self.file, self.offset).map_err(|error| Error::io(&self.path, error))
     }
 
+    /// Returns whether the next frame is the first.
+    pub(super) fn is_at_start(&self) -> bool {
+        self.offset == self.start
+    }
+
     /// Seeks back to the first frame.
     pub(super) fn rewind(&mut self) {
         self.offset = self.start;

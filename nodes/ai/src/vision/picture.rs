@@ -1,10 +1,10 @@
 //! Converts between pictures in memory, JPEG and PNG files, and arrays.
 
-use std::io::Cursor;
+use std::{borrow::Cow, io::Cursor};
 
 use image::{
     DynamicImage, ImageDecoder, ImageError, ImageFormat, ImageReader, RgbImage, codecs::jpeg::JpegEncoder,
-    guess_format,
+    guess_format, metadata::Orientation,
 };
 use kailash_core::{Array, Error, ErrorKind, Numbers, Reservation, Result, Retry, Value, node::Context};
 use kailash_nodes_kit::frames::Frames;
@@ -19,7 +19,28 @@ pub(super) fn is_jpeg(file: &[u8]) -> bool {
     matches!(guess_format(file), Ok(ImageFormat::Jpeg))
 }
 
-/// Decodes a JPEG or PNG file.
+/// Returns a JPEG `file` that the decoder accepts. Motion JPEG may leave out the standard Huffman tables, and the decoder
+/// supplies them only for frames with the mark `AVI1`.
+fn with_tables(file: &[u8]) -> Cow<'_, [u8]> {
+    const START_BYTES: usize = 2;
+    const TABLES: u8 = 0xc4;
+    const SCAN: u8 = 0xda;
+    const MARK: &[u8] = b"\xff\xe0\x00\x07AVI1\x00";
+
+    let mut position = START_BYTES;
+    while let Some(&[0xff, marker, high, low]) = file.get(position..position + 4) {
+        match marker {
+            TABLES => break,
+            SCAN => return [&file[..START_BYTES], MARK, &file[START_BYTES..]].concat().into(),
+            // Any marker may follow bytes that only fill.
+            0xff => position += 1,
+            _ => position += 2 + usize::from(u16::from_be_bytes([high, low])),
+        }
+    }
+    file.into()
+}
+
+/// Decodes a JPEG or PNG file, and turns it upright if its EXIF data says so.
 ///
 /// # Errors
 /// Kind `Invalid`, codes `picture.format` and `picture.damaged`; kind `Limit`, code `picture.size`, for more than 50
@@ -31,10 +52,16 @@ pub(super) fn decode(file: &[u8]) -> Result<RgbImage> {
     };
     let damaged =
         |error: ImageError| Error::invalid("picture.damaged", format!("cannot decode the image: {error}"));
-    let decoder = ImageReader::with_format(Cursor::new(file), format).into_decoder().map_err(damaged)?;
+    let file = if format == ImageFormat::Jpeg { with_tables(file) } else { file.into() };
+    let mut decoder = ImageReader::with_format(Cursor::new(file), format).into_decoder().map_err(damaged)?;
     let (width, height) = decoder.dimensions();
     check_size(width.into(), height.into())?;
-    Ok(DynamicImage::from_decoder(decoder).map_err(damaged)?.into_rgb8())
+
+    // Viewers, too, show a picture whose EXIF data is damaged.
+    let orientation = decoder.orientation().unwrap_or(Orientation::NoTransforms);
+    let mut picture = DynamicImage::from(DynamicImage::from_decoder(decoder).map_err(damaged)?.into_rgb8());
+    picture.apply_orientation(orientation);
+    Ok(picture.into_rgb8())
 }
 
 /// Returns the picture in `frame`, with the part of the budget that it takes. That is reserved before a file is decoded.
@@ -134,6 +161,44 @@ mod tests {
         for other in [array(&[2]), array(&[1, 1, 2]), Array::from(vec![0.5_f32])] {
             assert_eq!(from_array(&other).unwrap_err().code(), "picture.format");
         }
+    }
+
+    /// Returns a JPEG file of 32 x 16 pixels whose top left quarter is white.
+    fn marked_photo() -> Vec<u8> {
+        let colour = |x, y| image::Rgb([if x < 16 && y < 8 { 255 } else { 0 }; 3]);
+        encode_jpeg(&RgbImage::from_fn(32, 16, colour)).unwrap()
+    }
+
+    #[test]
+    fn each_orientation_of_a_photo_is_applied() {
+        // The size of the upright picture, and a pixel in its white quarter.
+        let upright = [
+            ((32, 16), (4, 4)),
+            ((32, 16), (28, 4)),
+            ((32, 16), (28, 12)),
+            ((32, 16), (4, 12)),
+            ((16, 32), (4, 4)),
+            ((16, 32), (12, 4)),
+            ((16, 32), (12, 28)),
+            ((16, 32), (4, 28)),
+        ];
+        let photo = marked_photo();
+        for (orientation, (size, (x, y))) in (1_u8..).zip(upright) {
+            let start = b"\xff\xe1\x00\x22Exif\0\0MM\0\x2a\0\0\0\x08\0\x01\x01\x12\0\x03\0\0\0\x01\0";
+            let file = [&photo[..2], start, &[orientation], &[0; 6], &photo[2..]].concat();
+
+            let picture = decode(&file).unwrap();
+            assert_eq!(picture.dimensions(), size, "{orientation}");
+            assert!(picture.get_pixel(x, y)[0] > 200, "{orientation}");
+        }
+    }
+
+    #[test]
+    fn frame_without_huffman_tables_gets_the_standard_ones() {
+        let whole = marked_photo();
+        let find = |marker: u8| whole.windows(2).position(|bytes| bytes == [0xff, marker]).unwrap();
+        let bare = [&whole[..find(0xc4)], &whole[find(0xda)..]].concat();
+        assert_eq!(decode(&bare).unwrap(), decode(&whole).unwrap());
     }
 
     #[test]

@@ -105,8 +105,9 @@ impl VideoSource {
         }
         let [number, mut plays, _] = self.stored_position();
         let repeat = self.repeat;
+        let job_cx = cx.clone();
         let result = cx.blocking(move || {
-            let frame = read_frame(&mut avi, &mut plays, repeat)?;
+            let frame = read_frame(&mut avi, &mut plays, repeat, &job_cx)?;
             Ok((avi.fingerprint()?, avi, plays, frame))
         });
         let (fingerprint, avi, plays, frame) = result.await?;
@@ -181,11 +182,18 @@ fn resume(
     }
 }
 
-/// Returns the next frame. Rewinds after the last one until `avi` has been played `repeat` times.
-fn read_frame(avi: &mut AviReader, plays: &mut u64, repeat: u64) -> Result<Option<Vec<u8>>> {
-    if let Some(frame) = avi.next_frame()? {
-        return Ok(Some(frame));
+/// Returns the next frame. Rewinds after the last one until `avi` has been played `repeat` times. A file that is
+/// cut after some frames, as by a loss of power, ends there with a warning.
+fn read_frame(avi: &mut AviReader, plays: &mut u64, repeat: u64, cx: &Context) -> Result<Option<Vec<u8>>> {
+    let is_at_start = avi.is_at_start();
+    match avi.next_frame() {
+        Ok(None) => {}
+        Err(error) if error.code() == "video.damaged" && !is_at_start => {
+            cx.warn("video.damaged", 1, || error);
+        }
+        frame => return frame,
     }
+
     *plays += 1;
     if repeat > 0 && *plays >= repeat {
         return Ok(None);
@@ -269,6 +277,26 @@ mod tests {
         let frames = first.iter().filter_map(Value::as_bytes);
         let complete = frames.filter(|frame| frame.starts_with(b"\xff\xd8") && frame.ends_with(b"\xff\xd9"));
         assert_eq!(complete.count(), 63);
+    }
+
+    #[tokio::test]
+    async fn cut_file_gives_its_frames_for_each_play_and_a_warning() {
+        let clip = std::fs::read(example("bunny_320x180_mjpeg.avi")).unwrap();
+        let mut reader = AviReader::open(example("bunny_320x180_mjpeg.avi").into(), 0).unwrap();
+        reader.next_frame().unwrap();
+        reader.next_frame().unwrap();
+        let (whole, rest) = clip.split_at(reader.offset() as usize);
+
+        // After a loss of power, a file ends within a frame, or in zeros.
+        for tail in [&rest[..100], &[0; 40_000]] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, [whole, tail].concat()).unwrap();
+            let config = value!({"file_path": (file.path().to_str()), "fps": 0, "repeat": 2});
+            let node = NodeTest::new::<VideoReader>(config, &Services::default()).unwrap();
+
+            assert_eq!(node.stream(value!({}), vec![]).await.unwrap().items[0].len(), 4);
+            assert_eq!(node.warnings()[0].1.code(), "video.damaged");
+        }
     }
 
     #[tokio::test]

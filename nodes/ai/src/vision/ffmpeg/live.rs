@@ -30,10 +30,9 @@ const RTSP_PORT: u16 = 554;
 /// ffmpeg cuts a longer `user:password` off.
 const MAX_LOGIN_BYTES: usize = 127;
 const ESCAPED_IN_LOGIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
-/// Measuring the frame rate would delay the first frame, and each further decoder thread every frame.
-const LOW_DELAY_OPTIONS: &str = "-fpsprobesize 0 -thread_type slice";
-const RTSP_OPTIONS: &str =
-    "option rtsp_transport tcp\noption allowed_media_types video\noption fpsprobesize 0\n";
+/// Probing the stream would hold back its first seven frames, and each further decoder thread delays every frame.
+const LOW_DELAY_OPTIONS: &str = "-probesize 32 -fpsprobesize 0 -thread_type slice";
+const RTSP_OPTIONS: &str = "option rtsp_transport tcp\noption allowed_media_types video\noption probesize 32\noption fpsprobesize 0\n";
 
 /// Parses the address of a camera. The error does not quote `text`, which may hold a password.
 pub(in crate::vision) fn parse_rtsp_url(text: &str) -> Result<Url> {
@@ -187,6 +186,7 @@ impl LiveCamera {
             "camera.silent",
             format!("no frame received for {:?}", self.idle_timeout),
         )
+        .with_hint("check the camera; for a slow one, raise `timeout_s` to the time between its key frames plus three frames")
     }
 }
 

@@ -19,14 +19,16 @@ use tokio::{
 
 use crate::vision::multipart::MultipartParser;
 
-/// Each frame leaves once, and at once: the threads of an encoder would hold frames back.
-const OUTPUT_OPTIONS: &str = "-map 0:v:0 -fps_mode passthrough -c:v mjpeg -q:v 3 -pix_fmt yuvj420p -threads 1 \
-                              -flush_packets 1 -f mpjpeg -boundary_tag frame pipe:1";
+/// Each frame leaves once, and at once: the threads of an encoder would hold frames back. Its clock counts
+/// seconds as the renumbered frames do, because that of a slower camera would give two frames one time.
+const OUTPUT_OPTIONS: &str = "-map 0:v:0 -fps_mode passthrough -enc_time_base 1:1 -c:v mjpeg -q:v 3 -pix_fmt yuvj420p \
+                              -threads 1 -flush_packets 1 -f mpjpeg -boundary_tag frame pipe:1";
 const OUTPUT_TYPE: &str = "multipart/x-mixed-replace; boundary=frame";
 /// The encoder fails on a repeated timestamp, which cameras do send.
 const RENUMBER_FILTER: &str = "setpts=N/TB";
 /// With `-reinit_filter 0`, scales to the first frame's size. Rebuilt filters would count the frames from 0 again.
-const FIRST_SIZE_FILTER: &str = "scale=iw:ih";
+/// It also converts the colours of HD video to the only matrix that JPEG has.
+const FIRST_SIZE_FILTER: &str = "scale=iw:ih:out_color_matrix=bt601";
 /// The child inherits no other variables, because they may hold passwords.
 const INHERITED_VARIABLES: [&str; 2] = ["PATH", "LD_LIBRARY_PATH"];
 const MAX_MESSAGES: usize = 4;

@@ -44,6 +44,45 @@ async fn usual_formats_give_each_frame_once_for_each_play() {
     }
 }
 
+/// Writes five frames of one colour at `rate` with the further `options` of ffmpeg, and returns what the node reads.
+async fn read_back(rate: &str, options: &str) -> Vec<kailash_core::node::Item> {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("red.mp4");
+    let status = std::process::Command::new("ffmpeg")
+        .args(["-nostdin", "-loglevel", "error", "-f", "lavfi", "-i"])
+        .arg(format!("color=c=0xc81e1e:s=64x48:r={rate},format=rgb24"))
+        .args(format!("-frames:v 5 -pix_fmt yuv420p {options}").split_whitespace())
+        .arg(&path)
+        .status();
+    assert!(status.unwrap().success());
+
+    pull(&mut *open(file_config(&path), None), usize::MAX).await.unwrap()
+}
+
+#[tokio::test]
+async fn colours_are_kept_in_each_matrix_and_range() {
+    for (matrix, tag, range) in [
+        ("bt601", "smpte170m", "tv"),
+        ("bt709", "bt709", "tv"),
+        ("bt709", "bt709", "pc"),
+        ("bt2020", "bt2020nc", "tv"),
+    ] {
+        let options = format!(
+            "-vf scale=out_color_matrix={matrix}:out_range={range} -colorspace {tag} -color_range {range}"
+        );
+        let frames = read_back("10", &options).await;
+
+        let colour = picture::decode(frames[0].value.as_bytes().unwrap()).unwrap().get_pixel(8, 8).0;
+        let is_near = colour.iter().zip([200, 30, 30]).all(|(found, wanted)| found.abs_diff(wanted) <= 5);
+        assert!(is_near, "{matrix} in the range {range}: {colour:?}");
+    }
+}
+
+#[tokio::test]
+async fn time_lapse_gives_all_its_frames() {
+    assert_eq!(read_back("1/5", "").await.len(), 5);
+}
+
 #[tokio::test]
 async fn video_that_changes_its_resolution_keeps_the_first() {
     let folder = tempfile::tempdir().unwrap();
