@@ -14,7 +14,7 @@ use serde::Deserialize;
 use super::{
     check_share, codec,
     draw::draw_outline,
-    model::{DEFAULT_THREADS, Network, PictureModel, Task, TaskSettings},
+    model::{DEFAULT_THREADS, PictureModel, Task, TaskConfig, load_file},
     picture,
 };
 
@@ -72,10 +72,14 @@ impl NodeType for FaceDetector {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let Self { min_score, overlap, draw, .. } = *self;
-        let settings = TaskSettings { min_score, overlap, top: usize::MAX, ..Task::UltraFace.defaults() };
-        let model = FileAccess::of(cx)
-            .readable(&self.model_path)
-            .and_then(|file| PictureModel::new(Network::load(&file, DEFAULT_THREADS)?, settings))
+        let config = TaskConfig {
+            min_score: Some(min_score),
+            overlap: Some(overlap),
+            top: Some(usize::MAX),
+            ..TaskConfig::of(Task::UltraFace)
+        };
+        let model = load_file(&FileAccess::of(cx), &self.model_path, DEFAULT_THREADS)
+            .and_then(|network| PictureModel::new(network, &config, &mut Vec::new()))
             .map_err(|error| model_error(error).at("model_path"))?;
         let frames = codec::frames_of(cx.services);
         let body = Body::compute(move |mut inputs: Inputs, cx: &Context| {

@@ -2,7 +2,7 @@
 
 use kailash_core::{Array, Error, Numbers, Result};
 
-use super::{network::model_error, prepare::PictureArea};
+use super::errors::task_error;
 use crate::vision::detection::Detection;
 
 /// Returns the probability of each class.
@@ -18,31 +18,6 @@ pub(super) fn class_scores(output: &Array) -> Result<Vec<f32>> {
     let are_probabilities =
         scores.iter().all(|score| *score >= 0.0) && (scores.iter().sum::<f32>() - 1.0).abs() < 1e-3;
     Ok(if are_probabilities { scores.to_vec() } else { softmax(scores) })
-}
-
-/// Each row holds the centre and size of a box in pixels, the probability of an object, and that of each class.
-pub(super) fn yolo_v5(output: &Array, area: PictureArea, min_score: f32) -> Result<Vec<Detection>> {
-    let layout = "[1, boxes, 5 + classes]";
-    // A detector proposes far more boxes than it has classes, which tells the two layouts apart.
-    let (numbers, columns) = matrix(output, layout, |rows, columns| columns > 5 && rows > columns)?;
-    let found = numbers.chunks_exact(columns).filter_map(|row| {
-        let (class, score) = best(row[5..].iter().map(|score| score * row[4]), min_score)?;
-        Some(Detection::new(class, score, area.to_fractions(corners([row[0], row[1], row[2], row[3]]))))
-    });
-    Ok(found.collect())
-}
-
-/// Each column holds the centre and size of a box in pixels, and the probability of each class.
-pub(super) fn yolo_v8(output: &Array, area: PictureArea, min_score: f32) -> Result<Vec<Detection>> {
-    let (numbers, columns) =
-        matrix(output, "[1, 4 + classes, boxes]", |rows, columns| rows > 4 && columns > rows)?;
-    let found = (0..columns).filter_map(|column| {
-        let (class, score) =
-            best(numbers[4 * columns + column..].iter().step_by(columns).copied(), min_score)?;
-        let centre_and_size = [0, 1, 2, 3].map(|row| numbers[row * columns + column]);
-        Some(Detection::new(class, score, area.to_fractions(corners(centre_and_size))))
-    });
-    Ok(found.collect())
 }
 
 /// Each query has a logit for each class and a last one for "no object", and a centre and size as fractions.
@@ -67,7 +42,11 @@ pub(super) fn ultraface(scores: &Array, boxes: &Array, min_score: f32) -> Result
 }
 
 /// Returns the numbers and the columns of an output `[1, rows, columns]` whose rows and columns satisfy `fits`.
-fn matrix<'a>(output: &'a Array, layout: &str, fits: fn(usize, usize) -> bool) -> Result<(&'a [f32], usize)> {
+pub(super) fn matrix<'a>(
+    output: &'a Array,
+    layout: &str,
+    fits: impl Fn(usize, usize) -> bool,
+) -> Result<(&'a [f32], usize)> {
     match (output.numbers(), output.shape()) {
         (Numbers::F32(numbers), &[1, rows, columns]) if fits(rows, columns) => Ok((numbers, columns)),
         _ => Err(layout_error(output, layout)),
@@ -76,16 +55,15 @@ fn matrix<'a>(output: &'a Array, layout: &str, fits: fn(usize, usize) -> bool) -
 
 fn layout_error(output: &Array, layout: &str) -> Error {
     let found = format!("{} {:?}", output.numbers().dtype(), output.shape());
-    model_error(format!("an output of the model is {found}, where its task needs f32 {layout}"))
-        .with_hint("choose the `task` that fits the model")
+    task_error(format!("an output of the model is {found}, where its task needs f32 {layout}"))
 }
 
 /// Returns the class with the best score, if that is at least `min_score`.
-fn best(scores: impl Iterator<Item = f32>, min_score: f32) -> Option<(usize, f32)> {
+pub(super) fn best(scores: impl Iterator<Item = f32>, min_score: f32) -> Option<(usize, f32)> {
     scores.enumerate().filter(|(_, score)| *score >= min_score).max_by(|(_, a), (_, b)| a.total_cmp(b))
 }
 
-fn corners([x, y, width, height]: [f32; 4]) -> [f32; 4] {
+pub(super) fn corners([x, y, width, height]: [f32; 4]) -> [f32; 4] {
     [x - width / 2.0, y - height / 2.0, x + width / 2.0, y + height / 2.0]
 }
 

@@ -33,6 +33,11 @@ impl ClassLabels {
         Self::new(labels)
     }
 
+    /// Returns the number of labels. Empty lines at the end of a file are none.
+    pub(super) fn count(&self) -> usize {
+        self.0.iter().rposition(|label| !label.is_empty()).map_or(0, |last| last + 1)
+    }
+
     /// Adds `class` and `label` to a result. The label of a class without a name is its number.
     pub(super) fn add_to(&self, mut result: Map, class: usize) -> Value {
         result.insert("class", class);

@@ -1,16 +1,26 @@
 //! `ONNXModel`: runs an ONNX model on tensors, or on pictures with the steps of a task.
 
 mod decode;
+mod errors;
+mod file;
 mod labels;
+mod ml;
 mod network;
+mod picture_input;
 mod picture_model;
+mod picture_output;
+mod port;
 mod prepare;
+mod steps;
 mod task;
 mod tensors;
 #[cfg(test)]
 mod tests;
+mod texts;
+mod ties;
+mod yolo;
 
-use std::{num::NonZeroUsize, path::PathBuf, sync::Arc};
+use std::{num::NonZeroUsize, path::Path, sync::Arc};
 
 use kailash_core::{
     Error, Kind, Map, Result, Value,
@@ -21,11 +31,10 @@ use kailash_nodes_kit::policy::FileAccess;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use self::labels::ClassLabels;
+use self::{labels::ClassLabels, network::Network, picture_input::MAX_INPUT_SIDE};
 pub(super) use self::{
-    network::Network,
     picture_model::PictureModel,
-    task::{Task, TaskSettings},
+    task::{Task, TaskConfig},
 };
 use super::{check_share, codec, detection::annotated, picture, reject};
 use crate::llm::files::ModelCache;
@@ -33,14 +42,13 @@ use crate::llm::files::ModelCache;
 /// It is low to leave CPU time for other nodes.
 pub(super) const DEFAULT_THREADS: usize = 2;
 const MAX_THREADS: usize = 64;
-const MAX_INPUT_SIDE: u32 = 4096;
 
 /// Runs an ONNX model on the CPU. The model is loaded when the workflow is validated or started, and its replicas share
 /// it.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct OnnxModel {
-    /// Path of the ONNX file, which includes the weights and has at most 2 GiB.
+    /// Path of the ONNX file, which has at most 2 GiB. Files of weights beside it may have as much together.
     #[schemars(transform = Role::ReadFile)]
     model_path: Option<String>,
     /// Instead of `model_path`: the name of a file in the model cache, which `kailash edge download-model` fills.
@@ -54,10 +62,13 @@ pub struct OnnxModel {
     /// Instead of `labels`: the path of a file with one name in each line.
     #[schemars(transform = Role::ReadFile)]
     labels_path: Option<String>,
+    /// The output that `classify` or YOLO reads, if the model has several. Defaults to the one whose name and shape fit.
+    #[schemars(transform = Role::Data)]
+    output: Option<String>,
     /// Minimum score of a result, from 0 to 1. Defaults to 0.25 for YOLO, 0.7 for other detectors, and 0 for classes.
     min_score: Option<f32>,
     /// Maximum overlap of two boxes of a class, from 0 to 1 (intersection over union). Of boxes that overlap more, only
-    /// the best is returned. Defaults to 0.45 for YOLO, 0.3 for UltraFace, and 1 for DETR.
+    /// the best is returned. Defaults to 0.45 for YOLO, 0.3 for UltraFace, and 1 for DETR and final boxes.
     overlap: Option<f32>,
     /// Maximum number of results. Defaults to 5 classes or 300 boxes.
     top: Option<NonZeroUsize>,
@@ -77,7 +88,7 @@ ports! {
         INPUT as Data: required(
             Kind::Any,
             "With a `task`, a frame: a JPEG or PNG file, or an array of pixels. Otherwise a tensor, as an array or \
-             nested lists, or a map of tensors by the names of the model's inputs.",
+             nested lists, or a map of tensors by the names of the model's inputs, or a list of such maps.",
         ).streaming(),
     }
     outputs Out {
@@ -85,7 +96,7 @@ ports! {
             Kind::Any,
             "With a `task`, a list of maps of `score`, `class` and `label`, best first. Those of a detector \
              also have the corners `x0`, `y0`, `x1` and `y1`, as fractions of the width and height. Otherwise \
-             a map of arrays by the names of the model's outputs.",
+             a map of arrays by the names of the model's outputs. For a single row, they lack the dimension of the batch.",
         ).streaming(),
         ANNOTATED: new(
             Kind::Any,
@@ -112,7 +123,8 @@ impl NodeType for OnnxModel {
         if self.labels.is_some() && self.labels_path.is_some() {
             reject(setup, "labels", "set only one of `labels` and `labels_path`");
         }
-        for name in ["labels", "labels_path", "min_score", "overlap", "top", "size", "mean", "std"] {
+        for name in ["labels", "labels_path", "output", "min_score", "overlap", "top", "size", "mean", "std"]
+        {
             if self.task.is_none() && setup.config.get(name).is_some_and(|value| !value.is_null()) {
                 reject(setup, name, format!("`{name}` needs a `task`"));
             }
@@ -129,6 +141,9 @@ impl NodeType for OnnxModel {
         if self.threads.is_some_and(|threads| threads.get() > MAX_THREADS) {
             reject(setup, "threads", format!("`threads` must be at most {MAX_THREADS}"));
         }
+        if self.output.is_some() && matches!(self.task, Some(Task::Detr | Task::UltraFace)) {
+            reject(setup, "output", "this `task` finds its outputs by their names");
+        }
         if matches!(self.task, None | Some(Task::Classify)) {
             setup.ports.outputs = Arc::from(&setup.ports.outputs[..1]);
         }
@@ -138,16 +153,20 @@ impl NodeType for OnnxModel {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let place = if self.cached_model.is_some() { "cached_model" } else { "model_path" };
         let threads = self.threads.map_or(DEFAULT_THREADS, NonZeroUsize::get);
-        let network = self.model_file(cx).and_then(|file| Network::load(&file, threads));
-        let network = network.map_err(|error| error.at(place))?;
+        let mut network = self.load(cx, threads).map_err(|error| error.at(place))?;
+        let mut warnings = Vec::from_iter(network.warning.take());
         let Some(task) = self.task else {
+            report(&warnings, cx);
             let body = Body::compute(move |mut inputs: Inputs, _: &Context| {
                 Ok(Outputs::one(tensors::run(&network, &inputs.value(In::INPUT)?)?).into())
             });
             return Ok(body.with_stream_adapter(StreamAdapter::PerItem));
         };
         let labels = self.class_labels(&network, cx)?;
-        let model = PictureModel::new(network, self.settings(task)).map_err(|error| error.at(place))?;
+        let config = self.task_config(task, &labels);
+        let model = PictureModel::new(network, &config, &mut warnings).map_err(|error| error.at(place))?;
+        report(&warnings, cx);
+
         let frames = codec::frames_of(cx.services);
         let body = Body::compute(move |mut inputs: Inputs, cx: &Context| {
             let frame = inputs.value(In::INPUT)?;
@@ -178,18 +197,35 @@ impl NodeType for OnnxModel {
     }
 }
 
+/// Logs `warnings` as the warnings of nodes are logged. No run exists yet that could count them.
+fn report(warnings: &[Error], cx: &BuildContext<'_>) {
+    for warning in warnings {
+        tracing::warn!(target: "kailash::data", node = %cx.node, code = %warning.code(), hint = warning.hint(), "{warning}");
+    }
+}
+
+/// Loads the model at `path`, whose weights may be in files beside it. Blocks.
+pub(super) fn load_file(files: &FileAccess, path: &str, threads: usize) -> Result<Network> {
+    let find_weights = |name: &str| files.readable(&Path::new(path).with_file_name(name).to_string_lossy());
+    Network::load(&files.readable(path)?, &find_weights, threads)
+}
+
 impl OnnxModel {
-    fn model_file(&self, cx: &BuildContext<'_>) -> Result<PathBuf> {
+    fn load(&self, cx: &BuildContext<'_>, threads: usize) -> Result<Network> {
         let Some(name) = &self.cached_model else {
-            return FileAccess::of(cx).readable(self.model_path.as_deref().unwrap_or_default());
+            return load_file(&FileAccess::of(cx), self.model_path.as_deref().unwrap_or_default(), threads);
         };
+
         let cache = ModelCache::of(cx.services);
-        cache.path(name)?.ok_or_else(|| {
-            Error::missing("model_file.missing", format!("the model cache has no `{name}`")).with_hint(format!(
-                "run `kailash edge download-model REPOSITORY FILE --name {name}` with KAILASH_MODEL_CACHE__FOLDER={}",
-                cache.folder().display()
-            ))
-        })
+        let find = |name: &str| {
+            cache.path(name)?.ok_or_else(|| {
+                Error::missing("model_file.missing", format!("the model cache has no `{name}`")).with_hint(format!(
+                    "run `kailash edge download-model REPOSITORY FILE --name {name}` with KAILASH_MODEL_CACHE__FOLDER={}",
+                    cache.folder().display()
+                ))
+            })
+        };
+        Network::load(&find(name)?, &find, threads)
     }
 
     fn class_labels(&self, network: &Network, cx: &BuildContext<'_>) -> Result<ClassLabels> {
@@ -204,17 +240,17 @@ impl OnnxModel {
         })
     }
 
-    fn settings(&self, task: Task) -> TaskSettings {
-        let defaults = task.defaults();
-        let in_levels = |shares: [f32; 3]| shares.map(|share| share * 255.0);
-        TaskSettings {
+    fn task_config(&self, task: Task, labels: &ClassLabels) -> TaskConfig<'_> {
+        TaskConfig {
             task,
             size: self.size,
-            mean: self.mean.map_or(defaults.mean, in_levels),
-            std: self.std.map_or(defaults.std, in_levels),
-            min_score: self.min_score.unwrap_or(defaults.min_score),
-            overlap: self.overlap.unwrap_or(defaults.overlap),
-            top: self.top.map_or(defaults.top, NonZeroUsize::get),
+            mean: self.mean,
+            std: self.std,
+            min_score: self.min_score,
+            overlap: self.overlap,
+            top: self.top.map(NonZeroUsize::get),
+            output: self.output.as_deref(),
+            labels: labels.count(),
         }
     }
 }

@@ -1,23 +1,34 @@
-//! A loaded ONNX model, which runs on arrays.
+//! A loaded ONNX model, which runs on tensors.
 
 use std::{
-    fmt::Display,
+    collections::{HashMap, HashSet},
     path::Path,
     sync::{Arc, Mutex},
 };
 
-use kailash_core::{Array, Error, Result, locks::MutexExt};
-use kailash_nodes_kit::files;
-use rten::{LoadErrorKind, Model, ModelOptions, NodeId, NodeInfo, RunOptions, ThreadPool};
+use kailash_core::{Error, Result, locks::MutexExt};
+use rten::{RunOptions, ThreadPool};
 
-use super::tensors;
-
-/// The limit of the format: a larger model keeps its weights in other files.
-const MAX_MODEL_BYTES: u64 = 2 << 30;
+use super::{
+    errors::model_error,
+    file::{FindWeights, ModelFile},
+    ml,
+    port::ModelPort,
+    steps::{self, Step, Tensors},
+    texts::TextCodes,
+};
 
 /// Any number of calls can run concurrently, on one copy of the weights.
 pub(in crate::vision) struct Network {
-    model: Model,
+    pub(super) inputs: Vec<ModelPort>,
+    pub(super) outputs: Vec<ModelPort>,
+    pub(super) texts: TextCodes,
+    /// Whether the model was trained to take NaN for a missing number.
+    pub(super) takes_missing: bool,
+    /// Set if the model is less precise here than it was made to be.
+    pub(super) warning: Option<Error>,
+    metadata: HashMap<String, String>,
+    steps: Vec<Step>,
     threads: usize,
     /// Each concurrent call takes a pool, so that replicas do not wait for each other.
     idle_pools: Mutex<Vec<Arc<ThreadPool>>>,
@@ -27,71 +38,64 @@ impl Network {
     /// Loads the model at `path`, to run each call on `threads` threads. Blocks.
     ///
     /// # Errors
-    /// Code `onnx.operator` for an operator that rten lacks, and `onnx.model` for any other fault of the model.
-    pub(in crate::vision) fn load(path: &Path, threads: usize) -> Result<Self> {
-        // From memory, a model cannot name further files, which the policy has not checked.
-        let file = files::read(path, MAX_MODEL_BYTES)?;
-        let model =
-            ModelOptions::with_all_ops().prepack_weights(true).load(file).map_err(|error| {
-                match error.kind() {
-                    LoadErrorKind::OperatorInvalid => Error::invalid(
-                        "onnx.operator",
-                        format!("the model has an unsupported operator: {error}"),
-                    )
-                    .with_hint("export it with another opset, or run it with onnxruntime in a Python node"),
-                    LoadErrorKind::UnknownFileType | LoadErrorKind::FormatNotEnabled => {
-                        model_error("the file is not in the ONNX format")
-                    }
-                    _ => model_error(format!("cannot load the model: {error}"))
-                        .with_hint("export it as one ONNX file that includes the weights"),
-                }
-            })?;
-        Ok(Self { model, threads, idle_pools: Mutex::default() })
-    }
+    /// Code `onnx.operator` for an operator that is not supported, and `onnx.model` for any other fault of the model.
+    pub(in crate::vision) fn load(
+        path: &Path,
+        find_weights: FindWeights<'_>,
+        threads: usize,
+    ) -> Result<Self> {
+        let mut file = ModelFile::read(path, find_weights)?;
+        let warning = file.precision_warning();
+        let takes_missing = file.graph.node.iter().any(ml::takes_missing);
 
-    /// Returns the inputs, in the order in which [`Network::run`] takes them.
-    pub(super) fn inputs(&self) -> Vec<NodeInfo<'_>> {
-        self.describe(self.model.input_ids())
-    }
+        // Older exporters list the constants among the inputs.
+        let constants: HashSet<_> = file.graph.initializer.iter().map(|constant| &constant.name).collect();
+        let inputs = file.graph.input.iter().filter(|input| !constants.contains(&input.name));
+        let inputs = inputs.map(ModelPort::of).collect();
+        let mut outputs: Vec<_> = file.graph.output.iter().map(ModelPort::of).collect();
+        for output in &mut outputs {
+            output.classes = ml::classes_of(&file.graph.node, &output.name);
+        }
 
-    /// Returns the names of the outputs, in the order in which [`Network::run`] returns them.
-    pub(super) fn output_names(&self) -> Vec<&str> {
-        self.describe(self.model.output_ids())
-            .iter()
-            .map(|output| output.name().unwrap_or_default())
-            .collect()
+        let metadata = std::mem::take(&mut file.header.metadata_props);
+        let metadata = metadata.into_iter().filter_map(|entry| entry.key.zip(entry.value)).collect();
+        let steps = steps::divide(&mut file)?;
+        Ok(Self {
+            inputs,
+            outputs,
+            texts: file.texts,
+            takes_missing,
+            warning,
+            metadata,
+            steps,
+            threads,
+            idle_pools: Mutex::default(),
+        })
     }
 
     pub(super) fn metadata(&self, key: &str) -> Option<&str> {
-        self.model.metadata().get(key)
+        self.metadata.get(key).map(String::as_str)
     }
 
-    /// Runs the model. Blocks.
+    /// Runs the model. The tensors are in the order of its inputs and outputs. Blocks.
     ///
     /// # Errors
     /// Code `onnx.input`.
-    pub(super) fn run(&self, inputs: Vec<rten::Value>) -> Result<Vec<Array>> {
-        let inputs =
-            self.model.input_ids().iter().zip(inputs).map(|(id, value)| (*id, value.into())).collect();
+    pub(super) fn run(&self, inputs: Vec<rten::Value>) -> Result<Vec<rten::Value>> {
+        let mut tensors: Tensors = self.inputs.iter().map(|input| input.name.clone()).zip(inputs).collect();
+
         let idle = self.idle_pools.locked().pop();
         let pool = idle.unwrap_or_else(|| Arc::new(ThreadPool::with_num_threads(self.threads)));
         let options = RunOptions::default().with_thread_pool(Some(Arc::clone(&pool)));
-        let outputs = self.model.run(inputs, self.model.output_ids(), Some(options));
+        let outcome = self.steps.iter().try_for_each(|step| step.run(&mut tensors, &options));
         self.idle_pools.locked().push(pool);
-        let outputs =
-            outputs.map_err(|error| input_error(format!("the model fails on its input: {error}")))?;
-        outputs.into_iter().map(tensors::into_array).collect()
+        outcome?;
+
+        let take = |output: &ModelPort| {
+            tensors
+                .remove(&output.name)
+                .ok_or_else(|| model_error(format!("the model does not compute {output}")))
+        };
+        self.outputs.iter().map(take).collect()
     }
-
-    fn describe(&self, ids: &[NodeId]) -> Vec<NodeInfo<'_>> {
-        ids.iter().filter_map(|id| self.model.node_info(*id)).collect()
-    }
-}
-
-pub(super) fn model_error(message: impl Display) -> Error {
-    Error::invalid("onnx.model", message.to_string())
-}
-
-pub(super) fn input_error(message: impl Display) -> Error {
-    Error::invalid("onnx.input", message.to_string())
 }

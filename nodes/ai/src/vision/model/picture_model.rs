@@ -5,67 +5,78 @@
 //! ```
 
 use image::RgbImage;
-use kailash_core::{Array, Result};
-use rten::{DataType, Dimension, NodeInfo, ValueType};
+use kailash_core::{Array, Error, Result};
 
 use super::{
-    MAX_INPUT_SIDE, decode,
-    network::{Network, input_error, model_error},
+    decode,
+    errors::{doubt, model_error},
+    network::Network,
+    picture_input::PictureInput,
+    picture_output::{OutputSurvey, PictureOutput},
     prepare::{PictureArea, prepare},
-    task::{Task, TaskSettings},
+    task::{Task, TaskConfig, TaskSettings},
+    tensors::into_array,
+    yolo::YoloLayout,
 };
 use crate::vision::{
     detection::{Detection, suppress_overlaps},
     transform::resize_bytes,
 };
 
-/// The second input of some exports of DETR: ones where the picture is not padded, which is everywhere.
-const MASK_INPUT: &str = "pixel_mask";
+/// The size of the picture that shows the shapes of DETR's outputs. Its usual size would take seconds.
+const DETR_TRIAL_SIZE: [u32; 2] = [256, 256];
 
 pub(in crate::vision) struct PictureModel {
     network: Network,
     settings: TaskSettings,
-    /// The indices of the outputs that the task reads.
-    outputs: Vec<usize>,
+    input: PictureInput,
+    output: PictureOutput,
 }
 
 impl PictureModel {
-    /// Checks that `network` has the inputs and outputs of its task.
+    /// Checks that `network` has the inputs and outputs of its task. Adds to `warnings` what looks like a mistake. Blocks.
     ///
     /// # Errors
     /// Code `onnx.model`.
-    pub(in crate::vision) fn new(network: Network, mut settings: TaskSettings) -> Result<Self> {
-        let inputs = network.inputs();
-        let mut pictures = inputs.iter().filter(|input| input.name() != Some(MASK_INPUT));
-        let (Some(input), None) = (pictures.next(), pictures.next()) else {
-            return Err(model_error("a model with a `task` must have one input, the picture"));
-        };
-        if let Some(size) = fixed_size(input)?
-            && *settings.size.get_or_insert(size) != size
-        {
-            return Err(
-                model_error(format!("the model takes only the size {size:?}")).with_hint("remove `size`")
-            );
+    pub(in crate::vision) fn new(
+        network: Network,
+        config: &TaskConfig<'_>,
+        warnings: &mut Vec<Error>,
+    ) -> Result<Self> {
+        let input = PictureInput::of(&network.inputs)?;
+        check_input(input, config, warnings)?;
+
+        let mut defaults = config.task.defaults();
+        defaults.size = input.size;
+        // Classifiers of Ultralytics take colours from 0 to 1, as its detectors do.
+        if network.metadata("author") == Some("Ultralytics") && network.metadata("task") == Some("classify") {
+            defaults.mean = [0.0; 3];
+            defaults.std = [255.0; 3];
         }
-        let names = network.output_names();
-        let position = |wanted: &&str| {
-            names.iter().position(|name| name == wanted).ok_or_else(|| {
-                model_error(format!("the model has no output `{wanted}`, only {names:?}"))
-                    .with_hint("choose the `task` that fits the model")
-            })
-        };
-        let outputs = match settings.task.output_names() {
-            [] if names.is_empty() => return Err(model_error("the model has no output")),
-            [] => vec![0],
-            wanted => wanted.iter().map(position).collect::<Result<_>>()?,
-        };
-        Ok(Self { network, settings, outputs })
+        let mut settings = config.over(defaults);
+
+        let usual = if config.task == Task::Detr { DETR_TRIAL_SIZE } else { config.task.input_size(1, 1) };
+        let size = settings.size.unwrap_or(usual);
+        let shapes = output_shapes(&network, input, size, &settings)?;
+        let survey =
+            OutputSurvey { network: &network, shapes, size, chosen: config.output, labels: config.labels };
+        let output = survey.read_for(config.task, warnings)?;
+
+        // Such a model has chosen among overlapping boxes already.
+        if matches!(output, PictureOutput::Yolo { layout: YoloLayout::FinalBoxes, .. }) {
+            settings.overlap = config.overlap.unwrap_or(1.0);
+        }
+        Ok(Self { network, settings, input, output })
     }
 
     /// Returns the best classes with their scores, best first. Blocks.
     pub(super) fn classify(&self, picture: &RgbImage) -> Result<Vec<(usize, f32)>> {
+        let PictureOutput::Classes { scores } = self.output else {
+            return Err(model_error("a detector has no classes"));
+        };
         let (outputs, _) = self.run(picture)?;
-        let scores = decode::class_scores(&outputs[self.outputs[0]])?.into_iter().enumerate();
+
+        let scores = decode::class_scores(&outputs[scores])?.into_iter().enumerate();
         let mut classes: Vec<_> = scores.filter(|(_, score)| *score >= self.settings.min_score).collect();
         classes.sort_by(|(_, a), (_, b)| b.total_cmp(a));
         classes.truncate(self.settings.top);
@@ -74,15 +85,18 @@ impl PictureModel {
 
     /// Returns the objects in `picture`, best first. Blocks.
     pub(in crate::vision) fn detect(&self, picture: &RgbImage) -> Result<Vec<Detection>> {
-        let TaskSettings { task, min_score, overlap, top, .. } = self.settings;
+        let TaskSettings { min_score, overlap, top, .. } = self.settings;
         let (outputs, area) = self.run(picture)?;
-        let output = |index: usize| &outputs[self.outputs[index]];
-        let candidates = match task {
-            Task::YoloV5 => decode::yolo_v5(output(0), area, min_score)?,
-            Task::YoloV8 => decode::yolo_v8(output(0), area, min_score)?,
-            Task::Detr => decode::detr(output(0), output(1), min_score)?,
-            Task::UltraFace => decode::ultraface(output(0), output(1), min_score)?,
-            Task::Classify => return Err(model_error("a classifier finds no boxes")),
+
+        let candidates = match self.output {
+            PictureOutput::Yolo { boxes, layout } => layout.decode(&outputs[boxes], area, min_score)?,
+            PictureOutput::Detr { logits, boxes } => {
+                decode::detr(&outputs[logits], &outputs[boxes], min_score)?
+            }
+            PictureOutput::UltraFace { scores, boxes } => {
+                decode::ultraface(&outputs[scores], &outputs[boxes], min_score)?
+            }
+            PictureOutput::Classes { .. } => return Err(model_error("a classifier finds no boxes")),
         };
         Ok(suppress_overlaps(candidates, overlap, top))
     }
@@ -105,46 +119,59 @@ impl PictureModel {
     }
 
     fn run(&self, picture: &RgbImage) -> Result<(Vec<Array>, PictureArea)> {
-        let size = self.input_size(picture);
-        let (mut planes, area) = prepare(picture, size, &self.settings)?;
-        let [width, height] = size.map(|side| side as usize);
-        let mut tensors = Vec::new();
-        for input in self.network.inputs() {
-            tensors.push(if input.name() == Some(MASK_INPUT) {
-                let fixed = fixed_dimensions(&input).unwrap_or_default();
-                let side = |index: usize| {
-                    fixed.get(index).copied().flatten().filter(|side| *side <= MAX_INPUT_SIDE as usize)
-                };
-                let shape = [1, side(1).unwrap_or(height), side(2).unwrap_or(width)];
-                rten::Value::from_shape(shape, vec![1_i32; shape[1] * shape[2]]).map_err(input_error)?
-            } else {
-                rten::Value::from_shape([1, 3, height, width], std::mem::take(&mut planes))
-                    .map_err(input_error)?
-            });
-        }
-        Ok((self.network.run(tensors)?, area))
+        let (picture, area) = prepare(picture, self.input_size(picture), self.settings.task)?;
+        Ok((outputs_for(&self.network, self.input, &picture, &self.settings)?, area))
     }
 }
 
-/// Returns the width and height of the picture that `input` takes, or `None` if they can vary.
-fn fixed_size(input: &NodeInfo<'_>) -> Result<Option<[u32; 2]>> {
-    let is_float = input.dtype().is_none_or(|dtype| dtype == ValueType::Tensor(DataType::Float));
-    let shape = fixed_dimensions(input).unwrap_or_else(|| vec![None; 4]);
-    let (true, &[None | Some(1), None | Some(3), height, width]) = (is_float, shape.as_slice()) else {
-        return Err(model_error("a model with a `task` must take f32 with the shape [1, 3, height, width]"));
-    };
-    let Some(size) = width.zip(height).map(<[usize; 2]>::from) else { return Ok(None) };
-    if !size.iter().all(|side| (1..=MAX_INPUT_SIDE as usize).contains(side)) {
-        return Err(model_error(format!("the sides of a model's input must be from 1 to {MAX_INPUT_SIDE}")));
+/// Checks `config` against the way in which the model takes its picture.
+fn check_input(input: PictureInput, config: &TaskConfig<'_>, warnings: &mut Vec<Error>) -> Result<()> {
+    if let (Some(fixed), Some(wanted)) = (input.size, config.size)
+        && fixed != wanted
+    {
+        return Err(
+            model_error(format!("the model takes only the size {fixed:?}")).with_hint("remove `size`")
+        );
     }
-    Ok(Some(size.map(|side| side as u32)))
+
+    let sets_normalisation = config.mean.is_some() || config.std.is_some();
+    if input.takes_bytes && sets_normalisation {
+        return Err(model_error("the model takes pixels of 8 bits, and normalises them by itself")
+            .with_hint("remove `mean` and `std`"));
+    }
+    if input.has_channels_last && !input.takes_bytes && !sets_normalisation && config.task == Task::Classify {
+        warnings.push(doubt(
+            "the picture is normalised as for ImageNet in PyTorch, but the model has its channels last, as in Keras",
+            "set `mean` and `std` as in its training: 0.5 each for colours from -1 to 1, or 0 and 0.00392 for 0 to 255",
+        ));
+    }
+    Ok(())
 }
 
-/// Returns the declared shape of `input`, with `None` for a dimension of any length.
-fn fixed_dimensions(input: &NodeInfo<'_>) -> Option<Vec<Option<usize>>> {
-    let length = |dimension| match dimension {
-        Dimension::Fixed(length) => Some(length),
-        Dimension::Symbolic(_) => None,
-    };
-    Some(input.shape()?.into_iter().map(length).collect())
+/// Returns the shape of each output for an input of `size`. Runs the model once unless it declares them all.
+fn output_shapes(
+    network: &Network,
+    input: PictureInput,
+    [width, height]: [u32; 2],
+    settings: &TaskSettings,
+) -> Result<Vec<Vec<usize>>> {
+    if let Some(declared) = network.outputs.iter().map(|output| output.shape_for_one()).collect() {
+        return Ok(declared);
+    }
+
+    let outputs = outputs_for(network, input, &RgbImage::new(width, height), settings).map_err(|error| {
+        model_error(format!("with a picture of {width} x {height} pixels, {}", error.message()))
+            .with_hint("set `size` to that of the model's training")
+    })?;
+    Ok(outputs.iter().map(|output| output.shape().to_vec()).collect())
+}
+
+fn outputs_for(
+    network: &Network,
+    input: PictureInput,
+    picture: &RgbImage,
+    settings: &TaskSettings,
+) -> Result<Vec<Array>> {
+    let tensors = input.tensors(&network.inputs, picture, settings)?;
+    network.run(tensors)?.into_iter().map(into_array).collect()
 }

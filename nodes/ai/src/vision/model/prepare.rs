@@ -6,7 +6,7 @@ use image::{
 };
 use kailash_core::Result;
 
-use super::task::{Task, TaskSettings};
+use super::task::Task;
 use crate::vision::transform::smooth_resize;
 
 /// The colour of the bars of a letterbox in YOLO's training.
@@ -38,15 +38,11 @@ impl PictureArea {
     }
 }
 
-/// Returns the red, green and blue planes of an input of `size`, and where they show the picture.
-pub(super) fn prepare(
-    picture: &RgbImage,
-    size: [u32; 2],
-    settings: &TaskSettings,
-) -> Result<(Vec<f32>, PictureArea)> {
+/// Returns the input of `size` for a model with `task`, and where it shows the picture.
+pub(super) fn prepare(picture: &RgbImage, size: [u32; 2], task: Task) -> Result<(RgbImage, PictureArea)> {
     let [width, height] = size;
     let mut area = PictureArea { left: 0, top: 0, width, height };
-    let input = match settings.task {
+    let input = match task {
         Task::Classify => {
             let centre = PictureArea::centred(size, picture.dimensions().into());
             let centre = crop_imm(picture, centre.left, centre.top, centre.width, centre.height).to_image();
@@ -66,11 +62,7 @@ pub(super) fn prepare(
             letterbox
         }
     };
-    let mut planes = Vec::with_capacity(input.len());
-    for (colour, (mean, std)) in settings.mean.into_iter().zip(settings.std).enumerate() {
-        planes.extend(input.pixels().map(|pixel| (f32::from(pixel[colour]) - mean) / std));
-    }
-    Ok((planes, area))
+    Ok((input, area))
 }
 
 /// Scales without averaging, as OpenCV does, with which YOLO and UltraFace were trained.
@@ -88,12 +80,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn letterbox_has_grey_bars_and_planes_from_0_to_1() {
-        let red = RgbImage::from_pixel(8, 4, Rgb([255, 0, 0]));
-        let (planes, area) = prepare(&red, [4, 4], &Task::YoloV8.defaults()).unwrap();
+    fn letterbox_has_grey_bars() {
+        let red = Rgb([255, 0, 0]);
+        let (input, area) = prepare(&RgbImage::from_pixel(8, 4, red), [4, 4], Task::YoloV8).unwrap();
         assert_eq!(area, PictureArea { left: 0, top: 1, width: 4, height: 2 });
-        let grey = 114.0 / 255.0;
-        let first_column: Vec<f32> = planes.into_iter().step_by(4).collect();
-        assert_eq!(first_column, [grey, 1.0, 1.0, grey, grey, 0.0, 0.0, grey, grey, 0.0, 0.0, grey]);
+        assert_eq!([0, 1, 2, 3].map(|y| *input.get_pixel(0, y)), [LETTERBOX_GREY, red, red, LETTERBOX_GREY]);
     }
 }

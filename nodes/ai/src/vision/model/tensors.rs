@@ -1,83 +1,163 @@
 //! Converts between values and the tensors of a model.
 
-use kailash_core::{Array, Map, Numbers, Result, Value};
-use rten::{DataType, ValueType};
+use kailash_core::{Array, Map, Numbers, Result, Text, Value, json::arrays_as_lists};
+use rten_onnx::onnx::DataType;
 use rten_tensor::Layout;
 
-use super::network::{Network, input_error, model_error};
+use super::{
+    errors::{input_error, model_error},
+    network::Network,
+    port::{ModelPort, listed},
+};
 
-/// Runs `network` on a map of its inputs by name, or on its only input. Returns the outputs by name.
+/// Runs `network` on its only input, on a map of its inputs by name, or on a list of such maps. Returns the outputs by
+/// name. If the input is a single row without the dimension of the batch, so are the outputs.
 pub(super) fn run(network: &Network, input: &Value) -> Result<Value> {
-    let declared = network.inputs();
-    let tensors = declared.iter().map(|declaration| {
-        let name = declaration.name().unwrap_or_default();
-        let value =
-            if input.as_map().is_none() && declared.len() == 1 { Some(input) } else { input.get(name) };
-        let value = value.ok_or_else(|| {
-            let names: Vec<_> = declared.iter().filter_map(|declaration| declaration.name()).collect();
-            input_error(format!("the input `{name}` is missing"))
-                .with_hint(format!("pass a map of {names:?}"))
-        })?;
-        into_tensor(value, declaration.dtype()).map_err(|error| error.at(name))
-    });
-    let outputs = network.run(tensors.collect::<Result<_>>()?)?;
-    let outputs = network.output_names().into_iter().zip(outputs);
-    Ok(outputs.map(|(name, array)| (name.into(), array.into())).collect::<Map>().into())
+    let mut tensors = Vec::new();
+    let mut is_single_row = false;
+    // Columns stay columns, also if they have only one row.
+    let has_columns = network.inputs.len() > 1 || matches!(input.as_list(), Some([Value::Map(_), ..]));
+    for port in &network.inputs {
+        let value = value_for(port, network, input)?;
+        let tensor = InputTensor::read(&value, port, has_columns, network)
+            .map_err(|error| error.at(port.name.clone()))?;
+        is_single_row |= tensor.is_single_row;
+        tensors.push(tensor.tensor);
+    }
+
+    let mut outputs = Map::new();
+    for (port, tensor) in network.outputs.iter().zip(network.run(tensors)?) {
+        let mut array = into_array(tensor)?;
+        if is_single_row {
+            array = without_batch(array);
+        }
+        outputs.insert(port.name.as_str(), output_value(array, port, network, is_single_row));
+    }
+    Ok(outputs.into())
 }
 
-/// Converts an array, a number or nested lists of numbers to the type that the model declares.
-fn into_tensor(value: &Value, dtype: Option<ValueType>) -> Result<rten::Value> {
-    let dtype = dtype.unwrap_or(ValueType::Tensor(DataType::Float));
-    if let Some(array) = value.as_array()
-        && let (Numbers::F32(floats), ValueType::Tensor(DataType::Float)) = (array.numbers(), dtype)
-    {
-        return rten::Value::from_shape(array.shape(), floats.to_vec()).map_err(input_error);
-    }
-    let mut numbers = Vec::new();
-    let shape = flatten(value, &mut numbers).ok_or_else(|| {
-        input_error(format!(
-            "expected an array, or lists of numbers with equal lengths, not this {}",
-            value.kind()
-        ))
-        .with_hint("for a picture, set `task`")
-    })?;
-    match dtype {
-        ValueType::Tensor(DataType::Int32) => {
-            rten::Value::from_shape(shape, integers::<i32>(&numbers)?).map_err(input_error)
+/// Returns the part of `input` that belongs to `port`.
+fn value_for(port: &ModelPort, network: &Network, input: &Value) -> Result<Value> {
+    let field_of = |record: &Value| {
+        record.get(&port.name).cloned().ok_or_else(|| {
+            input_error(format!("the input `{}` is missing", port.name)).with_hint(format!(
+                "the model takes {}; compute `input` from the item",
+                listed(&network.inputs)
+            ))
+        })
+    };
+
+    match input.as_list() {
+        Some(records @ [Value::Map(_), ..]) => {
+            records.iter().map(field_of).collect::<Result<_>>().map(Value::list)
         }
-        ValueType::Tensor(DataType::Int8) => {
-            rten::Value::from_shape(shape, integers::<i8>(&numbers)?).map_err(input_error)
-        }
-        ValueType::Tensor(DataType::UInt8) => {
-            rten::Value::from_shape(shape, integers::<u8>(&numbers)?).map_err(input_error)
-        }
-        _ => {
-            let floats: Vec<f32> = numbers.iter().map(|number| *number as f32).collect();
-            rten::Value::from_shape(shape, floats).map_err(input_error)
-        }
+        _ if input.as_map().is_none() && network.inputs.len() == 1 => Ok(input.clone()),
+        _ => field_of(input),
     }
 }
 
-/// Appends the numbers of `value` in row-major order, and returns its shape; `None` if it is no tensor.
-fn flatten(value: &Value, numbers: &mut Vec<f64>) -> Option<Vec<usize>> {
+struct InputTensor {
+    tensor: rten::Value,
+    /// Whether the value has lacked the dimension of the batch.
+    is_single_row: bool,
+}
+
+impl InputTensor {
+    /// Converts an array, a scalar or nested lists to the type and the dimensions that `port` declares.
+    fn read(value: &Value, port: &ModelPort, is_column: bool, network: &Network) -> Result<Self> {
+        if let Some(array) = value.as_array()
+            && let (Numbers::F32(floats), true) = (array.numbers(), port.is_float())
+        {
+            let (shape, is_single_row) = fit(array.shape(), port, is_column)?;
+            let tensor = rten::Value::from_shape(shape, floats.to_vec()).map_err(input_error)?;
+            return Ok(Self { tensor, is_single_row });
+        }
+
+        let mut numbers = Vec::new();
+        let shape = flatten(value, &|scalar| number_of(scalar, port, network), &mut numbers)?;
+        let (shape, is_single_row) = fit(&shape, port, is_column)?;
+        let tensor = match port.element {
+            Some(DataType::INT8) => {
+                rten::Value::from_shape(shape, integers::<i8>(&numbers)?).map_err(input_error)?
+            }
+            Some(DataType::UINT8) => {
+                rten::Value::from_shape(shape, integers::<u8>(&numbers)?).map_err(input_error)?
+            }
+            _ if port.is_float() => {
+                let floats: Vec<f32> = numbers.iter().map(|number| *number as f32).collect();
+                rten::Value::from_shape(shape, floats).map_err(input_error)?
+            }
+            _ => rten::Value::from_shape(shape, integers::<i32>(&numbers)?).map_err(input_error)?,
+        };
+        Ok(Self { tensor, is_single_row })
+    }
+}
+
+/// Returns `shape` with the dimensions that `port` declares, and whether it was a single row. With `is_column`, a list of
+/// one number is a column of one row.
+fn fit(shape: &[usize], port: &ModelPort, is_column: bool) -> Result<(Vec<usize>, bool)> {
+    let as_row = ([&[1], shape].concat(), true);
+    let mut forms = vec![(shape.to_vec(), false), as_row];
+    // A model of a data frame takes each column as `[rows, 1]`.
+    if matches!(port.shape.as_deref(), Some([_, Some(1)])) {
+        forms.insert(if is_column { 1 } else { 2 }, ([shape, &[1]].concat(), false));
+        forms.push(([&[1], shape, &[1]].concat(), true));
+    }
+
+    let fitting = forms.into_iter().find(|(shape, _)| port.accepts(shape));
+    fitting.ok_or_else(|| {
+        input_error(format!("the model fails on its input: it takes {port}, not the shape {shape:?}"))
+    })
+}
+
+/// Returns the number that stands for `scalar` in a tensor for `port`.
+fn number_of(scalar: &Value, port: &ModelPort, network: &Network) -> Result<f64> {
+    if port.element == Some(DataType::STRING) {
+        let text =
+            scalar.as_str().ok_or_else(|| input_error(format!("expected text, not {}", scalar.kind())))?;
+        return Ok(network.texts.code_of(text).into());
+    }
+
+    match scalar {
+        Value::Null if network.takes_missing && port.is_float() => Ok(f64::NAN),
+        Value::Null => Err(input_error("a number is missing, and the model has no rule for that")
+            .with_hint("filter such items out, or train the model with an imputer")),
+        Value::Bool(flag) => Ok(f64::from(*flag)),
+        Value::Str(_) => Err(input_error("expected a number, not text")
+            .with_hint("convert it, for example with `infer_types: true` of a reader")),
+        _ => scalar.as_f64().ok_or_else(|| {
+            input_error(format!("expected an array, or lists of numbers, not this {}", scalar.kind()))
+                .with_hint("for a picture, set `task`")
+        }),
+    }
+}
+
+/// Appends the numbers of `value` in row-major order, and returns its shape.
+fn flatten(
+    value: &Value,
+    number_of: &dyn Fn(&Value) -> Result<f64>,
+    numbers: &mut Vec<f64>,
+) -> Result<Vec<usize>> {
     match value {
         Value::Array(array) => {
-            numbers.extend((0..array.len()).filter_map(|index| array.numbers().get(index)?.as_f64()));
-            Some(array.shape().to_vec())
+            for number in (0..array.len()).filter_map(|index| array.numbers().get(index)) {
+                numbers.push(number_of(&number)?);
+            }
+            Ok(array.shape().to_vec())
         }
         Value::List(rows) => {
             let mut row_shape = None;
             for row in rows.iter() {
-                let shape = flatten(row, numbers)?;
+                let shape = flatten(row, number_of, numbers)?;
                 if *row_shape.get_or_insert_with(|| shape.clone()) != shape {
-                    return None;
+                    return Err(input_error("expected lists with equal lengths"));
                 }
             }
-            Some([vec![rows.len()], row_shape.unwrap_or_default()].concat())
+            Ok([vec![rows.len()], row_shape.unwrap_or_default()].concat())
         }
         scalar => {
-            numbers.push(scalar.as_bool().map(f64::from).or_else(|| scalar.as_f64())?);
-            Some(Vec::new())
+            numbers.push(number_of(scalar)?);
+            Ok(Vec::new())
         }
     }
 }
@@ -109,4 +189,48 @@ pub(super) fn into_array(tensor: rten::Value) -> Result<Array> {
     };
     Array::with_shape(numbers, shape)
         .ok_or_else(|| model_error("an output of the model does not fit its shape"))
+}
+
+/// Removes the dimension of a batch of one from `array`. One number remains without any dimension.
+fn without_batch(array: Array) -> Array {
+    let shape = match array.shape() {
+        _ if array.len() == 1 => Vec::new(),
+        [1, rest @ ..] => rest.to_vec(),
+        _ => return array,
+    };
+    Array::with_shape(array.numbers().clone(), shape).unwrap_or(array)
+}
+
+/// Returns `array` as the model means it: texts, maps of probabilities, or numbers.
+fn output_value(array: Array, port: &ModelPort, network: &Network, is_single_row: bool) -> Value {
+    let is_scalar = is_single_row && array.shape().is_empty();
+    let array = Value::from(array);
+    match &port.classes {
+        Some(classes) => with_classes(&arrays_as_lists(&array), classes),
+        None if port.element == Some(DataType::STRING) => with_texts(&arrays_as_lists(&array), network),
+        None if is_scalar => arrays_as_lists(&array),
+        None => array,
+    }
+}
+
+fn with_classes(rows: &Value, classes: &[Text]) -> Value {
+    let named =
+        |scores: &[Value]| classes.iter().cloned().zip(scores.iter().cloned()).collect::<Map>().into();
+    match rows.as_list() {
+        Some(rows @ ([] | [Value::List(_), ..])) => {
+            rows.iter().map(|row| with_classes(row, classes)).collect()
+        }
+        Some(scores) => named(scores),
+        None => named(std::slice::from_ref(rows)),
+    }
+}
+
+/// A text of the input that the model does not know becomes null.
+fn with_texts(codes: &Value, network: &Network) -> Value {
+    if let Some(codes) = codes.as_list() {
+        return codes.iter().map(|code| with_texts(code, network)).collect();
+    }
+
+    let code = codes.as_i64().and_then(|code| i32::try_from(code).ok());
+    code.and_then(|code| network.texts.text_of(code)).cloned().into()
 }

@@ -1,6 +1,9 @@
 //! Tests of `ONNXModel`, with UltraFace and with models that the tests write.
 
+mod needs_science;
 mod onnx_file;
+mod pictures;
+mod tables;
 
 use image::{Rgb, RgbImage};
 use kailash_core::{Array, Numbers, Services, testing::NodeTest, value};
@@ -57,8 +60,7 @@ async fn yolo_layouts_give_the_same_boxes_outside_the_letterbox() {
         let boxes = result(&node(model(), value!({"task": task})).unwrap(), wide_picture()).await.unwrap();
         let expected = [("traffic light", [80, 25, 25, 75, 75]), ("driver's cab", [50, 25, 0, 75, 75])];
         assert_eq!(in_percent(&boxes), expected, "{task}");
-        let mistaken = result(&node(model(), value!({"task": other_task})).unwrap(), wide_picture()).await;
-        assert_eq!(mistaken.unwrap_err().code(), "onnx.model");
+        assert_eq!(node(model(), value!({"task": other_task})).err().unwrap().code(), "onnx.model");
     }
 }
 

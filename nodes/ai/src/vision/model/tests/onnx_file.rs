@@ -3,7 +3,9 @@
 use tempfile::NamedTempFile;
 
 pub(super) const FLOAT: u64 = 1;
+pub(super) const UINT8: u64 = 2;
 pub(super) const INT64: u64 = 7;
+pub(super) const DOUBLE: u64 = 11;
 
 fn varint(mut number: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -20,6 +22,23 @@ fn number(field: u64, value: u64) -> Vec<u8> {
 
 fn message(field: u64, content: impl AsRef<[u8]>) -> Vec<u8> {
     [varint(field << 3 | 2), varint(content.as_ref().len() as u64), content.as_ref().to_vec()].concat()
+}
+
+pub(super) fn integer(name: &str, value: u64) -> Vec<u8> {
+    [message(1, name), number(3, value)].concat()
+}
+
+pub(super) fn integers(name: &str, values: &[u64]) -> Vec<u8> {
+    [message(1, name), values.iter().flat_map(|value| number(8, *value)).collect()].concat()
+}
+
+pub(super) fn floats(name: &str, values: &[f32]) -> Vec<u8> {
+    let field = |value: &f32| [varint(7 << 3 | 5), value.to_le_bytes().to_vec()].concat();
+    [message(1, name), values.iter().flat_map(field).collect()].concat()
+}
+
+pub(super) fn texts(name: &str, values: &[&str]) -> Vec<u8> {
+    [message(1, name), values.iter().flat_map(|value| message(9, value)).collect()].concat()
 }
 
 #[derive(Default)]
@@ -50,13 +69,53 @@ impl OnnxFile {
     }
 
     /// Adds an output that always is `rows`, with the shape `[1, rows, columns]`.
-    pub(super) fn constant(mut self, name: &str, rows: &[Vec<f32>]) -> Self {
+    pub(super) fn constant(self, name: &str, rows: &[Vec<f32>]) -> Self {
+        self.tensor(name, &[1, rows.len(), rows[0].len()], &rows.concat())
+    }
+
+    /// Adds an output that always is `numbers`.
+    pub(super) fn tensor(mut self, name: &str, shape: &[usize], numbers: &[f32]) -> Self {
         let weights = format!("{name}.weights");
-        let shape = [1, rows.len(), rows[0].len()].map(|length| number(1, length as u64)).concat();
-        let data: Vec<u8> = rows.iter().flatten().flat_map(|number| number.to_le_bytes()).collect();
+        let shape = shape.iter().flat_map(|length| number(1, *length as u64)).collect();
+        let data: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
         self.graph
             .extend(message(5, [shape, number(2, FLOAT), message(8, &weights), message(9, data)].concat()));
         self.output(name, "Identity", &[&weights])
+    }
+
+    /// Adds the constant `name`, whose two floats are in the file at `location`.
+    pub(super) fn external(mut self, name: &str, location: &str) -> Self {
+        let place = message(13, [message(1, "location"), message(2, location)].concat());
+        self.graph.extend(message(
+            5,
+            [number(1, 2), number(2, FLOAT), message(8, name), place, number(14, 1)].concat(),
+        ));
+        self
+    }
+
+    /// Adds an operator with `attributes`. One whose name starts with `ml.` belongs to `ai.onnx.ml`.
+    pub(super) fn node(
+        mut self,
+        operator: &str,
+        input: &str,
+        outputs: &[&str],
+        attributes: &[Vec<u8>],
+    ) -> Self {
+        let mut node = message(1, input);
+        node.extend(outputs.iter().flat_map(|output| message(2, output)));
+        node.extend(attributes.iter().flat_map(|attribute| message(5, attribute)));
+        node.extend(match operator.strip_prefix("ml.") {
+            Some(operator) => [message(4, operator), message(7, "ai.onnx.ml")].concat(),
+            None => message(4, operator),
+        });
+        self.graph.extend(message(1, node));
+        self
+    }
+
+    /// Declares an output that a node computes.
+    pub(super) fn declare(mut self, name: &str) -> Self {
+        self.graph.extend(message(12, message(1, name)));
+        self
     }
 
     pub(super) fn metadata(mut self, key: &str, value: &str) -> Self {
