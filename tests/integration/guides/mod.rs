@@ -103,7 +103,11 @@ fn run_guide(guide: &str) {
     std::os::unix::fs::symlink(root.join("examples"), folder.path().join("examples"))
         .expect("a link to the examples");
     let program = Path::new(env!("CARGO_BIN_EXE_kailash")).parent().expect("its folder");
-    let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap_or_default());
+    let mut path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap_or_default());
+    if text.contains("from sklearn") {
+        // `tests/slow tools` installs this environment.
+        path = format!("{}:{path}", program.with_file_name("science").join("bin").display());
+    }
     let exports = tempfile::NamedTempFile::new().expect("a file");
     let processes = PageProcesses::start();
     let mut output = String::new();
@@ -242,7 +246,6 @@ guides! {
         performance_works_as_written: "performance.md";
         pipelines_works_as_written: "pipelines.md";
         placement_works_as_written: "placement.md";
-        python_nodes_works_as_written: "python-nodes.md";
         python_works_as_written: "python.md";
         replay_works_as_written: "replay.md";
         retries_works_as_written: "retries.md";
@@ -285,6 +288,8 @@ guides! {
     mod needs_vision {
         cameras_works_as_written: "cameras.md";
         dashboard_works_as_written: "dashboard.md";
+        models_works_as_written: "models.md";
+        scoring_works_as_written: "recipes/scoring.md";
     }
     #[cfg(feature = "wasm")]
     mod needs_wasm {
