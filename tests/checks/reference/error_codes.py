@@ -32,6 +32,7 @@ PUBLIC_TEST_SUPPORT = ("kailash-core/src/testing/node.rs", "testing/src/")
 # A literal that is passed to a constructor of errors, issues or findings always counts.
 NOT_CODES = {
     "hosts": "hooks.slack.com",
+    "domains of ONNX": "ai.onnx.ml",
     "labels": "kailash.mounts kailash.set",
     "files": """*.css *.jpg *.js *.svg *.xml addresses.json audit.jsonl catalog.json clock.json credentials.json cursor.json
         app.py function.toml function.wasm function.wat hub.db unfinished.tmp formats.json index.html keys.json

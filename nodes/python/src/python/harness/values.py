@@ -223,7 +223,9 @@ def misfit(value, place, above):
             return "%s is %r, which JSON cannot hold" % (place, float(value))
         return None
     if isinstance(value, int):
-        if not -(2**63) <= value < 2**64:
+        # Documents of the SDK expect such integers to pass, so they become floats there.
+        fits = abs(value) <= sys.float_info.max if FRAMES[0] else -(2**63) <= value < 2**64
+        if not fits:
             return "%s is an integer of too many digits: convert it with `str` or `float`" % place
         return None
     if id(value) in above:
