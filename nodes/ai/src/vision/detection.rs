@@ -20,7 +20,11 @@ pub(super) struct Detection {
 impl Detection {
     /// Creates a box from `[x0, y0, x1, y1]`, cut to the image.
     pub(super) fn new(class: usize, score: f32, corners: [f32; 4]) -> Self {
-        let [x0, y0, x1, y1] = corners.map(|fraction| fraction.clamp(0.0, 1.0));
+        Self::candidate(class, score, corners.map(|fraction| fraction.clamp(0.0, 1.0)))
+    }
+
+    /// Creates a box for [`suppress_overlaps`], which may reach over the edge of the image.
+    pub(super) fn candidate(class: usize, score: f32, [x0, y0, x1, y1]: [f32; 4]) -> Self {
         Self { class, score, x0, y0, x1, y1 }
     }
 
@@ -92,7 +96,7 @@ pub(super) fn split_annotated(item: &Value) -> Result<(&Value, &[Value])> {
 }
 
 /// Applies non-maximum suppression: drops each box that overlaps a better one of its class by more than `max_overlap`.
-/// Returns at most `max_count` of the rest, best first.
+/// Returns at most `max_count` of the rest, best first. They are cut to the image only then, as in YOLO's own library.
 pub(super) fn suppress_overlaps(
     mut boxes: Vec<Detection>,
     max_overlap: f32,
@@ -109,7 +113,10 @@ pub(super) fn suppress_overlaps(
             selected.push(candidate);
         }
     }
-    selected
+
+    let cut =
+        |found: Detection| Detection::new(found.class, found.score, [found.x0, found.y0, found.x1, found.y1]);
+    selected.into_iter().map(cut).collect()
 }
 
 #[cfg(test)]
@@ -127,5 +134,16 @@ mod tests {
         assert_eq!(suppress_overlaps(vec![beside, shifted, good], 0.5, 9), [good, beside]);
         assert_eq!(suppress_overlaps(vec![beside, shifted, good], 0.7, 9), [good, shifted, beside]);
         assert_eq!(suppress_overlaps(vec![beside, other_class, good], 0.5, 2), [good, other_class]);
+    }
+
+    #[test]
+    fn boxes_are_compared_with_their_parts_beyond_the_edge() {
+        let far_out = Detection::candidate(0, 0.9, [-0.6, 0.0, 0.2, 0.5]);
+        let inside = Detection::candidate(0, 0.8, [0.0, 0.0, 0.2, 0.5]);
+
+        assert_eq!(
+            suppress_overlaps(vec![far_out, inside], 0.5, 9),
+            [Detection { x0: 0.0, ..far_out }, inside]
+        );
     }
 }

@@ -61,6 +61,16 @@ impl ModelFile {
         Ok(Self { header, graph, texts, weights: weights.read.into_values().collect() })
     }
 
+    /// Returns a warning if the model chooses among overlapping boxes by itself. The engine relates their overlap to the
+    /// rectangle around both, and not to their union.
+    pub(super) fn suppression_warning(&self) -> Option<Error> {
+        self.graph.node.iter().find(|node| node.op_type.as_deref() == Some("NonMaxSuppression"))?;
+        Some(doubt(
+            "of boxes that overlap, the model's `NonMaxSuppression` may keep others here than under onnxruntime",
+            "export it without `nms=True`; the node then suppresses them as YOLO's own library does",
+        ))
+    }
+
     /// Returns a warning if the engine, which computes with 32 bits, is less precise than the model.
     pub(super) fn precision_warning(&self) -> Option<Error> {
         let mut ports = self.graph.input.iter().chain(&self.graph.output).map(ModelPort::of);

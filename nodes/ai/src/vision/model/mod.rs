@@ -154,7 +154,7 @@ impl NodeType for OnnxModel {
         let place = if self.cached_model.is_some() { "cached_model" } else { "model_path" };
         let threads = self.threads.map_or(DEFAULT_THREADS, NonZeroUsize::get);
         let mut network = self.load(cx, threads).map_err(|error| error.at(place))?;
-        let mut warnings = Vec::from_iter(network.warning.take());
+        let mut warnings = std::mem::take(&mut network.warnings);
         let Some(task) = self.task else {
             report(&warnings, cx);
             let body = Body::compute(move |mut inputs: Inputs, _: &Context| {

@@ -23,10 +23,8 @@ pub(in crate::vision) struct Network {
     pub(super) inputs: Vec<ModelPort>,
     pub(super) outputs: Vec<ModelPort>,
     pub(super) texts: TextCodes,
-    /// Whether the model was trained to take NaN for a missing number.
-    pub(super) takes_missing: bool,
-    /// Set if the model is less precise here than it was made to be.
-    pub(super) warning: Option<Error>,
+    /// Where the model gives other results here than it was made to.
+    pub(super) warnings: Vec<Error>,
     metadata: HashMap<String, String>,
     steps: Vec<Step>,
     threads: usize,
@@ -45,13 +43,16 @@ impl Network {
         threads: usize,
     ) -> Result<Self> {
         let mut file = ModelFile::read(path, find_weights)?;
-        let warning = file.precision_warning();
-        let takes_missing = file.graph.node.iter().any(ml::takes_missing);
+        let warnings = file.precision_warning().into_iter().chain(file.suppression_warning()).collect();
 
         // Older exporters list the constants among the inputs.
         let constants: HashSet<_> = file.graph.initializer.iter().map(|constant| &constant.name).collect();
         let inputs = file.graph.input.iter().filter(|input| !constants.contains(&input.name));
-        let inputs = inputs.map(ModelPort::of).collect();
+        let mut inputs: Vec<_> = inputs.map(ModelPort::of).collect();
+        for input in &mut inputs {
+            input.takes_missing = ml::takes_missing(&file.graph, &input.name);
+        }
+
         let mut outputs: Vec<_> = file.graph.output.iter().map(ModelPort::of).collect();
         for output in &mut outputs {
             output.classes = ml::classes_of(&file.graph.node, &output.name);
@@ -64,8 +65,7 @@ impl Network {
             inputs,
             outputs,
             texts: file.texts,
-            takes_missing,
-            warning,
+            warnings,
             metadata,
             steps,
             threads,

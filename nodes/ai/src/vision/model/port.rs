@@ -13,6 +13,8 @@ pub(super) struct ModelPort {
     pub(super) shape: Option<Vec<Option<usize>>>,
     /// The name of each column, for an output that is a map of probabilities for each row.
     pub(super) classes: Option<Vec<Text>>,
+    /// Whether the model was trained to take NaN for a missing number in this input.
+    pub(super) takes_missing: bool,
 }
 
 impl ModelPort {
@@ -22,6 +24,7 @@ impl ModelPort {
             element: None,
             shape: None,
             classes: None,
+            takes_missing: false,
         };
         let Some(tensor) = declaration.r#type.as_ref().and_then(|kind| kind.tensor_type.as_ref()) else {
             return port;

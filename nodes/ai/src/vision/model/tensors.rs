@@ -119,9 +119,10 @@ fn number_of(scalar: &Value, port: &ModelPort, network: &Network) -> Result<f64>
     }
 
     match scalar {
-        Value::Null if network.takes_missing && port.is_float() => Ok(f64::NAN),
-        Value::Null => Err(input_error("a number is missing, and the model has no rule for that")
-            .with_hint("filter such items out, or train the model with an imputer")),
+        Value::Null if port.takes_missing && port.is_float() => Ok(f64::NAN),
+        Value::Null => Err(input_error("a number is missing, and the model has no rule for that").with_hint(
+            "filter such items out, or train the model with an imputer for all columns of this input",
+        )),
         Value::Bool(flag) => Ok(f64::from(*flag)),
         Value::Str(_) => Err(input_error("expected a number, not text")
             .with_hint("convert it, for example with `infer_types: true` of a reader")),

@@ -92,7 +92,7 @@ impl YoloLayout {
     pub(super) fn decode(self, output: &Array, area: PictureArea, min_score: f32) -> Result<Vec<Detection>> {
         let mut found = Vec::new();
         let mut add = |(class, score): (usize, f32), corners: [f32; 4]| {
-            found.push(Detection::new(class, score, area.to_fractions(corners)));
+            found.push(Detection::candidate(class, score, area.to_fractions(corners)));
         };
 
         match self {

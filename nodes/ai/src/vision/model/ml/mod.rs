@@ -9,8 +9,10 @@ mod svm;
 mod table;
 mod trees;
 
+use std::collections::HashSet;
+
 use kailash_core::{Result, Text};
-use rten_onnx::onnx::NodeProto;
+use rten_onnx::onnx::{GraphProto, NodeProto};
 
 use self::attributes::Attributes;
 pub(super) use self::table::{MlOperator, Table};
@@ -51,8 +53,20 @@ pub(super) fn read(node: &NodeProto, texts: &mut TextCodes) -> Result<Box<dyn Ml
     })
 }
 
-/// Returns whether `node` has a rule for a missing number.
-pub(super) fn takes_missing(node: &NodeProto) -> bool {
+/// Returns whether a missing number in `input` meets a rule for it on each of its ways to the outputs of `graph`.
+pub(super) fn takes_missing(graph: &GraphProto, input: &str) -> bool {
+    let mut affected = HashSet::from([input]);
+    for node in &graph.node {
+        if !has_rule_for_missing(node) && node.input.iter().any(|name| affected.contains(name.as_str())) {
+            affected.extend(node.output.iter().map(String::as_str));
+        }
+    }
+
+    let mut outputs = graph.output.iter().filter_map(|output| output.name.as_deref());
+    !outputs.any(|output| affected.contains(output))
+}
+
+fn has_rule_for_missing(node: &NodeProto) -> bool {
     let attributes = Attributes::of(node);
     is_own(node)
         && (attributes.operator() == "Imputer" || attributes.integers(trees::MISSING_IS_TRUE).contains(&1))

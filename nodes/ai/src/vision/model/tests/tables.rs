@@ -75,6 +75,20 @@ async fn unfit_row_is_refused_with_the_cause() {
 }
 
 #[tokio::test]
+async fn imputer_of_one_column_lets_no_other_be_missing() {
+    let model = OnnxFile::default()
+        .input("load", FLOAT, &[1, 1])
+        .input("heat", FLOAT, &[1, 1])
+        .node("ml.Imputer", "load", &["filled"], &[floats("imputed_value_floats", &[5.0])])
+        .output("y", "Add", &["filled", "heat"]);
+    let node = node(model, value!({})).unwrap();
+
+    assert!(result(&node, value!({"load": null, "heat": 1})).await.is_ok());
+    let error = result(&node, value!({"load": 1, "heat": null})).await.unwrap_err();
+    assert!(error.message().contains("a number is missing"), "{error}");
+}
+
+#[tokio::test]
 async fn tree_with_a_cycle_fails_and_does_not_hang() {
     let mut tree = tree();
     tree[5] = integers("nodes_truenodeids", &[0, 0, 0]);
@@ -151,7 +165,7 @@ async fn weights_are_read_beside_the_model_and_within_the_policy() {
 fn model_for_doubles_loads_with_a_warning() {
     let warning_for = |element| {
         let file = OnnxFile::default().input("x", element, &[2]).output("y", "Neg", &["x"]).save();
-        load_file(&FileAccess::default(), file.path().to_str().unwrap(), 1).unwrap().warning
+        load_file(&FileAccess::default(), file.path().to_str().unwrap(), 1).unwrap().warnings.pop()
     };
     assert!(warning_for(FLOAT).is_none());
     assert!(warning_for(DOUBLE).unwrap().message().contains("float64"));
