@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 
-use super::{BoxFuture, Context, Inputs, Item, KeyedState, Outputs, StageState};
+use super::{BoxFuture, CallInputs, Context, Inputs, Item, KeyedState, Outputs, StageState};
 use crate::{Error, Result, columns::Columns};
 
 /// The sink to which a source or a stage emits its items.
@@ -131,6 +131,13 @@ pub trait Source: Send {
         false
     }
 
+    /// Returns whether the first pull loads something that may be faulty, such as code. The start of a flow then waits for
+    /// that pull. Not a stable interface.
+    #[doc(hidden)]
+    fn loads_in_first_pull(&self) -> bool {
+        false
+    }
+
     /// Returns whether the source's peer keeps items while it cannot be reached, as a broker does. The time of the items
     /// is then paused for the nodes behind the source.
     fn peer_keeps_items(&self) -> bool {
@@ -152,6 +159,13 @@ pub trait SourceFactory: Send + Sync {
     /// # Errors
     /// An invalid input.
     fn open(&self, inputs: Inputs, cx: &Context) -> Result<Box<dyn Source>>;
+
+    /// Opens a source that repeats a request, if this is one. `inputs_of` computes the inputs of each request from the
+    /// source's position. Not a stable interface.
+    #[doc(hidden)]
+    fn open_poll(&self, _inputs_of: CallInputs) -> Option<Box<dyn Source>> {
+        None
+    }
 }
 
 impl<F: Fn(Inputs, &Context) -> Result<Box<dyn Source>> + Send + Sync> SourceFactory for F {
@@ -217,6 +231,15 @@ pub trait Stage: Send {
     /// # Errors
     /// A state from which the stage cannot continue. It fails the flow.
     async fn resume(&mut self, _cx: &Context) -> Result<()> {
+        Ok(())
+    }
+
+    /// Loads what may be faulty, such as code, before a flow counts as started. Not a stable interface.
+    ///
+    /// # Errors
+    /// Any failure to load it. It fails the start of the flow.
+    #[doc(hidden)]
+    async fn load(&mut self, _cx: &Context) -> Result<()> {
         Ok(())
     }
 

@@ -65,7 +65,7 @@ impl NodeTask {
             let can_resume = self.checkpoints.is_some() && source.state().is_some()
                 || source.pressure() == Backpressure::Lossy;
             self.inbox.reload.set_allowed(can_resume);
-            if plan.has_peer && self.is_starting {
+            if self.is_starting && (plan.has_peer || source.loads_in_first_pull()) {
                 self.errors.counters.peer.locked().first_pull = FirstPull::Connecting;
             } else {
                 self.mark_started();

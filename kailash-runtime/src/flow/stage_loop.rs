@@ -45,6 +45,7 @@ impl NodeTask {
         // Persist what the stage prepared on resume, such as a new file, in case it crashes during its first batch.
         self.commit(None)?;
         self.flush().await?;
+        catch_panic(stage.load(&self.cx)).await?;
         self.mark_started();
 
         let competes = plan.competes() && !self.inbox.has_durable_links();

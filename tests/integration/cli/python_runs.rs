@@ -153,6 +153,31 @@ nodes:
 }
 
 #[test]
+fn change_to_code_that_cannot_load_fails_and_leaves_the_previous_version_running() {
+    let author = Folder::with("broken.py", "import time\ntime.sleep(0.5)\nimport no_such_module\n");
+    author.write("good.py", "def loop(item=0):\n    return item\n");
+    let folder = Folder::new();
+    let site = site::start(&folder, &[]);
+    let deploy = |source: &str, stage: &str| {
+        let nodes = json!({
+            "source": {"type": "Python", "config": {"path": source, "entry": "loop", "fps": 5}},
+            "stage": {"type": "Python", "from": "source", "config": {"path": stage, "entry": "loop"}},
+        });
+        author.write("flow.json", json!({"format": "2.0", "name": "code", "nodes": nodes}).to_string());
+        site.kailash(&format!("flow deploy {}", author.path("flow.json").display()))
+    };
+    assert_eq!(deploy("good.py", "good.py").code, 0);
+
+    for (source, stage) in [("good.py", "broken.py"), ("broken.py", "good.py")] {
+        let output = deploy(source, stage);
+
+        assert_ne!(output.code, 0, "{output:?}");
+        assert!(output.err.contains("no_such_module"), "{output:?}");
+        assert!(site.kailash("flow list").out.contains("running"), "{source}");
+    }
+}
+
+#[test]
 fn writers_and_output_show_arrays_as_lists_on_request() {
     let document = r#"
 format: "2.0"

@@ -96,6 +96,8 @@ impl Source for ProcessSource {
             self.keeper.process(cx).await?;
             self.has_started = true;
             self.due = Instant::now();
+            // The start of the flow waits for this pull, and must not wait for the first item.
+            return Ok(Progress::More);
         }
         self.keeper.reload(cx).await?;
         let now = Instant::now();
@@ -122,6 +124,10 @@ impl Source for ProcessSource {
             self.fail(error, out).await?;
         }
         Ok(if answer.has_ended { Progress::End } else { Progress::More })
+    }
+
+    fn loads_in_first_pull(&self) -> bool {
+        !self.has_started
     }
 
     async fn finish(&mut self, _: &Context) -> Result<Outputs> {

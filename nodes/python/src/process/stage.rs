@@ -125,9 +125,7 @@ impl Stage for ProcessStage {
         cx: &Context,
         out: &mut dyn Emit,
     ) -> Result<()> {
-        if !self.has_started {
-            self.wake(cx, out).await?;
-        }
+        self.load(cx).await?;
 
         self.states.0.join_budget(cx);
         let (items, keys) = self.with_keys(items, out).await?;
@@ -210,11 +208,15 @@ impl Stage for ProcessStage {
     }
 
     /// Loads the code before the first item, so that a mistake in it fails the flow at its start.
-    async fn wake(&mut self, cx: &Context, _: &mut dyn Emit) -> Result<()> {
-        if std::mem::replace(&mut self.has_started, true) {
-            return self.keeper.reload(cx).await;
+    async fn load(&mut self, cx: &Context) -> Result<()> {
+        if !std::mem::replace(&mut self.has_started, true) {
+            self.keeper.process(cx).await?;
         }
-        self.keeper.process(cx).await.map(drop)
+        Ok(())
+    }
+
+    async fn wake(&mut self, cx: &Context, _: &mut dyn Emit) -> Result<()> {
+        if self.has_started { self.keeper.reload(cx).await } else { self.load(cx).await }
     }
 
     async fn pause(&mut self, _: &Context) -> Result<()> {

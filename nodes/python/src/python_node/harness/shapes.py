@@ -20,7 +20,7 @@ from collections import deque, namedtuple
 from collections.abc import Iterable, Mapping
 from typing import Any, Optional, Protocol
 
-from .arrays import CARRIERS, DTYPES, ArrayCodec, NodeError
+from .arrays import CARRIERS, DTYPES, ArrayCodec, NodeError, numpy
 
 # The kind, the name of the type, its fields or its length, and the shapes of its parts.
 Shape = Optional[list[Any]]
@@ -94,6 +94,9 @@ class Flattener:
             return self.arrays.write_bytes(bytes(value)), None
         if isinstance(value, array.array) and value.typecode in ARRAY_TYPECODES:
             return self.worker.tag_array(value), None
+        # The arrays of Kailash hold only numbers. That suits the mask of a picture, but not a row of predictions.
+        if self.worker.is_dense(value) and value.ndim == 1 and value.dtype.name == "bool":
+            return value.tolist(), ["flags", "bool", None, {}]
         if self.worker.is_dense(value) and value.ndim and value.dtype.name in CARRIERS:
             is_widened = value.dtype.name not in DTYPES.values()
             return self.arrays.write_array(value), ["array", value.dtype.name, None, {}] if is_widened else None
@@ -204,6 +207,8 @@ def restore(value: Any, shape: Any, classes: Mapping[str, Any]) -> Any:
             return restore_time(value, name, layout)
         if kind == "duration":
             return restore_duration(value, name)
+        if kind == "flags" and type(value) is list and all(type(flag) is bool for flag in value):
+            return numpy().array(value, name)
         if kind == "array" and value.dtype.name == DTYPES[CARRIERS[name]]:
             narrow = value.astype(name)
             return narrow if (narrow == value).all() else value
