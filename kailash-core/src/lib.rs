@@ -38,6 +38,8 @@ pub mod path_text;
 mod registry;
 pub mod secrets;
 mod services;
+#[doc(hidden)]
+pub mod subflow;
 mod sync_box;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

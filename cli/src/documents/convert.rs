@@ -69,7 +69,7 @@ enum OutputDialect {
 
 /// Runs the command.
 pub(crate) fn main(args: &Args) -> Result<ExitCode> {
-    let (source, mut document) = load::document(&args.file)?;
+    let (source, mut document) = load::written_document(&args.file)?;
     let has_comments = source.syntax == Syntax::Yaml && has_comments(&source.text);
     let replaced = args.output.as_deref().filter(|output| has_comments && holds(output, &source.text));
     let dialect = match args.to {

@@ -85,7 +85,7 @@ fn prepare(args: &Args) -> Result<Result<(SourceText, Workflow, RunRequest), Ref
         return Ok(Err(refusal));
     }
     let text = to_text(journaled.document(), Dialect::Own, Syntax::Json)?;
-    let source = SourceText { name: format!("run {}", journaled.run()), text, syntax: Syntax::Json };
+    let source = SourceText::new(format!("run {}", journaled.run()), text, Syntax::Json);
     let document = journaled.document().clone();
     Ok(load::workflow(source, document)
         .map(|(source, workflow)| {

@@ -183,7 +183,10 @@ struct IssueJson<'a> {
     node: Option<&'a str>,
     message: &'a str,
     hint: Option<&'a str>,
-    place: Option<&'a str>,
+    place: Option<String>,
+    /// The file of the sub-flow that `place`, `line` and `column` refer to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    file: Option<&'a str>,
     line: Option<usize>,
     column: Option<usize>,
 }
@@ -193,13 +196,15 @@ pub(crate) fn print_json(refusal: &Refusal, valid: Option<&str>) -> Result<()> {
     let issues = refusal.issues.iter().enumerate().map(|(index, issue)| {
         let source = refusal.source.as_deref().filter(|_| index < MAX_LOCATED_ISSUES);
         let position = diagnostics::position(issue, source);
+        let (text, place) = diagnostics::resolve(issue, refusal.source.as_deref());
         IssueJson {
             severity: issue.severity,
             code: &issue.code,
             node: issue.node.as_deref(),
             message: &issue.message,
             hint: issue.hint.as_deref(),
-            place: issue.place.as_deref(),
+            place,
+            file: text.map(|text| text.name.as_str()).filter(|name| Some(*name) != refusal.name()),
             line: position.map(|at| at.line),
             column: position.map(|at| at.column),
         }

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use kailash_core::{
     Error, Map, Registry, Result, Services, Workflow, WorkflowBuilder,
-    format::{Syntax, write},
-    path_text,
+    format::write,
+    path_text, subflow,
     validate::Issue,
     workflow::{Dialect, Document, Params, VAR_MISSING},
 };
@@ -116,8 +116,7 @@ impl HostDocument {
         }
         let mut code = Attachments::default();
         let has_code = code.attach(&mut draft, path, &registry())?;
-        let text =
-            (source.syntax == Syntax::Yaml && params.is_empty() && !has_code).then(|| source.text.clone());
+        let text = (source.is_whole_yaml() && params.is_empty() && !has_code).then(|| source.text.clone());
         params.set_vars(&mut draft)?;
         let loaded = params.load_files()?;
         let (_, workflow) = host_workflow(source, draft).map_err(|mut refusal| {
@@ -225,8 +224,19 @@ pub(crate) fn services_in(folder: Option<PathBuf>, policy: NodePolicy) -> Result
     Ok(services)
 }
 
-/// Reads the document from the file at `path`, or from stdin for `-`. A FlowMason pipeline is translated.
+/// Reads the document from the file at `path`, or from stdin for `-`, with the nodes of its sub-flows.
 pub(crate) fn document(path: &Path) -> Result<(SourceText, Document), Refusal> {
+    let (mut source, mut document) = written_document(path)?;
+
+    let file = if is_stream(path) { Path::new("-") } else { path };
+    match subflow::expand(&mut document, file, &registry(), &mut source.subflows) {
+        Ok(()) => Ok((source, document)),
+        Err(issues) => Err(Refusal::in_source(source, issues)),
+    }
+}
+
+/// Like [`document`], with each sub-flow as the one node that it is written as. A FlowMason pipeline is translated.
+pub(crate) fn written_document(path: &Path) -> Result<(SourceText, Document), Refusal> {
     let source = read_source(path)?;
     match pipeline::read(&source.text, source.syntax, &FolderSource::beside(path)) {
         Ok(document) => Ok((source, document)),

@@ -17,3 +17,4 @@ mod text_width;
 
 pub use drawing::Drawing;
 pub use picture::{Line, MAX_DRAWN, Picture, Shape};
+pub use svg::escape_xml;

@@ -105,7 +105,10 @@ fn build_legend(picture: &Picture, categories: &BTreeSet<usize>) -> SvgLegend {
     let mut x = 0.0;
     let mut add = |mark: &str, name: &str| {
         push(&mut markup, format_args!("<g transform=\"translate({x:.0} 0)\">{mark}"));
-        push(&mut markup, format_args!("<text class=\"label\" x=\"20\" y=\"4\">{}</text></g>", escape(name)));
+        push(
+            &mut markup,
+            format_args!("<text class=\"label\" x=\"20\" y=\"4\">{}</text></g>", escape_xml(name)),
+        );
         x += 20.0 + width(name, LABEL_FONT_SIZE) + 18.0;
     };
     for index in categories {
@@ -144,7 +147,7 @@ fn draw_frame(
         ),
     );
     push(svg, format_args!(" width=\"{total_width:.0}\" height=\"{height:.0}\" role=\"img\">\n"));
-    push(svg, format_args!("<title>{}</title>\n<style>\n", escape(&picture.title)));
+    push(svg, format_args!("<title>{}</title>\n<style>\n", escape_xml(&picture.title)));
     svg.push_str(include_str!("style.css"));
     for index in categories {
         let colors = &PALETTE[*index];
@@ -162,7 +165,10 @@ fn draw_frame(
     );
     if title > 0.0 {
         let y = MARGIN + 8.0;
-        push(svg, format_args!("<text class=\"title\" x=\"{MARGIN}\" y=\"{y}\">{}</text>\n", escape(&name)));
+        push(
+            svg,
+            format_args!("<text class=\"title\" x=\"{MARGIN}\" y=\"{y}\">{}</text>\n", escape_xml(&name)),
+        );
     }
     let legend_y = height - MARGIN + 4.0;
     let left = MARGIN - min.x + (inner - (max.x - min.x)) / 2.0;
@@ -187,7 +193,7 @@ fn draw_line(
     let from = &picture.nodes[line.from].id;
     let to = &picture.nodes[line.to].id;
     let tooltip = format!("{from}.{} → {to}.{}", line.output, line.input);
-    push(svg, format_args!("\"><title>{}</title></path>\n", escape(&tooltip)));
+    push(svg, format_args!("\"><title>{}</title></path>\n", escape_xml(&tooltip)));
     let Point { x, y } = path.end;
     #[expect(clippy::cast_possible_truncation, reason = "tenths of a pixel")]
     let position = ((x * 10.0) as i64, (y * 10.0) as i64);
@@ -226,19 +232,19 @@ fn draw_labels(svg: &mut String, line: &Line, path: &EdgePath, written: &mut Has
     if line.named[0] {
         let x = x + 6.0;
         let y = y - 5.0;
-        let name = escape(&truncate_label(&line.output));
+        let name = escape_xml(&truncate_label(&line.output));
         write(format!("<text class=\"label\" x=\"{x:.1}\" y=\"{y:.1}\">{name}</text>\n"));
     }
     let Point { x, y } = path.end;
     if line.named[1] {
         let x = x - 12.0;
         let y = y - 5.0;
-        let name = escape(&truncate_label(&line.input));
+        let name = escape_xml(&truncate_label(&line.input));
         write(format!("<text class=\"label end\" x=\"{x:.1}\" y=\"{y:.1}\">{name}</text>\n"));
     }
     if let (Some((middle, below)), Some(exit_condition)) = (path.middle, &line.back) {
         let y = if below { middle.y + 13.0 } else { middle.y - 6.0 };
-        let exit_condition = escape(&truncate(exit_condition, LABEL_FONT_SIZE, 320.0));
+        let exit_condition = escape_xml(&truncate(exit_condition, LABEL_FONT_SIZE, 320.0));
         write(format!(
             "<text class=\"label mid\" x=\"{:.1}\" y=\"{y:.1}\">{exit_condition}</text>\n",
             middle.x
@@ -253,7 +259,7 @@ fn draw_node(svg: &mut String, node: &Shape, centre: Point, size: &NodeSize) {
     let height = size.height;
     let category = palette_index(node.category);
     let tooltip = if node.summary.is_empty() { "unknown node type" } else { node.summary };
-    let tooltip = escape(&format!("{} ({}): {tooltip}", node.id, node.kind));
+    let tooltip = escape_xml(&format!("{} ({}): {tooltip}", node.id, node.kind));
     push(svg, format_args!("<g transform=\"translate({x:.1} {y:.1})\"><title>{tooltip}</title>"));
     push(
         svg,
@@ -268,8 +274,8 @@ fn draw_node(svg: &mut String, node: &Shape, centre: Point, size: &NodeSize) {
         ),
     );
     let max_text_width = width - 34.0;
-    let id = escape(&truncate(&node.id, ID_FONT_SIZE * BOLD_WIDTH_FACTOR, max_text_width));
-    let kind = escape(&truncate(&node.kind, TYPE_FONT_SIZE, max_text_width));
+    let id = escape_xml(&truncate(&node.id, ID_FONT_SIZE * BOLD_WIDTH_FACTOR, max_text_width));
+    let kind = escape_xml(&truncate(&node.kind, TYPE_FONT_SIZE, max_text_width));
     push(svg, format_args!("<text class=\"id\" x=\"20\" y=\"{:.1}\">{id}</text>", middle - 2.5));
     push(svg, format_args!("<text class=\"kind\" x=\"20\" y=\"{:.1}\">{kind}</text></g>\n", middle + 12.5));
 }
@@ -280,7 +286,9 @@ fn push(svg: &mut String, text: std::fmt::Arguments<'_>) {
 }
 
 /// Escapes `text` for XML 1.0, which cannot represent most control characters.
-fn escape(text: &str) -> String {
+#[doc(hidden)]
+#[must_use]
+pub fn escape_xml(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         match c {

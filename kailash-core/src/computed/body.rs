@@ -17,6 +17,11 @@ pub(super) trait CallSetup: Send + Sync + 'static {
     /// Completes or checks `inputs`. Returns the item that the call is for, or else null.
     fn prepare(&self, inputs: &mut Inputs, cx: &Context) -> Result<Value>;
 
+    /// Like [`CallSetup::prepare`], for the request that a poll makes at `position`.
+    fn prepare_poll(&self, inputs: &mut Inputs, _position: &Value, cx: &Context) -> Result<()> {
+        self.prepare(inputs, cx).map(drop)
+    }
+
     /// Returns whether each call is for one item.
     fn works_on_items(&self) -> bool {
         false
@@ -75,6 +80,10 @@ impl CallSetup for ComputedInputs {
         self.apply(inputs, cx)
     }
 
+    fn prepare_poll(&self, inputs: &mut Inputs, position: &Value, cx: &Context) -> Result<()> {
+        self.apply_for(position, inputs, cx)
+    }
+
     fn works_on_items(&self) -> bool {
         self.item.is_some()
     }
@@ -94,8 +103,22 @@ struct WrappedBody<B: ?Sized> {
 
 impl SourceFactory for WrappedBody<dyn SourceFactory> {
     fn open(&self, mut inputs: Inputs, cx: &Context) -> Result<Box<dyn Source>> {
+        let given = inputs.clone();
+        if let Some(poll) = self.open_poll(Arc::new(move |_, _| Ok(given.clone()))) {
+            return Ok(poll);
+        }
+
         self.setup.prepare(&mut inputs, cx)?;
         self.body.open(inputs, cx)
+    }
+
+    fn open_poll(&self, inputs_of: CallInputs) -> Option<Box<dyn Source>> {
+        let setup = Arc::clone(&self.setup);
+        self.body.open_poll(Arc::new(move |position, cx| {
+            let mut inputs = inputs_of(position, cx)?;
+            setup.prepare_poll(&mut inputs, position, cx)?;
+            Ok(inputs)
+        }))
     }
 }
 

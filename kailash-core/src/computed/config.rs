@@ -109,8 +109,20 @@ impl ExpandedConfig {
     }
 }
 
+/// Returns the value of a var of a sub-flow, whose tags may read the vars around it. A single tag passes a secret on.
+pub(crate) fn bind_var(value: &Value, is_secret: bool, nesting: &Nesting) -> Result<Value> {
+    let mut syntax = FieldSyntax::of_input(TextSyntax::Plain);
+    syntax.takes_secret = is_secret;
+    bind_static(value, syntax, nesting)
+}
+
+/// Rewrites data so that [`bind_var`] returns it as it is.
+pub(crate) fn escape_data(value: &Value) -> Value {
+    escape(value, FieldSyntax::of_input(TextSyntax::Plain))
+}
+
 /// Returns whether a text in `value` contains `pattern`.
-fn mentions(value: &Value, pattern: &str) -> bool {
+pub(crate) fn mentions(value: &Value, pattern: &str) -> bool {
     match value {
         Value::Str(text) => text.contains(pattern),
         Value::List(items) => items.iter().any(|item| mentions(item, pattern)),

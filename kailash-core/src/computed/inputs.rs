@@ -86,6 +86,11 @@ impl ComputedInputs {
                 }
             }
         }
+        if let Some(fields) = config.node.poll_fields() {
+            check_poll(read.keys(), fields, into)?;
+            read.clear();
+        }
+
         let names: HashSet<&str> = incoming.named.iter().copied().collect();
         let is_named = |name: &str| names.contains(name);
         let reads_item = read.keys().any(|name| name == ITEM || !is_named(name));
@@ -152,14 +157,20 @@ impl ComputedInputs {
     /// Sets the computed inputs that no connection or run parameter has set. Returns the item, or else null.
     pub(super) fn apply(&self, inputs: &mut Inputs, cx: &Context) -> Result<Value> {
         let item = self.item.and_then(|index| inputs.get(index)).cloned().unwrap_or_default();
-        let variables = (!self.named.is_empty()).then(|| Arc::new(self.variables_of(&item, inputs)));
+        self.apply_for(&item, inputs, cx)?;
+        Ok(item)
+    }
+
+    /// Like [`ComputedInputs::apply`], for an `item` that is not among the inputs.
+    pub(super) fn apply_for(&self, item: &Value, inputs: &mut Inputs, cx: &Context) -> Result<()> {
+        let variables = (!self.named.is_empty()).then(|| Arc::new(self.variables_of(item, inputs)));
 
         // Each evaluation has a limit, and this is the limit of their sum.
         let memory = RefCell::new(cx.reservation("the computed inputs"));
         let evaluate = |expression: &Expr| {
             let value = match &variables {
                 Some(variables) => expression.eval(Arc::clone(variables)),
-                None => expression.eval_item(ITEM, &item),
+                None => expression.eval_item(ITEM, item),
             }?;
             memory.borrow_mut().grow_for_work(Size::of(&value, cx.max_value_bytes()).bytes)?;
             Ok(value)
@@ -178,7 +189,12 @@ impl ComputedInputs {
         if let Some(count) = self.body_inputs {
             inputs.truncate(count);
         }
-        Ok(item)
+        Ok(())
+    }
+
+    /// Returns each computed input by its name, as its tags read with the values of vars put in.
+    pub(crate) fn sources(&self) -> Map {
+        self.targets.iter().map(|target| (target.port.name.clone(), target.value.source())).collect()
     }
 
     fn variables_of(&self, item: &Value, inputs: &Inputs) -> Map {
@@ -191,6 +207,26 @@ impl ComputedInputs {
         );
         variables
     }
+}
+
+/// Checks that the tags of a poll `read` only the `fields` of its position, because it has no item.
+fn check_poll<'n>(
+    mut read: impl Iterator<Item = &'n Text>,
+    fields: &[&str],
+    into: Option<&Text>,
+) -> Result<(), Issue> {
+    if into.is_some() {
+        let issue = Issue::error("config.per_item", "`into` adds to an item, and a poll is a source");
+        return Err(issue.hint("remove `into`").at("into"));
+    }
+
+    if let Some(name) = read.find(|name| !fields.contains(&name.as_str())) {
+        let issue = Issue::error("config.per_item", format!("a poll has no item with a field `{name}`"));
+        return Err(issue
+            .hint(format!("its tags can read `vars`, `{}`", fields.join("` and `")))
+            .in_config());
+    }
+    Ok(())
 }
 
 /// Returns the input that takes the item itself, because the node needs it and nothing else sets it.

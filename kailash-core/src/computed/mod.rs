@@ -20,7 +20,7 @@ mod tests;
 mod value;
 
 pub(crate) use self::{
-    config::{ExpandedConfig, escape_config},
+    config::{ExpandedConfig, bind_var, escape_config, escape_data, mentions},
     guarded::GuardedInputs,
     inputs::{ComputedInputs, IncomingNames},
 };

@@ -206,6 +206,23 @@ impl ComputedValue {
         }
     }
 
+    /// Returns the value with the source of each expression in its place, by which a change is noticed.
+    pub(super) fn source(&self) -> Value {
+        let of_part = |part: &TextPart| match part {
+            TextPart::Literal(literal) => Value::from(literal.as_str()),
+            TextPart::Tag(expression, _) => expression.source().clone().into(),
+        };
+        match self {
+            Self::Constant(value) => value.clone(),
+            Self::Whole(expression) | Self::Escaped(expression, _) => expression.source().clone().into(),
+            Self::Text(parts) => parts.iter().map(of_part).collect(),
+            Self::List(items) => items.iter().map(Self::source).collect(),
+            Self::Map(entries) => {
+                entries.iter().map(|(name, value)| (name.clone(), value.source())).collect::<Map>().into()
+            }
+        }
+    }
+
     /// Returns the value for `item`.
     pub(super) fn evaluate(&self, item: &Value) -> Result<Value> {
         self.evaluate_with(&|expression| expression.eval_item(super::ITEM, item))

@@ -112,6 +112,7 @@ static NATIVE: DialectSpec = DialectSpec {
         "after",
         "stream",
         "into",
+        "vars",
         "extra",
     ],
     connection_fields: &["from", "to", "cycle", "stream", "extra"],

@@ -45,6 +45,7 @@ pub use locate::{Position, locate};
 pub use schema::schema;
 #[doc(hidden)]
 pub use source_text::SourceText;
+pub(crate) use text::read_value;
 pub use text::{MAX_CONNECTIONS, MAX_NODES, MAX_TEXT, Syntax, read, to_text, value_to_text};
 #[cfg(feature = "yaml")]
 pub use yaml_digits::keep_digits;

@@ -10,7 +10,7 @@ use super::{
     extra::{self, HIDDEN_CONFIG, LevelWriter, PreservedFields},
     issue_collector::{DocumentLocation, IssueCollector},
     raw::{RawEntry, RawSection},
-    redaction, signature, sources, typed,
+    redaction, signature, sources, typed, vars,
 };
 use crate::{
     Error, Map, Result, Text, Value,
@@ -132,6 +132,12 @@ fn read_node(
             "position" if spec.strict => {
                 if !value.is_null() && !typed::is_position(&value) {
                     issues.wrong_shape(at, "position", "a list of two numbers", &value);
+                }
+                preserved.record(field, value);
+            }
+            vars::VARS if spec.strict => {
+                if vars::decode_scopes(&value).is_none() {
+                    issues.wrong_shape(at, vars::VARS, "a list of maps that declare vars", &value);
                 }
                 preserved.record(field, value);
             }
@@ -331,6 +337,7 @@ fn write_node(node: &NodeDraft, sources: Option<&Map>, as_list: bool, spec: &Dia
     out.field("flow", encode_policy(options.flow.as_ref())?, false, is_equivalent);
     if spec.strict {
         out.preserved_field("position", typed::is_position);
+        out.preserved_field(vars::VARS, |scopes| vars::decode_scopes(scopes).is_some());
     }
     let mut written = out.finish(spec, spec.node_fields)?;
     if spec.is_builder() && !as_list && written.get("node_type").is_some() {

@@ -108,6 +108,8 @@ struct NodeForm {
     config: Option<JsonObject>,
     /// The field of the item that receives the answer; the node then emits that item. Needs format 2.0.
     into: Option<String>,
+    /// The vars of the sub-flows that the node has come from, the outermost first. Their expansion writes this field.
+    vars: Option<Vec<BTreeMap<String, VarOrDefaultForm>>>,
     /// The retry policy for failed attempts.
     retry: Option<RetryPolicy>,
     /// The circuit breaker, which stops calling the node while it keeps failing.

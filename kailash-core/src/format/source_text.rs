@@ -9,6 +9,7 @@ use std::{
 use super::{MAX_TEXT, Position, Syntax, locate};
 use crate::{
     Error, nearest,
+    subflow::SubflowFiles,
     validate::{Issue, Issues},
 };
 
@@ -16,7 +17,7 @@ use crate::{
 const MAX_LOCATED_ISSUES: usize = 20;
 
 /// The text of a document.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct SourceText {
     /// The path of the file as the user wrote it. It is empty if the text comes from no file.
     pub name: String,
@@ -24,9 +25,17 @@ pub struct SourceText {
     pub text: String,
     /// The syntax of the text.
     pub syntax: Syntax,
+    /// The files of its sub-flows, once those are expanded.
+    pub subflows: SubflowFiles,
 }
 
 impl SourceText {
+    /// Takes a `text` that was not read from a file.
+    #[must_use]
+    pub fn new(name: String, text: String, syntax: Syntax) -> Self {
+        Self { name, text, syntax, subflows: SubflowFiles::default() }
+    }
+
     /// Reads the file at `path`.
     ///
     /// # Errors
@@ -61,7 +70,20 @@ impl SourceText {
         } else {
             Syntax::Yaml
         };
-        Ok(Self { name: path.display().to_string(), text, syntax })
+        Ok(Self::new(path.display().to_string(), text, syntax))
+    }
+
+    /// Returns the text that holds `place`, which is this one or that of a sub-flow, and the place within it.
+    #[must_use]
+    pub fn resolve(&self, place: &str) -> (&Self, String) {
+        let (text, place) = self.subflows.resolve(place);
+        (text.unwrap_or(self), place)
+    }
+
+    /// Returns whether the text is YAML that needs no file of a sub-flow, so that a host can take it with its comments.
+    #[must_use]
+    pub fn is_whole_yaml(&self) -> bool {
+        self.syntax == Syntax::Yaml && self.subflows.is_empty()
     }
 
     /// Returns the position of `place` in the text.
@@ -80,8 +102,9 @@ impl SourceText {
     pub(crate) fn locate_issues(&self, mut issues: Issues) -> Issues {
         for issue in issues.0.iter_mut().take(MAX_LOCATED_ISSUES) {
             let Some(place) = &issue.place else { continue };
-            if let Some(position) = self.position(place) {
-                issue.place = Some(position.in_file(&self.name));
+            let (source, place) = self.resolve(place);
+            if let Some(position) = source.position(&place) {
+                issue.place = Some(position.in_file(&source.name));
             }
         }
         issues

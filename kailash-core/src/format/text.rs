@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use serde::de::DeserializeOwned;
 #[cfg(feature = "yaml")]
 use serde_saphyr::{Error as YamlError, MessageFormatter, UserMessageFormatter};
 
@@ -65,14 +66,22 @@ pub fn read(text: &str, syntax: Syntax) -> Result<Document, Issues> {
     }
     // Some editors start a file with a byte order mark.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let raw = match syntax {
-        Syntax::Json => serde_json::from_str::<RawDocument>(text).map_err(|error| json_issue(&error)),
+    document_of_raw(parse::<RawDocument>(text, syntax).map_err(|issue| Issues(vec![issue]))?)
+}
+
+/// Reads any value, by the rules for the text of a document.
+pub(crate) fn read_value(text: &str, syntax: Syntax) -> Result<Value, Issue> {
+    parse(text, syntax)
+}
+
+fn parse<T: DeserializeOwned>(text: &str, syntax: Syntax) -> Result<T, Issue> {
+    match syntax {
+        Syntax::Json => serde_json::from_str(text).map_err(|error| json_issue(&error)),
         #[cfg(feature = "yaml")]
         Syntax::Yaml => from_yaml(text).map_err(|error| yaml_issue(&error)),
         #[cfg(not(feature = "yaml"))]
         Syntax::Yaml => Err(Issue::from_error(&no_yaml())),
-    };
-    document_of_raw(raw.map_err(|issue| Issues(vec![issue]))?)
+    }
 }
 
 /// Prints `document` in `dialect` as JSON or YAML, indented by two spaces.
@@ -121,7 +130,7 @@ fn write_error(error: &impl ToString) -> Error {
 }
 
 #[cfg(feature = "yaml")]
-fn from_yaml(text: &str) -> Result<RawDocument, YamlError> {
+fn from_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! {
             max_depth: MAX_YAML_DEPTH,

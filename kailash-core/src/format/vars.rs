@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     Map, Result, Text, Value,
-    workflow::{InputType, VarDraft},
+    workflow::{InputType, NodeDraft, VarDraft},
 };
 
 /// The name of the document field.
@@ -88,4 +88,26 @@ pub(super) fn write(vars: &[VarDraft]) -> Result<Value> {
         (var.name.clone(), only_default.unwrap_or_else(|| fields.into()))
     });
     extra::untagged_map(declarations.collect())
+}
+
+/// Decodes the field `vars` of a node. Returns `None` if it is invalid.
+pub(super) fn decode_scopes(value: &Value) -> Option<Vec<Vec<VarDraft>>> {
+    let mut issues = IssueCollector::default();
+    let scopes = value.as_list()?.iter().map(|scope| read(scope.clone(), &mut issues)).collect();
+    issues.is_empty().then_some(scopes)
+}
+
+impl NodeDraft {
+    /// Returns the vars of the sub-flows that the node has come from, the outermost first.
+    pub(crate) fn var_scopes(&self) -> Vec<Vec<VarDraft>> {
+        self.extra.get(VARS).and_then(decode_scopes).unwrap_or_default()
+    }
+
+    /// Adds the `vars` of a sub-flow around those that the node has.
+    pub(crate) fn add_outer_vars(&mut self, vars: &[VarDraft]) -> Result<()> {
+        let inner = self.extra.get(VARS).and_then(Value::as_list).unwrap_or_default();
+        let scopes: Value = std::iter::once(write(vars)?).chain(inner.iter().cloned()).collect();
+        self.extra.insert(VARS, scopes);
+        Ok(())
+    }
 }

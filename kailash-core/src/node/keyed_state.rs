@@ -1,7 +1,9 @@
 //! The keys of an open stage, which operators can list and reset while its flow runs.
 
+use std::collections::BTreeMap;
+
 use super::Context;
-use crate::{Result, Value, exec::Timestamp};
+use crate::{Result, Text, Value, exec::Timestamp};
 
 /// What a stage holds for one key.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,6 +34,11 @@ pub trait KeyedState: Send {
 
     /// Returns what the stage holds for `key`, if anything.
     fn describe(&self, key: &Value) -> Option<KeyState>;
+
+    /// Returns the number of keys in each state, if the states have names, as those of a state machine do.
+    fn count_by_state(&self) -> BTreeMap<Text, u64> {
+        BTreeMap::new()
+    }
 
     /// Deletes the state and the timers of `key`, without emitting anything. Returns whether it had any.
     ///

@@ -65,6 +65,13 @@ pub trait NodeType: DeserializeOwned + JsonSchema + Send + Sync + 'static {
         false
     }
 
+    /// Returns the fields of its position, if the config makes the node a source that repeats a request. Its tags read
+    /// those in place of the fields of an item. Not a stable interface.
+    #[doc(hidden)]
+    fn poll_fields(&self) -> Option<&'static [&'static str]> {
+        None
+    }
+
     /// Returns the inputs that override other inputs, each with the inputs that it overrides. For example, a caller of
     /// a host who may not set `topic` must not set it through `messages` either.
     fn overrides() -> &'static [(&'static str, &'static [&'static str])] {
@@ -177,6 +184,12 @@ pub trait Configured: Send + Sync {
         false
     }
 
+    /// See [`NodeType::poll_fields`].
+    #[doc(hidden)]
+    fn poll_fields(&self) -> Option<&'static [&'static str]> {
+        None
+    }
+
     /// See [`NodeType::always_emits`].
     fn always_emits(&self, _output: &str) -> bool {
         false
@@ -202,6 +215,10 @@ impl<T: NodeType> Configured for T {
 
     fn is_endless(&self) -> bool {
         NodeType::is_endless(self)
+    }
+
+    fn poll_fields(&self) -> Option<&'static [&'static str]> {
+        NodeType::poll_fields(self)
     }
 }
 

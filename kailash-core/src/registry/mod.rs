@@ -42,7 +42,11 @@ pub struct Registry {
     announced: HashMap<&'static str, String>,
     pub(crate) guards: Vec<Arc<dyn NodeGuard>>,
     vars: Map,
+    pub(crate) table_reader: Option<TableReader>,
 }
+
+/// Reads the rows of the table in a file, as maps that have those of the given columns which the row fills.
+type TableReader = fn(&std::path::Path, &[&str]) -> Result<Vec<Value>>;
 
 impl Registry {
     /// Creates an empty registry.
@@ -121,6 +125,12 @@ impl Registry {
         self.vars = values;
     }
 
+    /// Sets the function with which sub-flows read the table of their instances.
+    #[doc(hidden)]
+    pub fn set_table_reader(&mut self, reader: TableReader) {
+        self.table_reader = Some(reader);
+    }
+
     pub(crate) fn var(&self, name: &str) -> Option<&Value> {
         self.vars.get(name)
     }
@@ -151,6 +161,7 @@ impl Registry {
             // On a name conflict, the existing type wins.
             drop(self.add(registered));
         }
+        self.table_reader = self.table_reader.or(other.table_reader);
     }
 
     /// Declares a type that documents may use but this build lacks. Lookups of the type fail with `hint`.

@@ -9,7 +9,8 @@ use std::{
 use super::{Issue, constants::ConstantBudget};
 use crate::{
     Registry, Text,
-    workflow::{Document, Vars},
+    computed::bind_var,
+    workflow::{Document, NodeDraft, Vars},
 };
 
 /// The maximum nesting depth of workflows, and of cycles.
@@ -89,6 +90,38 @@ impl Nesting {
             level.folder = self.folder.join(folder.0).into();
         }
         level
+    }
+
+    /// Returns this level as a `node` from a sub-flow sees it, or `None` for a node without vars of its own.
+    ///
+    /// # Errors
+    /// An issue for each of its vars without a valid value.
+    pub(super) fn with_vars_of(
+        &self,
+        node: &NodeDraft,
+        registry: &Registry,
+    ) -> Result<Option<Self>, Vec<Issue>> {
+        let mut innermost: Option<Self> = None;
+        for mut scope in node.var_scopes() {
+            let outer = innermost.as_ref().unwrap_or(self);
+            let mut issues = Vec::new();
+            for var in &mut scope {
+                let Some(value) = &var.value else { continue };
+                match bind_var(value, var.is_secret(), outer) {
+                    Ok(value) => var.value = Some(value),
+                    Err(error) => issues.push(Issue::from_error(&error).at(format!("vars.{}", var.name))),
+                }
+            }
+
+            if issues.is_empty() {
+                let vars = Rc::new(outer.vars.with(&scope, registry, &mut issues));
+                innermost = Some(Self { vars, ..outer.clone() });
+            }
+            if !issues.is_empty() {
+                return Err(issues);
+            }
+        }
+        Ok(innermost)
     }
 
     /// Returns whether the document at this level is in the short form, as a nested one without a format then is.

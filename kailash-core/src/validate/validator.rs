@@ -8,6 +8,7 @@ use crate::{
     computed::{ComputedInputs, ExpandedConfig, GuardedInputs, IncomingNames},
     exec::OnError,
     import::translate,
+    subflow,
     workflow::{
         ConnectionDraft, Cycle, Dialect, Document, Edge, Node, NodeDraft, VariableSources, Workflow,
         place_errors,
@@ -34,6 +35,9 @@ pub(crate) fn validate(
     nesting: &Nesting,
     external_inputs: &[(Text, Text)],
 ) -> Result<Workflow, Issues> {
+    if subflow::is_used_in(document, registry) {
+        subflow::expand_inline(Arc::make_mut(document), registry)?;
+    }
     nesting.enter(document.nodes.len()).map_err(|issue| Issues(vec![issue]))?;
     let mut issues = translate_dialect(document, registry);
     if !document.short_form && document.needs_short_form() {
@@ -86,6 +90,7 @@ pub(crate) fn validate(
     let outputs = validator.check_outputs(&nodes, &edges);
     validator.check_place(nesting);
     let Validator { mut issues, cycles, mut inferred, .. } = validator;
+    subflow::drop_repeated_issues(document, &mut issues);
     issues.sort_by_key(|issue| !issue.is_error());
     issues.truncate(MAX_ISSUES);
     if issues.iter().any(Issue::is_error) {
@@ -141,6 +146,9 @@ fn configure_short(
     nesting: &Nesting,
     incoming: &IncomingNames<'_>,
 ) -> Result<NodeConfig, Vec<Issue>> {
+    let with_own_vars = nesting.with_vars_of(draft, registry)?;
+    let nesting = with_own_vars.as_ref().unwrap_or(nesting);
+
     let mut expanded = ExpandedConfig::new(&draft.config, registered, nesting)?;
     let of_node = nesting.for_node(expanded.constant_starts(), draft.into.clone());
     let mut config = registered.configure(&expanded.constants, registry, &of_node)?;

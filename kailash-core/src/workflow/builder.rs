@@ -1,6 +1,6 @@
 //! [`WorkflowBuilder`], which assembles a workflow in code.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use super::{
     AFTER, ConnectionDraft, ConnectionField, CycleDraft, Document, InputDraft, Link, NodeDraft, OutputDraft,
@@ -10,6 +10,7 @@ use crate::{
     Map, Registry, Text, Value,
     exec::{FailurePolicy, NodeOptions},
     format::SourceText,
+    subflow::{self, SubflowFiles},
     validate::{Issues, Nesting, validate},
 };
 
@@ -33,6 +34,8 @@ pub struct WorkflowBuilder {
     malformed: Vec<crate::validate::Issue>,
     /// The text that the document was read from, until the document changes.
     pub(super) text: Option<Arc<SourceText>>,
+    /// The file that it was read from, beside which the files of its sub-flows are.
+    pub(super) file: Option<Arc<Path>>,
 }
 
 impl WorkflowBuilder {
@@ -268,11 +271,22 @@ impl WorkflowBuilder {
     /// # Errors
     /// All problems that were found.
     pub fn build(&self, registry: &Registry) -> Result<Workflow, Issues> {
-        let built = self.build_inner(registry, &Nesting::default(), &[]);
-        match &self.text {
-            Some(text) => built.map_err(|issues| text.locate_issues(issues)),
-            None => built,
+        let mut subflows = SubflowFiles::default();
+        let built = self.build_with_files(registry, &mut subflows);
+        match (built, self.text.as_deref()) {
+            (Err(issues), Some(text)) => Err(SourceText { subflows, ..text.clone() }.locate_issues(issues)),
+            (built, _) => built,
         }
+    }
+
+    fn build_with_files(&self, registry: &Registry, subflows: &mut SubflowFiles) -> Result<Workflow, Issues> {
+        let mut document = Arc::clone(&self.document);
+        if let Some(file) = &self.file
+            && subflow::is_used_in(&document, registry)
+        {
+            subflow::expand(Arc::make_mut(&mut document), file, registry, subflows)?;
+        }
+        self.with_malformed(validate(&mut document, registry, &Nesting::default(), &[]))
     }
 
     /// Validates a nested workflow at the level `nesting`. `external_inputs` lists the (node, input) pairs that the
@@ -308,6 +322,6 @@ impl WorkflowBuilder {
 
 impl From<Document> for WorkflowBuilder {
     fn from(document: Document) -> Self {
-        Self { document: Arc::new(document), malformed: Vec::new(), text: None }
+        Self { document: Arc::new(document), malformed: Vec::new(), text: None, file: None }
     }
 }

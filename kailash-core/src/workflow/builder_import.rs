@@ -34,7 +34,7 @@ impl WorkflowBuilder {
     }
 
     /// Reads the document in a file, as `kailash run` does. The extension tells JSON from YAML. In a document of format
-    /// 2.0, relative paths start beside the file.
+    /// 2.0, relative paths start beside the file, and [`WorkflowBuilder::build`] reads the files of its sub-flows.
     ///
     /// # Errors
     /// The file cannot be read or is not UTF-8, or an error of [`WorkflowBuilder::from_json`].
@@ -48,12 +48,14 @@ impl WorkflowBuilder {
         let mut document =
             format::read(&source.text, source.syntax).map_err(|issues| source.locate_issues(issues))?;
         document.set_file(path);
-        Ok(Self::from(document).with_text(source))
+        let mut builder = Self::from(document).with_text(source);
+        builder.file = Some(path.into());
+        Ok(builder)
     }
 
     fn from_text(text: &str, syntax: Syntax) -> Result<Self, Issues> {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let source = SourceText { name: String::new(), text: text.to_owned(), syntax };
+        let source = SourceText::new(String::new(), text.to_owned(), syntax);
 
         let document = format::read(text, syntax).map_err(|issues| source.locate_issues(issues))?;
         Ok(Self::from(document).with_text(source))

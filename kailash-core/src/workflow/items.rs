@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{ConnectionField, Edge, Node, Workflow};
 use crate::{
-    Kind, Result, Services,
+    Kind, Map, Result, Services,
     node::{Body, BuildContext, RunAsync, Whole},
 };
 
@@ -30,6 +30,13 @@ impl Node {
     #[must_use]
     pub fn is_computed(&self) -> bool {
         self.config.computed.is_some()
+    }
+
+    /// Returns the inputs that the node computes, as their tags read with the values of vars put in.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn computed_sources(&self) -> Map {
+        self.config.computed.as_ref().map(|computed| computed.sources()).unwrap_or_default()
     }
 
     /// Builds the body of the node, including its computed inputs.

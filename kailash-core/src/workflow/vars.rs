@@ -62,13 +62,13 @@ impl VarDraft {
         parsed.flatten().unwrap_or_else(|| text.into())
     }
 
-    fn is_secret(&self) -> bool {
+    pub(crate) fn is_secret(&self) -> bool {
         let is_text = matches!(self.kind, InputType::String | InputType::Any);
         self.secret.unwrap_or_else(|| is_text && is_secret_name(&self.name))
     }
 
     /// Checks `value` against the declaration. The message never shows a secret.
-    fn check(&self, value: &Value) -> Result<()> {
+    pub(crate) fn check(&self, value: &Value) -> Result<()> {
         if !self.is_secret() {
             let input = InputDraft {
                 name: self.name.clone(),

@@ -8,7 +8,7 @@ use std::{
 
 use kailash_core::{
     Error, Map, Text,
-    format::{Syntax, write},
+    format::write,
     from_value,
     validate::Issue,
     workflow::{Dialect, Document, VAR_MISSING},
@@ -73,8 +73,8 @@ pub(crate) struct SetFolder {
 pub(crate) fn read(folder: &Path, var_args: &VarArgs) -> Result<SetFolder, Refusal> {
     let (manifest, files) = open::<Manifest>(folder)?;
     let mut documents: BTreeMap<Text, (&Path, SourceText, Document)> = BTreeMap::new();
-    for file in &files {
-        let (source, mut document) = load::document(file).map_err(|refusal| explain_empty(file, refusal))?;
+    for (file, loaded) in load_workflows(&files) {
+        let (source, mut document) = loaded.map_err(|refusal| explain_empty(file, refusal))?;
         if document.name.is_empty() {
             document.name = file.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
         }
@@ -97,7 +97,7 @@ pub(crate) fn read(folder: &Path, var_args: &VarArgs) -> Result<SetFolder, Refus
     let mut checked = Vec::new();
     for (name, (file, source, mut document)) in documents {
         let has_code = code.attach(&mut document, file, &load::registry())?;
-        if source.syntax == Syntax::Yaml && !has_code {
+        if source.is_whole_yaml() && !has_code {
             request.sources.insert(name, source.text.clone());
         }
         check(source, document.clone(), &request.vars)?;
@@ -118,6 +118,25 @@ pub(crate) fn read(folder: &Path, var_args: &VarArgs) -> Result<SetFolder, Refus
         request.documents.insert(document.name.clone(), write(document, Dialect::Own)?);
     }
     Ok(SetFolder { name, request, code, documents: checked, deploy })
+}
+
+type Loaded = Result<(SourceText, Document), Refusal>;
+
+/// Reads the documents in `files`, without those that another one uses as a sub-flow or as its table.
+fn load_workflows(files: &[PathBuf]) -> Vec<(&Path, Loaded)> {
+    let mut loaded: Vec<_> = files.iter().map(|file| (file.as_path(), load::document(file))).collect();
+
+    let mut parts = Vec::new();
+    for (source, _) in loaded.iter().filter_map(|(_, loaded)| loaded.as_ref().ok()) {
+        parts.extend(source.subflows.paths().iter().cloned());
+    }
+    loaded.retain(|(file, _)| !file.canonicalize().is_ok_and(|file| parts.contains(&file)));
+
+    // The fault of a workflow comes first: until it is repaired, its table passes for a broken document.
+    let has_parts =
+        |refusal: &Refusal| refusal.source.as_ref().is_some_and(|source| !source.subflows.is_empty());
+    loaded.sort_by_key(|(_, loaded)| !loaded.as_ref().is_err_and(has_parts));
+    loaded
 }
 
 /// Returns the name of the set in `folder`, even if its documents or its other settings are invalid.

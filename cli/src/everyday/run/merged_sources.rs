@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kailash_core::{Workflow, validate::Issue, workflow::Edge};
+use kailash_core::{Workflow, subflow, validate::Issue, workflow::Edge};
 
 /// Returns a warning for each input of a short document that gets a value from two nodes in every run.
 pub(super) fn warnings(workflow: &Workflow) -> Vec<Issue> {
@@ -17,13 +17,14 @@ pub(super) fn warnings(workflow: &Workflow) -> Vec<Issue> {
     edges.sort_by_key(|edge| (edge.to, edge.input));
     for into_one in edges.chunk_by(|one, other| (one.to, one.input) == (other.to, other.input)) {
         let [.., dropped, last] = into_one else { continue };
-        // Branches that have a node in common may exclude each other.
-        if !origins(workflow, dropped.from).is_disjoint(&origins(workflow, last.from)) {
+        let is_branch = !origins(workflow, dropped.from).is_disjoint(&origins(workflow, last.from));
+        let [dropped, taken, target] =
+            [dropped.from, last.from, last.to].map(|node| &workflow.nodes()[node].id);
+        // Branches that have a node in common may exclude each other, but every instance of a sub-flow gets its input.
+        if is_branch && !subflow::are_in_sibling_instances(workflow.document(), dropped, taken) {
             continue;
         }
 
-        let [dropped, taken, target] =
-            [dropped.from, last.from, last.to].map(|node| &workflow.nodes()[node].id);
         let message =
             format!("in a run, `{target}` gets only the value of `{taken}`, and not that of `{dropped}`");
         let issue = Issue::warning("connection.several", message);

@@ -52,10 +52,25 @@ pub(crate) fn plural(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// Returns the position of `issue` in `source`. Issues of run parameters have no position in the document.
+/// Returns the text that holds `issue`, which may be that of a sub-flow, and the place of the issue in it.
+pub(crate) fn resolve<'s>(
+    issue: &Issue,
+    source: Option<&'s SourceText>,
+) -> (Option<&'s SourceText>, Option<String>) {
+    match (source, &issue.place) {
+        (Some(source), Some(place)) if !is_param_issue(issue) => {
+            let (source, place) = source.resolve(place);
+            (Some(source), Some(place).filter(|place| !place.is_empty()))
+        }
+        _ => (source, issue.place.clone()),
+    }
+}
+
+/// Returns the position of `issue` in the text that holds it. Issues of run parameters have none.
 pub(crate) fn position(issue: &Issue, source: Option<&SourceText>) -> Option<Position> {
     let place = issue.place.as_deref().filter(|_| !is_param_issue(issue))?;
-    source?.position(place)
+    let (source, place) = source?.resolve(place);
+    source.position(&place)
 }
 
 fn is_param_issue(issue: &Issue) -> bool {
@@ -80,17 +95,19 @@ fn print_issue(out: &mut impl Write, issue: &Issue, refusal: &Refusal, paint: Te
         message = format!("node `{}`: {message}", sanitize(node));
     }
     writeln!(out, "{label}: {}", paint.bold(message))?;
-    let source = refusal.source.as_deref();
-    let at = position(issue, source);
+
+    let at = position(issue, refusal.source.as_deref());
+    let (source, written_place) = resolve(issue, refusal.source.as_deref());
+    let name = source.map(|source| source.name.as_str()).or(refusal.name());
     let margin = at.map_or(2, |at| at.line.to_string().len() + 1);
     let place =
-        issue.place.as_deref().map(|place| if is_param_issue(issue) { "run parameters" } else { place });
+        written_place.as_deref().map(|place| if is_param_issue(issue) { "run parameters" } else { place });
     let place = place.filter(|place| !place.starts_with("line "));
-    let location = match (refusal.name().filter(|_| !is_param_issue(issue)), at, place) {
+    let location = match (name.filter(|_| !is_param_issue(issue)), at, place) {
         (Some(name), Some(at), Some(place)) => format!("{name}:{}:{} ({place})", at.line, at.column),
         (Some(name), Some(at), None) => format!("{name}:{}:{}", at.line, at.column),
         (Some(name), None, Some(place)) => format!("{name} ({place})"),
-        (Some(name), None, None) => match issue.place.as_deref() {
+        (Some(name), None, None) => match written_place.as_deref() {
             Some(line) => format!("{name}, {line}"),
             None => name.to_owned(),
         },

@@ -11,12 +11,14 @@ use super::{
 
 const SAMPLE_ROWS: usize = 200;
 
-/// Warns of numbers such as `1.250` that stay text, because other nodes take their point for a decimal point.
+/// Warns of numbers such as `1.250` that stay text, because other nodes take their point for a decimal point. Looks only
+/// at the columns whose position `is_read` accepts.
 pub(super) fn ambiguous_points(
     cells: &CellBuffer,
     columns: &[Column],
     settings: &TableSettings,
     delimiter: u8,
+    is_read: impl Fn(usize) -> bool,
 ) -> Option<Error> {
     if delimiter == b','
         || settings.is_plain
@@ -26,7 +28,7 @@ pub(super) fn ambiguous_points(
         return None;
     }
     let mut warning = None;
-    for (index, column) in columns.iter().enumerate() {
+    for (index, column) in columns.iter().enumerate().filter(|(index, _)| is_read(*index)) {
         let mut texts = (0..cells.len().min(SAMPLE_ROWS)).map(|row| text(cells, row, index));
         let mut numbers = texts.clone().map(NumberFormatSet::matching).filter(|formats| !formats.is_empty());
         let formats = numbers.clone().fold(NumberFormatSet::ALL, NumberFormatSet::intersect);

@@ -126,6 +126,13 @@ impl Table {
         Ok(table)
     }
 
+    /// Returns a warning if a column that `is_read` accepts has numbers whose point may separate thousands. Call it before
+    /// the first batch.
+    pub(super) fn ambiguous_point(&self, is_read: impl Fn(usize) -> bool) -> Option<Error> {
+        let cells = self.rows.pending.front()?;
+        ambiguous_points(cells, self.columns(), &self.settings, self.format.delimiter, is_read)
+    }
+
     /// Returns the columns in file order.
     #[must_use]
     pub fn columns(&self) -> &[Column] {
@@ -279,7 +286,7 @@ impl Table {
 
     fn column_warnings(&self) -> Vec<Error> {
         let Some(cells) = self.rows.pending.front() else { return Vec::new() };
-        let points = ambiguous_points(cells, self.columns(), &self.settings, self.format.delimiter);
+        let points = self.ambiguous_point(|_| true);
         let zones = ignored_zones(cells, self.columns(), &self.settings);
         points.into_iter().chain(zones).map(|warning| warning.at(self.path.display().to_string())).collect()
     }

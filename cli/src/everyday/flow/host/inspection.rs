@@ -114,6 +114,11 @@ pub(in crate::everyday::flow) fn keys(args: &KeysArgs) -> Result<ExitCode> {
     }
     out.flush()?;
 
+    if !page.by_state.is_empty() {
+        let counts: Vec<String> =
+            page.by_state.iter().map(|(state, count)| format!("{state} {count}")).collect();
+        writeln!(err(), "keys in each state: {}", sanitize(&counts.join(", ")))?;
+    }
     if page.next.is_some() {
         writeln!(
             err(),
