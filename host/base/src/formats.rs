@@ -37,8 +37,9 @@ const ROLLOUTS: FormatVersion = FormatVersion::new(1, 5);
 const SCHEDULES: FormatVersion = FormatVersion::new(1, 1);
 /// 1.1 tells a backup from a copy, and marks flows and replicas too.
 const ORIGIN: FormatVersion = FormatVersion::new(1, 1);
+const LINK_KEY: FormatVersion = FormatVersion::new(1, 0);
 
-const FORMATS: [(&str, FormatVersion); 17] = [
+const FORMATS: [(&str, FormatVersion); 18] = [
     ("host-id", HOST_ID),
     ("keys", KEYS),
     ("key-restrictions", KEY_RESTRICTIONS),
@@ -56,6 +57,7 @@ const FORMATS: [(&str, FormatVersion); 17] = [
     ("rollouts", ROLLOUTS),
     ("schedules", SCHEDULES),
     ("origin", ORIGIN),
+    ("link-key", LINK_KEY),
 ];
 
 /// Checks that this release can read the data folder. Ignores unknown formats, because this release never opens their

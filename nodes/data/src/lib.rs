@@ -39,6 +39,7 @@ use kailash_core::{Registry, Result};
 /// # Errors
 /// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
+    registry.set_table_reader(table::edited::read_instances);
     data_types::register(registry)?;
     #[cfg(feature = "series")]
     series::register(registry)?;

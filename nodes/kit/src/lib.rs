@@ -12,6 +12,7 @@ pub mod blocking;
 pub mod client_certificate;
 pub mod column_names;
 pub mod compare;
+pub mod cron;
 pub mod dataset;
 pub mod field;
 pub mod files;
@@ -26,6 +27,7 @@ pub mod operation;
 pub mod output_form;
 pub mod parameter;
 pub mod policy;
+pub mod poll;
 pub mod pull;
 pub mod python_settings;
 pub mod rate_meter;
@@ -34,9 +36,11 @@ pub mod seconds;
 pub mod secret;
 #[cfg(feature = "server")]
 pub mod server;
+pub mod signal_link;
 pub mod temporary;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod timetable;
 #[cfg(feature = "tls")]
 pub mod tls;
 pub mod variables;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Kind, Result,
+    Error, Kind, Result,
     import::SdkNode,
     node::{Body, BuildContext, Context, Effect, NodeType, Output, Setup, Spec},
     validate::Issue,
@@ -11,6 +11,7 @@ use kailash_core::{
 use kailash_nodes_kit::{
     output_form::OutputForm,
     policy::FileAccess,
+    poll::{self, Poll, PollConfig},
     seconds::{check_seconds, seconds},
 };
 use schemars::JsonSchema;
@@ -19,6 +20,7 @@ use serde::Deserialize;
 use crate::{
     ResultFormat, SqlPools,
     address::Address,
+    polled_query::PolledQuery,
     pool_registry::PoolConfig,
     query_executor::{In, Out, QueryExecutor},
     sdk_config,
@@ -73,6 +75,12 @@ pub struct SqlDatabase {
     /// `%s` is also a placeholder.
     #[serde(default)]
     outputs: OutputForm,
+    /// Makes the node a source of a flow that repeats its query, and emits each new row once. With `cursor`, it reads the
+    /// rows from there on, in their order and in pages. Its only output is then `items`, and it only reads.
+    #[serde(default)]
+    poll: Option<PollConfig>,
+    #[serde(skip)]
+    checked_poll: Option<Poll>,
 }
 
 pub(crate) fn default_pool_size() -> usize {
@@ -122,12 +130,28 @@ impl NodeType for SqlDatabase {
             outputs[Out::EXECUTION_TIME_MS] = time;
             setup.ports.outputs = outputs.into();
         }
+        if let Some(poll) = &self.poll {
+            if self.result_format != ResultFormat::Dict || self.outputs.is_sdk() {
+                let error = Error::invalid("poll.invalid", "a poll emits its rows as maps");
+                return Err(error.at("poll").with_hint("remove `result_format` and `outputs`"));
+            }
+            self.checked_poll = Some(poll.configure(setup)?.of_query()?);
+            setup.effect = Effect::Idempotent;
+        }
         if self.read_only && self.connection_string.is_memory() {
             let issue =
                 Issue::error("sql.read_only", "a new in-memory database is empty, so it cannot be read-only");
             setup.issues.push(issue.at("config.read_only").hint("remove `read_only`"));
         }
         self.connection_string.validate().map_err(|error| error.at("connection_string"))
+    }
+
+    fn is_endless(&self) -> bool {
+        self.poll.is_some()
+    }
+
+    fn poll_fields(&self) -> Option<&'static [&'static str]> {
+        self.poll.as_ref().map(|_| poll::FIELDS)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
@@ -145,6 +169,11 @@ impl NodeType for SqlDatabase {
             format: self.result_format,
             form: self.outputs,
         });
+        if let Some(poll) = self.checked_poll.clone() {
+            let columns = poll.cursor_fields().to_vec();
+            return Ok(poll.body(PolledQuery { executor, columns }));
+        }
+
         let shared = Arc::clone(&executor);
         let streamed = Arc::clone(&executor);
         let run_collecting = move |inputs, cx| {

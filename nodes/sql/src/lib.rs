@@ -16,6 +16,7 @@ mod error;
 mod lease;
 mod list_parameter;
 mod mysql;
+mod polled_query;
 mod pool;
 mod pool_registry;
 mod postgres;

@@ -42,7 +42,7 @@ ports! {
     }
 }
 
-fn read_inputs(inputs: &mut Inputs) -> Result<(Text, Value)> {
+pub(crate) fn read_inputs(inputs: &mut Inputs) -> Result<(Text, Value)> {
     Ok((inputs.text(In::QUERY)?, inputs.take(In::PARAMETERS).unwrap_or_default()))
 }
 

@@ -228,7 +228,7 @@ fn quoted_list<'a>(names: impl Iterator<Item = &'a str>) -> Result<String> {
 }
 
 /// Quotes `name` as an identifier, so that none of its characters is interpreted as SQL.
-fn quote(name: &str) -> Result<String> {
+pub(crate) fn quote(name: &str) -> Result<String> {
     if name.is_empty() || name.len() > MAX_NAME_BYTES || name.chars().any(char::is_control) {
         let printable: String =
             name.chars().filter(|character| !character.is_control()).take(MAX_NAME_BYTES).collect();

@@ -20,8 +20,8 @@ const EXAMPLES: &[&[(&str, &str)]] = &[
         HierarchicalChunker JSONLinesLog JSONLinesReader JSONLinesWriter JSONReader JSONWriter Join Lookup Map Merge
         MetricsCollector MoveFile MultiCriteriaConvergence Program Python PythonCode Reject Rules SDKAuditLog
         SDKBatchProcessor SDKCache
-        SDKHealthCheck SDKMetricsCollector SDKSagaCoordinator SagaCoordinator SignalWait Sort Split StartRun State
-        Switch Template TextReader TextSplitter TextWriter Throttle Timer Window Workflow XMLParser
+        SDKHealthCheck SDKMetricsCollector SDKSagaCoordinator SagaCoordinator SignalLink SignalWait Sort Split StartRun
+        State StateMachine Subflow Switch Template TextReader TextSplitter TextWriter Throttle Timer Window Workflow XMLParser
     },
     #[cfg(feature = "edge")]
     embed! {

@@ -15,7 +15,7 @@ mod workflow;
 pub use convergence::ConvergenceChecker;
 pub use expression::Expression;
 pub use for_each::ForEach;
-use kailash_core::{Registry, Result};
+use kailash_core::{Registry, Result, subflow::Subflow};
 #[doc(hidden)]
 pub use kailash_nodes_kit::run_launcher::{RunLauncher, RunLauncherSlot, started_workflows};
 pub use merge::Merge;
@@ -36,6 +36,7 @@ pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<Reject>()?;
     registry.register::<SagaCoordinator>()?;
     registry.register_replaceable::<start_run::StartRun>()?;
+    registry.register_replaceable::<Subflow>()?;
     registry.register::<Switch>()?;
     registry.register::<Workflow>()
 }

@@ -80,11 +80,7 @@ impl NodeType for SignalWait {
         if self.on_timeout == OnTimeout::Outputs {
             setup.ports.outputs = Self::spec().ports(TimeoutOut).ports.outputs;
         }
-        if self.signal_name.is_empty() || self.signal_name.len() > 255 {
-            return Err(
-                Error::invalid("signal.name", "a signal name must have 1 to 255 bytes").at("signal_name")
-            );
-        }
+        check_signal_name(&self.signal_name)?;
         self.timeout_s.map(seconds).transpose().map(drop).map_err(|error| error.at("timeout_s"))
     }
 
@@ -129,6 +125,13 @@ impl NodeType for SignalWait {
         });
         Ok(body.suspending())
     }
+}
+
+pub(super) fn check_signal_name(name: &str) -> Result<()> {
+    if name.is_empty() || name.len() > 255 {
+        return Err(Error::invalid("signal.name", "a signal name must have 1 to 255 bytes").at("signal_name"));
+    }
+    Ok(())
 }
 
 fn timeout_error(name: &str, timeout: Duration) -> Error {

@@ -6,20 +6,13 @@
 use std::time::Duration;
 
 use kailash_core::exec::{Clock, Monotonic, Timestamp};
+pub use kailash_nodes_kit::timetable::is_set;
 use kailash_runtime::{ClockReading, SteadyTime};
 use serde::{Deserialize, Serialize};
 
-/// 2026-01-01T00:00:00Z, in microseconds. This software was released after that date.
-const EARLIEST_VALID_MICROS: i64 = 1_767_225_600_000_000;
 /// A smaller change of the skew does not count as a jump.
 const JUMP_TOLERANCE_MICROS: u64 = 500_000;
 const FORMAT: u32 = 1;
-
-/// Returns whether `time` is plausible. A device without a real-time clock starts in 1970, or in the year of its
-/// firmware.
-pub fn is_set(time: Timestamp) -> bool {
-    time.unix_micros() >= EARLIEST_VALID_MICROS
-}
 
 /// The state that the next process needs to continue the steady time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,7 +9,6 @@
 mod artifacts;
 mod audit;
 mod cluster;
-mod cron;
 mod data;
 #[doc(hidden)]
 mod deprecated;
@@ -31,6 +30,7 @@ mod monitor;
 mod nodes;
 mod placement;
 mod profile;
+mod public_url;
 mod renamed;
 mod schedules;
 mod sections;

@@ -1,7 +1,7 @@
 //! The `[schedules]` config section: workflows that run on a cron schedule.
 
 use croner::Cron;
-use kailash_core::{Error, Map, Result};
+use kailash_core::{Map, Result};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -34,15 +34,7 @@ impl ScheduleSection {
     /// # Errors
     /// Kind `Invalid`, codes `schedule.cron` and `schedule.timezone`.
     pub fn times(&self) -> Result<(Cron, jiff::tz::TimeZone)> {
-        let cron = super::cron::parse(&self.cron).map_err(|error| {
-            Error::invalid("schedule.cron", format!("`{}`: {error}", self.cron))
-                .with_hint("`0 6 * * *` is every day at 6:00, and `*/5 * * * *` every five minutes")
-        })?;
-        let zone = jiff::tz::TimeZone::get(&self.timezone).map_err(|error| {
-            Error::invalid("schedule.timezone", error.to_string())
-                .with_hint("use a name such as `Europe/Vienna`; `Etc/GMT-2` is always two hours ahead of UTC")
-        })?;
-        Ok((cron, zone))
+        kailash_nodes_kit::cron::parse_times(&self.cron, &self.timezone)
     }
 }
 

@@ -140,6 +140,10 @@ pub struct HttpSection {
     /// The config key is `http.allowed_hosts`; `http.names` is its former name.
     #[serde(alias = "allowed_hosts")]
     pub names: Vec<String>,
+    /// The URL under which people reach this host, such as `https://gateway.example.com`. The links of `SignalLink`
+    /// start with it. The default is the address in `listen`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub public_url: Option<String>,
     /// Maximum size of a request body in bytes.
     pub max_body_bytes: usize,
     /// Maximum number of connections with an active request or stream; at most half of them may be streams. Further
@@ -331,6 +335,7 @@ impl Default for HttpSection {
             require_key: false,
             trust_loopback: false,
             names: Vec::new(),
+            public_url: None,
             max_body_bytes: 4 << 20,
             max_connections: 1024,
             max_streams_per_client: 128,

@@ -39,6 +39,7 @@ impl Config {
             );
         }
         self.check_bounds()?;
+        self.http.check_public_url()?;
         if self.http.require_key && self.http.trust_loopback {
             let error =
                 Error::invalid("config.invalid", "`require_key` and `trust_loopback` contradict each other");

@@ -14,8 +14,9 @@ use kailash_edge::coordination::{
     state::{Command, Encoded, Entry, Expect},
 };
 use kailash_host_base::config::OverlapPolicy;
+use kailash_nodes_kit::timetable::Timetable;
 
-use super::{scheduler::cluster_time, timetable::Timetable};
+use super::scheduler::cluster_time;
 
 /// How long the lock outlives its host: as long as it takes to declare a host dead.
 const LOCK_TTL: Duration = Duration::from_secs(5);

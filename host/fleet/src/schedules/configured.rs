@@ -15,6 +15,7 @@ use kailash_host_base::{
     metrics::LabelText,
 };
 use kailash_host_runs::runs::{Request, Runs, SubmitKey, SubmittedRun};
+use kailash_nodes_kit::timetable::{DueOccurrence, Timetable, TimetableCursor};
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family},
@@ -26,7 +27,6 @@ use super::{
     claims::{ClaimResult, ClusterClaims},
     record::ScheduleDefinition,
     scheduler::{MAX_SLEEP, Schedule, Scheduler, occurrence_key, refused},
-    timetable::{DueOccurrence, Timetable, TimetableCursor},
 };
 
 /// How long a stopping host tries to release the locks of its schedules.

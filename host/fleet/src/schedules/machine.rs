@@ -13,10 +13,9 @@ use kailash_core::{
 };
 use kailash_host_base::config::ScheduleSection;
 use kailash_host_runs::runs::BriefError;
+use kailash_nodes_kit::timetable::{INTERVAL_REPEAT_LIMIT, Timetable};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use super::timetable::{INTERVAL_REPEAT_LIMIT, Timetable};
 
 /// The retry policy of a schedule that sets none.
 pub const DEFAULT_RETRY: RetryPolicy = RetryPolicy {

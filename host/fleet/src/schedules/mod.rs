@@ -18,7 +18,6 @@ mod record;
 mod scheduler;
 mod store;
 mod stored;
-mod timetable;
 
 pub use self::{
     on_request::RequestedRun,

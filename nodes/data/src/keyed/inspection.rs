@@ -1,7 +1,9 @@
 //! Shows the keys of a keyed stage to operators, and hands the stage to the next version of its flow.
 
+use std::collections::BTreeMap;
+
 use kailash_core::{
-    Result, Value,
+    Result, Text, Value,
     exec::Timestamp,
     node::{Context, KeyState, KeyedState},
 };
@@ -22,6 +24,14 @@ impl<L: KeyedLogic> KeyedState for KeyedStage<L> {
         let times = self.emitted.for_times(self.timeline.offset_of(&own_key).shift);
         let due = due.map(|due| Timestamp::from_unix_micros(due - times.skew - times.shift));
         Some(KeyState::new(key.clone(), self.table.logic.describe(state, &times), due))
+    }
+
+    fn count_by_state(&self) -> BTreeMap<Text, u64> {
+        let mut counts = BTreeMap::new();
+        for name in self.table.states().map_while(|state| self.table.logic.name_of(state)) {
+            *counts.entry(name.clone()).or_default() += 1;
+        }
+        counts
     }
 
     fn forget(&mut self, key: &Value, cx: &Context) -> Result<bool> {

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use async_trait::async_trait;
 use jiff::tz::TimeZone;
 use kailash_core::{
-    Map, Reservation, Result, Size, Value,
+    Error, ErrorKind, Map, Reservation, Result, Retry, Size, Text, Value,
     comparison::display_value,
     from_value,
     node::{Context, Item},
@@ -133,6 +133,17 @@ pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
         false
     }
 
+    /// Returns the name of `state`, if the states of the node have names.
+    fn name_of<'s>(&'s self, _state: &'s Self::State) -> Option<&'s Text> {
+        None
+    }
+
+    /// Returns why the `stored` state of the key `json` does not fit the settings, if [`KeyedLogic::decode`] has refused it
+    /// for that.
+    fn explain_misfit(&self, _json: &str, _stored: &Value) -> Option<Error> {
+        None
+    }
+
     /// Returns `state` as operators see it. `out` formats its times.
     fn describe(&self, state: &Self::State, _out: &Emitted) -> Value {
         self.encode(state).unwrap_or_default()
@@ -170,6 +181,20 @@ pub(crate) fn value_bytes(value: &Value) -> u64 {
     Size::of(value, u64::MAX).bytes
 }
 
+/// Checks a `state` that expressions have computed, which each checkpoint writes whole. Returns its size.
+pub(crate) fn check_state_size(state: &Value) -> Result<u64> {
+    const MAX_STATE_BYTES: u64 = 1 << 20;
+
+    let bytes = Size::of(state, MAX_STATE_BYTES).bytes;
+    if bytes <= MAX_STATE_BYTES {
+        return Ok(bytes);
+    }
+    let message = format!("the state exceeds {} MiB", MAX_STATE_BYTES >> 20);
+    Err(Error::new(ErrorKind::Limit, "state.value", message)
+        .with_retry(Retry::Never)
+        .with_fixed_limit("keep only the end of a list: `(state + [x])[-100:]`"))
+}
+
 /// The items that a node has emitted, by output.
 pub(crate) struct Emitted {
     pub(super) ports: Vec<Vec<Item>>,
@@ -178,6 +203,10 @@ pub(crate) struct Emitted {
     pub(super) skew: Micros,
     /// How far the times of the present key are ahead of those that its items state.
     pub(super) shift: Micros,
+    /// Once the input has ended, the time that it has reached, if all keys share that.
+    pub(crate) end_of_input: Option<Micros>,
+    /// While all timers fire because the clock was set back, the time that it had reached.
+    pub(crate) abandoned_time: Option<Micros>,
     /// Whether the last item has come too late.
     pub(super) is_late: bool,
     /// The part of the budget that the states of the node take, from its start on.
@@ -189,7 +218,17 @@ pub(crate) struct Emitted {
 impl Emitted {
     pub(super) fn new(zone: TimeZone) -> Self {
         let recent_times = RefCell::new([0; 2].map(|time| (time, time_value(time, &zone))));
-        Self { ports: Vec::new(), zone, skew: 0, shift: 0, is_late: false, memory: None, recent_times }
+        Self {
+            ports: Vec::new(),
+            zone,
+            skew: 0,
+            shift: 0,
+            end_of_input: None,
+            abandoned_time: None,
+            is_late: false,
+            memory: None,
+            recent_times,
+        }
     }
 
     /// Returns one without items, which formats the times of a key with `shift`.

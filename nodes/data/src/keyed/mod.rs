@@ -28,12 +28,12 @@ pub(crate) use kailash_nodes_kit::key::{Key, KeyConfig, KeyReader};
 pub(crate) use self::{
     gaps::{count_gap, eval_unless_gap, finds_gap, is_bad_reading, is_gap, is_spoiled},
     logic::{
-        Emitted, Event, KeyedLogic, OldItems, StateConverter, an_item_of, decode, encode, value_bytes,
-        with_fields,
+        Emitted, Event, KeyedLogic, OldItems, StateConverter, an_item_of, check_state_size, decode, encode,
+        value_bytes, with_fields,
     },
     settings::KeyedSettings,
     stage::report_leftovers,
-    time::{Micros, Seconds, seconds_value},
+    time::{Micros, Seconds, seconds_value, time_value},
     timeline::{EventTime, TimeBase},
     whole_list::collect_outputs,
 };

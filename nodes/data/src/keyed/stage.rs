@@ -337,6 +337,9 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
             self.emit(cx, out).await?;
         }
 
+        let now = self.read_clock(cx);
+        self.emitted.end_of_input = self.timeline.shared_present(&now);
+
         let mut keys = self.table.take_all().peekable();
         while keys.peek().is_some() {
             reporting(cx, || {

@@ -101,6 +101,16 @@ impl RunScope for ManualFlow {
     }
 }
 
+/// Returns the context of a node whose wall clock stands at `second`.
+pub(crate) fn context_at(second: i64) -> Context {
+    Context::new(
+        Arc::new(ManualFlow { wall_offset: second.into(), ..ManualFlow::default() }),
+        UnitKey::default(),
+        1,
+        None,
+    )
+}
+
 /// What a stage has emitted.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Recording {
@@ -212,6 +222,16 @@ impl DrivenStage {
             self.stage.resume(&self.cx).await.unwrap();
         }
         self.checkpoint();
+    }
+
+    /// Returns a stage with another `config` that continues from the last checkpoint of this one.
+    pub(crate) async fn changed_to(&self, type_name: &str, config: &Value) -> Result<Self> {
+        let mut next = Self::start(type_name, config).await;
+        next.saved.clone_from(&self.saved);
+        next.stage = next.factory.open(next.inputs.clone(), &next.cx)?;
+        *next.stage.state().unwrap() = next.saved.clone().into_iter().collect();
+        next.stage.resume(&next.cx).await?;
+        Ok(next)
     }
 
     /// Takes the stage through a version of its flow without a ledger, to one whose ledger is new.

@@ -34,7 +34,7 @@ pub(super) fn time_text(micros: Micros, zone: &TimeZone) -> String {
     }
 }
 
-pub(super) fn time_value(micros: Micros, zone: &TimeZone) -> Value {
+pub(crate) fn time_value(micros: Micros, zone: &TimeZone) -> Value {
     time_text(micros, zone).into()
 }
 

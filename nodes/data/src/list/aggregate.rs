@@ -71,7 +71,7 @@ impl NodeType for AggregateNode {
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
-        self.metrics.check(|name| self.group_by.iter().any(|field| field == name))
+        self.metrics.check(false, |name| self.group_by.iter().any(|field| field == name))
     }
 
     fn always_emits(&self, _: &str) -> bool {

@@ -5,6 +5,7 @@
 
 mod by_time;
 mod stored;
+mod weighted;
 
 use std::{collections::HashSet, fmt};
 
@@ -22,7 +23,8 @@ use kailash_nodes_kit::field::Field;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::MapAccess};
 
-pub(super) use self::stored::MetricChange;
+pub(super) use self::{stored::MetricChange, weighted::Weighted};
+use crate::keyed::Seconds;
 
 /// The code for a value without which a metric would be wrong.
 pub(super) const NOT_A_NUMBER: &str = "aggregate.number";
@@ -49,6 +51,19 @@ pub(super) enum MetricOp {
     Std,
     /// All values, or without a field all items, in the order of their arrival.
     List,
+    /// In a window by time: the mean in which each value counts for as long as it holds.
+    TimeMean,
+    /// In a window by time: the sum of each value times how long it holds, as from kW to kWh with `unit: 1h`.
+    Integral,
+    /// In a window by time: for how long `when` holds, or a map of that time for each value of `field`.
+    Duration,
+}
+
+impl MetricOp {
+    /// Returns whether it weights a value by the time until the next one.
+    pub(super) fn is_weighted(self) -> bool {
+        matches!(self, Self::TimeMean | Self::Integral | Self::Duration)
+    }
 }
 
 /// A metric: an aggregate function and the field that it reads.
@@ -61,6 +76,34 @@ pub(super) struct MetricConfig {
     #[serde(default)]
     #[schemars(transform = Role::Data)]
     pub(super) field: Option<String>,
+    /// For `duration`, instead of `field`: a condition such as `state == 'on'`.
+    #[serde(default)]
+    #[schemars(transform = Role::Expression)]
+    pub(super) when: Option<String>,
+    /// For `integral` and `duration`: the time that counts as 1, such as `1m` or `1h`. Defaults to a second.
+    #[serde(default)]
+    pub(super) unit: Option<Seconds>,
+}
+
+impl MetricConfig {
+    /// Returns what is wrong with the settings, as the rest of a sentence about the metric.
+    fn problem(&self, has_time: bool) -> Option<&'static str> {
+        match (self.op, &self.field, &self.when) {
+            (op, ..) if op.is_weighted() && !has_time => {
+                Some("is weighted by time, so it needs a `Window` with `length` or `calendar`")
+            }
+            (MetricOp::Duration, Some(_), Some(_)) | (MetricOp::Duration, None, None) => {
+                Some("needs either `when` or `field`")
+            }
+            (op, _, Some(_)) if op != MetricOp::Duration => Some("has `when`, which only `duration` takes"),
+            (op, None, None) if !matches!(op, MetricOp::Count | MetricOp::List) => Some("needs a `field`"),
+            _ if self.unit.is_none() => None,
+            (MetricOp::Integral | MetricOp::Duration, ..) if self.unit != Some(Seconds(0)) => None,
+            _ => Some(
+                "has a `unit`, which only `integral` and `duration` take, and which must be greater than 0",
+            ),
+        }
+    }
 }
 
 /// The metrics with their result names, in config order.
@@ -68,8 +111,9 @@ pub(super) struct MetricConfig {
 pub(super) struct Metrics(pub(super) Vec<(Text, MetricConfig)>);
 
 impl Metrics {
-    /// Checks that there are metrics, each with its field and with a name that `is_taken` does not refuse.
-    pub(super) fn check(&self, is_taken: impl Fn(&str) -> bool) -> Result<()> {
+    /// Checks that there are metrics, each with its field and with a name that `is_taken` does not refuse. Only a node that
+    /// `has_time` can weight values by it.
+    pub(super) fn check(&self, has_time: bool, is_taken: impl Fn(&str) -> bool) -> Result<()> {
         let invalid = |message: String| Err(Error::invalid("aggregate.metrics", message).at("metrics"));
         if self.0.is_empty() {
             return invalid("no metrics are defined".to_owned());
@@ -77,8 +121,8 @@ impl Metrics {
 
         let mut names = HashSet::new();
         for (name, metric) in &self.0 {
-            if metric.field.is_none() && !matches!(metric.op, MetricOp::Count | MetricOp::List) {
-                return invalid(format!("`{name}` needs a `field`"));
+            if let Some(problem) = metric.problem(has_time) {
+                return invalid(format!("`{name}` {problem}"));
             }
             if is_taken(name) || !names.insert(name) {
                 return invalid(format!("duplicate result name `{name}`"));
@@ -147,12 +191,14 @@ pub(super) enum Accumulator {
         is_last: bool,
     },
     List(Vec<Value>),
+    /// It takes spans of time instead of items.
+    Weighted(Box<Weighted>),
     /// A metric that a new version of the flow has added while its group already had items. Any value would be wrong.
     Unknown,
 }
 
 impl Accumulator {
-    /// Creates an empty accumulator.
+    /// Creates an empty accumulator. [`Weighted::new`] creates those that need a window.
     pub(super) fn new(op: MetricOp) -> Self {
         let moments = |is_std| Self::Moments { n: 0, mean: 0.0, squares: 0.0, is_std };
         match op {
@@ -165,6 +211,7 @@ impl Accumulator {
             MetricOp::First => Self::First(None),
             MetricOp::Last => Self::Last(None),
             MetricOp::List => Self::List(Vec::new()),
+            MetricOp::TimeMean | MetricOp::Integral | MetricOp::Duration => Self::Unknown,
         }
     }
 
@@ -241,7 +288,7 @@ impl Accumulator {
             Self::Last(last) => *last = Some(value),
             Self::ByTime { value: last, .. } => *last = value,
             Self::List(values) => values.push(value),
-            Self::Unknown => {}
+            Self::Weighted(_) | Self::Unknown => {}
         }
         Ok(())
     }
@@ -298,6 +345,7 @@ impl Accumulator {
             Self::First(value) | Self::Last(value) => value.into(),
             Self::ByTime { value, .. } => value,
             Self::List(values) => Value::list(values),
+            Self::Weighted(weighted) => weighted.finish(),
         }
     }
 }

@@ -8,6 +8,9 @@
 mod by_count;
 mod by_time;
 mod durable;
+mod held;
+#[cfg(test)]
+mod held_tests;
 mod metrics;
 mod plain;
 mod spans;
@@ -20,7 +23,7 @@ use jiff::SignedDuration;
 use kailash_core::{
     Error, Kind, Result, Value,
     node::{
-        Body, BuildContext, Context, Inputs, NodeType, Outcome, Output, Outputs, Role, Setup, Spec, Stage,
+        Body, BuildContext, Context, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec, Stage,
         StateSetting, StateSpec,
     },
     ports, value,
@@ -31,9 +34,10 @@ use self::{
     by_count::CountWindows,
     by_time::{TimeWindows, WindowShape},
     durable::DurableWindow,
+    held::Holding,
     metrics::WindowMetrics,
     plain::PlainWindows,
-    spans::{CalendarUnit, Spans},
+    spans::{CalendarConfig, CalendarUnit, Spans},
 };
 use super::metric::{MetricConfig, MetricOp, Metrics};
 use crate::keyed::{KeyedSettings, Seconds, TimeBase, keyed_config, value_bytes};
@@ -56,11 +60,10 @@ keyed_config! {
         /// The time between the starts of two windows of `length`, for sliding ones. Defaults to `length`.
         #[serde(default)]
         every: Option<Seconds>,
-        /// Windows that follow the clocks of `timezone`: `hour`, `day`, `week` (from Monday), `month`, `year`, or an
-        /// equal part of a day such as `8h`.
+        /// Windows that follow the clocks of `timezone`: `hour`, `day`, `week` (from Monday), `month`, `year`, an equal
+        /// part of a day such as `8h`, or the borders of each day, as in `["06:00", "14:00", "22:00"]`.
         #[serde(default)]
-        #[schemars(transform = Role::Data)]
-        calendar: Option<String>,
+        calendar: Option<CalendarConfig>,
         /// By how much the windows of `length` or `calendar` start later, such as `6h` for a day from 06:00.
         #[serde(default)]
         offset: Option<Seconds>,
@@ -81,6 +84,14 @@ keyed_config! {
         /// items.
         #[serde(default)]
         metrics: Option<Metrics>,
+        /// For metrics that are weighted by time: how long a value holds without a newer one. By default it holds for ever,
+        /// and its key gets each following window.
+        #[serde(default)]
+        max_hold: Option<Seconds>,
+        /// Whether a key also gets the windows of `length` or `calendar` in which it has no item and no value, until it
+        /// expires.
+        #[serde(default)]
+        emit_empty: bool,
     }
 }
 
@@ -147,7 +158,15 @@ impl NodeType for WindowNode {
             settings.keys[0].names().any(|key| key == name)
                 || if self.size.is_some() { name == "index" } else { matches!(name, "start" | "end") }
         };
-        self.metrics.iter().try_for_each(|metrics| metrics.check(is_taken))?;
+        if let Some(metrics) = &self.metrics {
+            metrics.check(self.has_spans(), is_taken)?;
+            for (name, when) in
+                metrics.0.iter().filter_map(|(name, metric)| Some((name, metric.when.as_ref()?)))
+            {
+                setup.expression(&format!("metrics.{name}.when"), when)?;
+            }
+        }
+        self.holding()?;
         if self.size.is_some() {
             return self.count().map(drop);
         }
@@ -166,7 +185,7 @@ impl NodeType for WindowNode {
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let mut settings = self.keyed_settings()?;
         let key = settings.keys[0].clone();
-        let metrics = self.metrics.as_ref().map(|metrics| Arc::new(WindowMetrics::new(metrics)));
+        let metrics = self.metrics.as_ref().map(WindowMetrics::new).transpose()?.map(Arc::new);
         if self.size.is_some() {
             let count = self.count()?;
             let is_plain = key.is_empty() && metrics.is_none() && self.expire.is_none();
@@ -186,17 +205,43 @@ impl NodeType for WindowNode {
             (base, WindowShape::Spans(_)) => *base = TimeBase::ForwardWall,
             (_, WindowShape::Session(_)) => {}
         }
-        let count = || Metrics(vec![("count".into(), MetricConfig { op: MetricOp::Count, field: None })]);
-        let metrics = metrics.unwrap_or_else(|| Arc::new(WindowMetrics::new(&count())));
+        // A key that expired in the stage would end its open window early, so the windows see to that themselves.
+        settings.expire = None;
+
+        let count = MetricConfig { op: MetricOp::Count, field: None, when: None, unit: None };
+        let metrics = match metrics {
+            Some(metrics) => metrics,
+            None => Arc::new(WindowMetrics::new(&Metrics(vec![("count".into(), count)]))?),
+        };
         let has_event_time = self.time.is_some();
         Ok(settings.body(
-            TimeWindows { shape, key, metrics, has_event_time },
+            TimeWindows { shape, key, metrics, has_event_time, holding: self.holding()? },
             Out::LEN + usize::from(has_event_time),
         ))
     }
 }
 
 impl WindowNode {
+    fn has_spans(&self) -> bool {
+        self.length.is_some() || self.calendar.is_some()
+    }
+
+    fn has_weighted_metric(&self) -> bool {
+        self.metrics.iter().flat_map(|metrics| &metrics.0).any(|(_, metric)| metric.op.is_weighted())
+    }
+
+    /// Returns how a key continues without items, if it does.
+    fn holding(&self) -> Result<Option<Holding>> {
+        if !self.emit_empty && !self.has_weighted_metric() {
+            return Ok(None);
+        }
+        Ok(Some(Holding {
+            max_hold: self.max_hold.map(|limit| limit.positive("max_hold")).transpose()?,
+            emits_empty: self.emit_empty,
+            expire: self.expire.map(|expire| expire.0),
+        }))
+    }
+
     /// Refuses a parameter that would have no effect.
     fn check_combination(&self) -> Result<()> {
         let kinds = [self.size.is_some(), self.length.is_some(), self.calendar.is_some(), self.gap.is_some()];
@@ -207,12 +252,25 @@ impl WindowNode {
             ));
         }
         let [has_size, has_length, has_calendar, _] = kinds;
+        let has_unit = has_calendar && !matches!(self.calendar, Some(CalendarConfig::Borders(_)));
         let dependent = [
             ("step", self.step.is_some(), has_size, "`size`"),
             ("every", self.every.is_some(), has_length, "`length`"),
-            ("offset", self.offset.is_some(), has_length || has_calendar, "`length` or `calendar`"),
+            ("offset", self.offset.is_some(), has_length || has_unit, "`length`, or `calendar` with a unit"),
+            (
+                "max_hold",
+                self.max_hold.is_some(),
+                self.has_weighted_metric(),
+                "a metric that is weighted by time",
+            ),
+            ("emit_empty", self.emit_empty, self.has_spans(), "`length` or `calendar`"),
             ("time", self.time.is_some(), !has_size, "a window by time"),
-            ("expire", self.expire.is_some(), has_size, "`size`; other keys end with their windows"),
+            (
+                "expire",
+                self.expire.is_some(),
+                has_size || self.emit_empty,
+                "`size` or `emit_empty`; other keys end with their windows",
+            ),
             ("lateness", self.lateness.is_some(), self.time.is_some(), "`time`"),
             ("idle", self.idle.is_some(), self.time.is_some(), "`time`"),
             ("close_by", self.close_by == CloseBy::Key, self.time.is_some(), "`time`"),
@@ -238,7 +296,10 @@ impl WindowNode {
 
     fn shape(&self, settings: &KeyedSettings) -> Result<WindowShape> {
         let offset = self.offset.unwrap_or_default().0;
-        if let Some(calendar) = &self.calendar {
+        if let Some(CalendarConfig::Borders(borders)) = &self.calendar {
+            return Spans::between(borders, settings.zone.clone()).map(WindowShape::Spans);
+        }
+        if let Some(CalendarConfig::Unit(calendar)) = &self.calendar {
             let unit = CalendarUnit::parse(calendar)?;
             let offset = SignedDuration::from_micros(offset);
             return Ok(WindowShape::Spans(Spans::Calendar { unit, zone: settings.zone.clone(), offset }));

@@ -310,3 +310,38 @@ async fn a_run_warns_of_late_items_and_of_those_without_a_row() {
         assert_eq!(warning.hint(), None);
     }
 }
+
+#[tokio::test]
+async fn state_sets_restarts_and_cancels_a_timer() {
+    let config = value!({
+        "key": "id", "initial": 0, "update": "state + 1", "emit": "false",
+        "set_timer": "'1m' if door == 'open' else none", "cancel_timer": "door == 'shut'", "on_timer": "0"
+    });
+    let script = value!([
+        [0, {"id": "a", "door": "open"}], [0, {"id": "b", "door": "open"}], [30, {"id": "a", "door": "open"}],
+        [40, {"id": "b", "door": "shut"}], [70, {"id": "a", "door": "ajar"}]
+    ]);
+
+    assert_eq!(play("State", config.clone(), script.clone(), 89).await.items, []);
+    let played = play("State", config, script, 300).await;
+    assert_eq!(
+        played.fields(0, &["id", "door", "previous", "state", "timer"]),
+        value!([["a", "open", 3, 0, true]])
+    );
+}
+
+#[tokio::test]
+async fn state_stays_when_a_timer_is_added_and_removed() {
+    let plain = value!({"initial": 0, "update": "state + item"});
+    let timed = value!({"initial": 0, "update": "state + item", "set_timer": "60"});
+    let mut driven = DrivenStage::start("State", &plain).await;
+
+    for config in [&timed, &plain] {
+        driven.process(0, &[value!(2)]).await;
+        driven.checkpoint();
+        driven = driven.changed_to("State", config).await.unwrap();
+    }
+    driven.process(0, &[value!(2)]).await;
+
+    assert_eq!(driven.recording.fields(0, &["state"]), value!([[6]]));
+}

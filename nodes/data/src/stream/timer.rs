@@ -1,13 +1,13 @@
-//! `Timer`: emits an item at a fixed interval.
+//! `Timer`: emits an item at a fixed interval, or at the times of a cron pattern.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use kailash_core::{
-    Kind, Result, Value,
+    Error, Kind, Result, Value,
     node::{
-        Backpressure, Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Progress, Setup, Source,
-        Spec, StageState,
+        Backpressure, Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Progress, Role, Setup,
+        Source, Spec, StageState,
     },
     ports, value,
 };
@@ -19,12 +19,27 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-/// Emits an item at a fixed interval.
-#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
+use super::cron_timer::{CronSource, CronTimes, MissedTimes, TICKS_KEY};
+
+/// Emits an item at a fixed interval, or at the times of a cron pattern. Set one of `every` and `cron`.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Timer {
     /// The interval between ticks, in seconds. Ticks are scheduled from the first one, so they do not drift.
-    every: f64,
+    #[serde(default)]
+    every: Option<f64>,
+    /// The times of the ticks, as for a schedule: `0 6,14,22 * * *` is 6:00, 14:00 and 22:00 on each day.
+    #[serde(default)]
+    #[schemars(transform = Role::Data)]
+    cron: Option<String>,
+    /// The time zone of `cron`, such as `Europe/Vienna`. Defaults to UTC.
+    #[serde(default)]
+    #[schemars(transform = Role::Data)]
+    timezone: Option<String>,
+    /// With `cron`, what becomes of the times that pass while the flow does not run or cannot take a tick. Defaults to
+    /// `latest`. Across a restart, that needs a durable link.
+    #[serde(default)]
+    missed: Option<MissedTimes>,
     /// The number of ticks; unlimited if omitted.
     #[serde(default)]
     count: Option<u64>,
@@ -34,19 +49,31 @@ ports! {
     outputs Out {
         TICKS: new(
             Kind::List,
-            "Maps of `tick`, from 1, and `at`, the time (RFC 3339). Ticks that cannot be delivered in time are skipped.",
+            "Maps of `tick`, from 1, and `at`, the time (RFC 3339). Ticks of `every` that cannot be delivered in time are \
+             skipped. With `cron`, `at` is the time that the tick is for, and `late` tells whether that was missed.",
         ).streaming(),
     }
 }
 
 impl NodeType for Timer {
     fn spec() -> Spec {
-        Spec::new("Timer", "stream", "Emits an item at a fixed interval.").ports(Out).seconds(&["every"])
+        Spec::new("Timer", "stream", "Emits an item at a fixed interval, or at the times of a cron pattern.")
+            .ports(Out)
+            .seconds(&["every"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        check_seconds(setup, "every", self.every);
-        Ok(())
+        match (self.every, &self.cron) {
+            (Some(_), None) if self.timezone.is_some() || self.missed.is_some() => {
+                Err(Error::invalid("config.invalid", "`timezone` and `missed` need `cron`"))
+            }
+            (Some(every), None) => {
+                check_seconds(setup, "every", every);
+                Ok(())
+            }
+            (None, Some(cron)) => self.cron_times(cron).map(drop),
+            _ => Err(Error::invalid("config.invalid", "set exactly one of `every` and `cron`")),
+        }
     }
 
     fn is_endless(&self) -> bool {
@@ -54,8 +81,15 @@ impl NodeType for Timer {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let period = seconds(self.every)?;
         let count = self.count;
+        if let Some(cron) = &self.cron {
+            let times = self.cron_times(cron)?;
+            return Ok(Body::source(move |_: Inputs, cx: &Context| {
+                Ok(Box::new(CronSource::new(times.clone(), count, cx)) as Box<dyn Source>)
+            }));
+        }
+
+        let period = seconds(self.every.unwrap_or_default())?;
         Ok(Body::source(move |_: Inputs, _: &Context| {
             Ok(Box::new(TimerSource { period, count, ticker: None, state: StageState::default() })
                 as Box<dyn Source>)
@@ -63,8 +97,11 @@ impl NodeType for Timer {
     }
 }
 
-/// The state key for the number of ticks so far.
-const TICKS_KEY: &str = "ticks";
+impl Timer {
+    fn cron_times(&self, cron: &str) -> Result<CronTimes> {
+        CronTimes::new(cron, self.timezone.as_deref().unwrap_or("UTC"), self.missed.unwrap_or_default())
+    }
+}
 
 struct TimerSource {
     period: Duration,

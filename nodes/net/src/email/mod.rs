@@ -18,6 +18,7 @@ use kailash_core::{
 use kailash_nodes_kit::{
     policy::{FileAccess, is_loopback},
     secret::SecretRef,
+    signal_link::sending_links,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -122,7 +123,7 @@ impl NodeType for SendEmail {
         let files = FileAccess::of(cx);
         let server = Arc::new(self.smtp_server(&files)?);
         let from = parse_mailbox(&self.from)?;
-        Ok(Body::future(move |inputs: Inputs, cx: Context| {
+        let body = Body::future(move |inputs: Inputs, cx: Context| {
             let server = Arc::clone(&server);
             let files = files.clone();
             let from = from.clone();
@@ -134,6 +135,7 @@ impl NodeType for SendEmail {
                 server.send(&message, &cx).await?;
                 Ok(Outputs::one(id).into())
             }
-        }))
+        });
+        Ok(sending_links(body, cx.services))
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use async_trait::async_trait;
 use kailash_core::{
     Kind, Result, Value,
     import::SdkNode,
@@ -9,7 +10,13 @@ use kailash_core::{
     ports,
     secrets::MASK,
 };
-use kailash_nodes_kit::{output_form::OutputForm, policy::NodePolicy, secret::SecretRef};
+use kailash_nodes_kit::{
+    output_form::OutputForm,
+    policy::NodePolicy,
+    poll::{self, Fetch, Poll, PollConfig, Position},
+    secret::SecretRef,
+    signal_link::sending_links,
+};
 
 use super::{
     ResponseFormat,
@@ -53,6 +60,12 @@ request_config! {
         /// capitalized (`Content-Type`), and invalid JSON is returned as text.
         #[serde(default)]
         outputs: OutputForm,
+        /// Makes the node a source of a flow that repeats its request, and emits each new item once. Its only output is
+        /// then `items`.
+        #[serde(default)]
+        poll: Option<PollConfig>,
+        #[serde(skip)]
+        checked_poll: Option<Poll>,
     }
 }
 
@@ -106,6 +119,12 @@ impl NodeType for HttpRequest {
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.honours_key = self.idempotent;
         self.status_check = StatusCheck::from_config(self.raise_for_status);
+        if let Some(poll) = &self.poll {
+            self.checked_poll = Some(poll.configure(setup)?);
+            // A poll only reads, whatever its method, and the page of an error holds no items.
+            self.idempotent = true;
+            self.status_check = StatusCheck::Always;
+        }
         self.send_options().validate(setup);
         check_url(setup);
         self.secret_url = secret_url(setup);
@@ -121,8 +140,16 @@ impl NodeType for HttpRequest {
         true
     }
 
+    fn is_endless(&self) -> bool {
+        self.poll.is_some()
+    }
+
+    fn poll_fields(&self) -> Option<&'static [&'static str]> {
+        self.poll.as_ref().map(|_| poll::FIELDS)
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let runner = Arc::new(RequestRunner {
+        let runner = RequestRunner {
             executor: self.send_options().executor(cx.services)?,
             format: self.response_format,
             status_check: self.status_check,
@@ -130,9 +157,14 @@ impl NodeType for HttpRequest {
             auth: self.send_options().input_auth(In::LEN)?,
             form: self.outputs,
             secret_url: checked_reference(self.secret_url.as_ref(), cx)?,
-        });
+        };
+        if let Some(poll) = self.checked_poll.clone() {
+            return Ok(poll.body(runner));
+        }
+
+        let runner = Arc::new(runner);
         let delay = duration(self.delay_s)?;
-        Ok(Body::future(move |inputs, cx| {
+        let body = Body::future(move |inputs, cx| {
             let runner = Arc::clone(&runner);
             async move {
                 if !delay.is_zero() {
@@ -140,7 +172,8 @@ impl NodeType for HttpRequest {
                 }
                 runner.run(inputs, &cx).await.map(|(outputs, _)| outputs.into())
             }
-        }))
+        });
+        Ok(sending_links(body, cx.services))
     }
 
     fn overrides() -> &'static [(&'static str, &'static [&'static str])] {
@@ -222,5 +255,14 @@ impl RequestRunner {
             (Out::SUCCESS, status.is_success().into()),
         ];
         Ok((Outputs::of(outputs), received.waited))
+    }
+}
+
+#[async_trait]
+impl Fetch for RequestRunner {
+    async fn fetch(&self, inputs: Inputs, _: Position, cx: Context) -> Result<Value> {
+        let (outputs, _) = self.run(inputs, &cx).await?;
+        let response = outputs.get(Out::RESPONSE);
+        Ok(response.and_then(|response| response.get("content")).cloned().unwrap_or_default())
     }
 }

@@ -19,6 +19,7 @@ use sqlx::{
     mysql::{MySqlColumn, MySqlConnectOptions},
 };
 
+pub(crate) use self::tables::quote;
 use self::{cancel::SessionHandle, decode::RowDecoder, error::to_failure, tables::TableCache};
 use crate::{
     error::{SqlResult, denied, result_error},

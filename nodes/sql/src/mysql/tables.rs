@@ -114,7 +114,7 @@ pub(super) fn named<'a>(columns: &'a [ColumnDescription], name: &str) -> Option<
 }
 
 /// Quotes `name` as an identifier, in every `sql_mode`.
-pub(super) fn quote(name: &str) -> String {
+pub(crate) fn quote(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }
 

@@ -9,6 +9,7 @@ mod failures;
 mod fixture;
 mod limits;
 mod mysql;
+mod polls;
 mod pooler;
 mod pools;
 mod queries;

@@ -106,6 +106,10 @@ impl<L: KeyedLogic> KeyTable<L> {
         self.entries.keys()
     }
 
+    pub(super) fn states(&self) -> impl Iterator<Item = &L::State> {
+        self.entries.values().filter_map(|entry| entry.state.as_ref())
+    }
+
     /// Returns the state of `key`, and when it is next due or expires.
     pub(super) fn get(&self, key: &Key) -> Option<(&L::State, Option<Micros>)> {
         let entry = self.entries.get(key)?;
@@ -218,6 +222,7 @@ impl<L: KeyedLogic> KeyTable<L> {
 
         let offset = timeline.offset_of(&key);
         out.shift = offset.shift;
+        out.abandoned_time = timeline.abandoned_time();
         let is_due = |time: Micros| offset.position_of(time) <= position;
         match self.fire(index, is_due, offset.time_at(limit), out) {
             Some(due) => {

@@ -126,7 +126,11 @@ impl<L: KeyedLogic> KeyTable<L> {
             }
             _ => None,
         };
-        entry.ok_or_else(|| Error::internal(format!("cannot decode the state of the key {json}")))
+        entry.ok_or_else(|| {
+            let own = stored.as_list().and_then(<[Value]>::last);
+            let misfit = own.and_then(|own| self.logic.explain_misfit(json, own));
+            misfit.unwrap_or_else(|| Error::internal(format!("cannot decode the state of the key {json}")))
+        })
     }
 
     /// Takes another spelling of the `stored` key out of the table, such as 1 for "1", and returns one state for both. If the

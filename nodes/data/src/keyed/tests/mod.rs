@@ -15,6 +15,10 @@ use super::testing::{DrivenStage, Recording};
 /// key `k`, the time `t` and the value `v`.
 fn types_with_key_clocks() -> Vec<(&'static str, Value)> {
     let rule = value!([{"rule": "hot", "field": "v", "limit": 80, "for": 45}]);
+    let transitions = value!([
+        {"from": "cold", "to": "hot", "when": "v > 80"}, {"from": "hot", "to": "cold", "when": "v < 20"},
+        {"from": "hot", "to": "burnt", "after": 45}, {"from": "burnt", "to": "cold", "after": 15}
+    ]);
     let types = [
         ("Alarm", value!({"when": "v > 80", "for": 45, "clear_after": 15, "repeat": 20})),
         ("Alarm", value!({"silent": 45})),
@@ -24,6 +28,8 @@ fn types_with_key_clocks() -> Vec<(&'static str, Value)> {
         ("Throttle", value!({"quiet": 45})),
         ("Changes", value!({"value": "v", "expire": 45})),
         ("State", value!({"update": "state + v", "initial": 0, "expire": 45})),
+        ("State", value!({"update": "v", "set_timer": "45 if v > 80 else none", "cancel_timer": "v < 20"})),
+        ("StateMachine", value!({"transitions": transitions})),
         ("Window", value!({"length": 30, "close_by": "key"})),
         ("Window", value!({"gap": 25, "close_by": "key"})),
     ];

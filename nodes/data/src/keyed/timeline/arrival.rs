@@ -100,17 +100,17 @@ pub(super) struct WallTime {
     pub(super) present: Micros,
     /// Whether the time is paused after the clock was set back, until that has caught up.
     is_forward_only: bool,
-    /// Whether all timers must fire, because they belong to a time that the clock has left for long.
-    pub(super) is_flushing: bool,
+    /// A time that the clock has left for long, while all timers must fire because they belong to it.
+    pub(super) abandoned: Option<Micros>,
 }
 
 impl WallTime {
     pub(super) fn new(is_forward_only: bool) -> Self {
-        Self { present: Micros::MIN, is_forward_only, is_flushing: false }
+        Self { present: Micros::MIN, is_forward_only, abandoned: None }
     }
 
     pub(super) fn limit(&self) -> Micros {
-        if self.is_flushing { Micros::MAX - 1 } else { self.present }
+        if self.abandoned.is_some() { Micros::MAX - 1 } else { self.present }
     }
 
     pub(super) fn advance(&mut self, now: &Moment<'_>) {
@@ -121,8 +121,8 @@ impl WallTime {
         }
 
         if setback > MAX_SETBACK {
+            self.abandoned = Some(self.present);
             self.present = now.wall;
-            self.is_flushing = true;
             warn_of_setback(setback, "so the open windows close, and later ones may repeat earlier times");
         } else if setback > SECOND {
             warn_of_setback(setback, "so items count for the open window until it has caught up");

@@ -175,6 +175,15 @@ impl Timeline {
         }
     }
 
+    /// Returns the present of all keys, if they share one.
+    pub(super) fn shared_present(&self, now: &Moment<'_>) -> Option<Micros> {
+        match &self.time {
+            StageTime::Wall(wall) => Some(wall.present.max(now.wall)),
+            StageTime::Shared(watermark) => watermark.front,
+            StageTime::Arrival(_) | StageTime::ByKey(_) => None,
+        }
+    }
+
     /// Returns the point up to which timers may fire.
     pub(super) fn limit(&self) -> Micros {
         match &self.time {
@@ -185,10 +194,15 @@ impl Timeline {
         }
     }
 
+    /// Returns the time from which the clock was set back, while all timers fire for that reason.
+    pub(super) fn abandoned_time(&self) -> Option<Micros> {
+        if let StageTime::Wall(wall) = &self.time { wall.abandoned } else { None }
+    }
+
     /// Records that all timers up to the limit have fired.
     pub(super) fn end_firing(&mut self) {
         if let StageTime::Wall(wall) = &mut self.time {
-            wall.is_flushing = false;
+            wall.abandoned = None;
         }
     }
 

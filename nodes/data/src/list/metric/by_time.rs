@@ -3,13 +3,14 @@
 use kailash_core::{Result, Value};
 use kailash_nodes_kit::field::Field;
 
-use super::{Accumulator, MetricOp, as_f64, is_empty, is_gap, skip, to_number};
+use super::{Accumulator, MetricConfig, MetricOp, Weighted, as_f64, is_empty, is_gap, skip, to_number};
 
 impl Accumulator {
     /// Creates an empty accumulator whose first and last value are those with the earliest and the latest time.
-    pub(in crate::list) fn by_time(op: MetricOp) -> Self {
-        match op {
-            MetricOp::First | MetricOp::Last => {
+    pub(in crate::list) fn by_time(metric: &MetricConfig) -> Self {
+        match metric.op {
+            op if op.is_weighted() => Self::Weighted(Box::new(Weighted::new(metric))),
+            op @ (MetricOp::First | MetricOp::Last) => {
                 Self::ByTime { value: Value::Null, at: 0, is_last: op == MetricOp::Last }
             }
             op => Self::new(op),
@@ -69,6 +70,8 @@ impl Accumulator {
                 *n += more;
             }
             (Self::List(values), Self::List(more)) => values.extend(more),
+            // Two spellings of one key have each held a value for the same time.
+            (own @ Self::Weighted(_), _) => *own = Self::Unknown,
             // Neither kind refuses a value.
             (own, Self::Extreme { best: Some(best), .. }) => drop(own.add_at(field, &best, 0)),
             (own, Self::ByTime { value, at, .. }) => drop(own.add_at(field, &value, at)),

@@ -23,6 +23,12 @@ impl MetricChange {
         if has_removed && sources.contains(&None) { None } else { Some(Self { sources }) }
     }
 
+    /// Returns a value for each of the new metrics, from the `stored` ones. A metric that was added gets null.
+    pub(in crate::list) fn convert_values(&self, stored: &[Value]) -> Value {
+        let stored_value = |source: &Option<usize>| stored.get((*source)?).cloned();
+        self.sources.iter().map(|source| stored_value(source).unwrap_or_default()).collect()
+    }
+
     /// Returns the encoded accumulators of the new metrics, from the `stored` ones.
     pub(in crate::list) fn convert(&self, stored: &[Value]) -> impl Iterator<Item = Value> {
         self.sources.iter().map(move |source| match source.and_then(|position| stored.get(position)) {
@@ -56,6 +62,7 @@ impl Accumulator {
                 vec![if *is_last { "latest" } else { "earliest" }.into(), value.clone(), (*at).into()]
             }
             Self::List(values) => vec!["list".into(), Value::list(values.clone())],
+            Self::Weighted(weighted) => weighted.encode(),
             Self::Unknown => vec!["unknown".into()],
         })
     }
@@ -87,6 +94,7 @@ impl Accumulator {
                 Self::ByTime { value: value.clone(), at: at.as_i64()?, is_last: *is_last }
             }
             (Self::List(_), [_, values]) => Self::List(values.as_list()?.to_vec()),
+            (Self::Weighted(empty), stored) => Self::Weighted(Box::new(empty.decode(stored)?)),
             _ => return None,
         })
     }

@@ -2,11 +2,12 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use kailash_core::{Map, Result, Value};
+use kailash_core::{Map, Result, Value, value};
 use kailash_nodes_kit::field::Field;
 
 use super::Out;
 use super::{
+    held::{HeldValues, HeldWindows, Holding},
     metrics::WindowMetrics,
     spans::{Bounds, Spans},
 };
@@ -32,13 +33,15 @@ pub(super) struct TimeWindows {
     pub(super) metrics: Arc<WindowMetrics>,
     /// Whether the items bring their time, so that some can be late.
     pub(super) has_event_time: bool,
+    /// Set if a key has windows without items.
+    pub(super) holding: Option<Holding>,
 }
 
 /// A window with items. The end of a session is the time of its last item.
 pub(super) struct OpenWindow {
-    start: Micros,
-    end: Micros,
-    accumulators: Box<[Accumulator]>,
+    pub(super) start: Micros,
+    pub(super) end: Micros,
+    pub(super) accumulators: Box<[Accumulator]>,
     /// The memory that is counted for the values of its `first` and `last` metrics. It only rises until the window closes.
     edge_bytes: u64,
 }
@@ -46,7 +49,9 @@ pub(super) struct OpenWindow {
 /// The open windows of one key, in the order in which they close.
 #[derive(Default)]
 pub(super) struct OpenWindows {
-    queue: VecDeque<OpenWindow>,
+    pub(super) queue: VecDeque<OpenWindow>,
+    /// Boxed, because most nodes have none.
+    pub(super) held: Option<Box<HeldValues>>,
     /// The memory of the values that their `list` metrics hold.
     listed_bytes: u64,
     /// The sum of their `edge_bytes`.
@@ -148,6 +153,29 @@ impl TimeWindows {
         windows.edge_bytes += edge_bytes;
     }
 
+    /// Returns the window with these `bounds`, which it opens if it has to.
+    pub(super) fn window_at<'w>(&self, windows: &'w mut OpenWindows, bounds: Bounds) -> &'w mut OpenWindow {
+        let position = position_of(&windows.queue, bounds).unwrap_or_else(|position| {
+            self.open(windows, position, bounds, 0);
+            position
+        });
+        &mut windows.queue[position]
+    }
+
+    /// Returns the part of the logic that carries values into the following windows, if the node does that.
+    fn held(&self) -> Option<HeldWindows<'_>> {
+        let WindowShape::Spans(spans) = &self.shape else { return None };
+        Some(HeldWindows { logic: self, spans, holding: self.holding? })
+    }
+
+    /// Emits the window that closes first.
+    pub(super) fn close_first(&self, windows: &mut OpenWindows, key: &Key, out: &mut Emitted) {
+        let Some(window) = windows.queue.pop_front() else { return };
+        windows.listed_bytes = windows.listed_bytes.saturating_sub(self.listed_bytes(window.listed()));
+        windows.edge_bytes -= window.edge_bytes;
+        self.emit(window, key, out);
+    }
+
     /// Adds the item to each of its windows that is open. Returns whether it has come too late for all.
     fn add_to_spans(
         &self,
@@ -245,6 +273,15 @@ fn position_of(windows: &VecDeque<OpenWindow>, (start, end): Bounds) -> Result<u
     windows.binary_search_by_key(&(end, start), |window| (window.end, window.start))
 }
 
+/// Returns the stored form of the `windows` of a key that has `held` values. That of any other key is just the list.
+fn join_stored(windows: Value, held: Value) -> Value {
+    value!({"windows": windows, "held": held})
+}
+
+fn split_stored(stored: &Value) -> Option<(&[Value], Option<&Value>)> {
+    Some((stored.get("windows").unwrap_or(stored).as_list()?, stored.get("held")))
+}
+
 impl KeyedLogic for TimeWindows {
     type State = OpenWindows;
 
@@ -259,11 +296,19 @@ impl KeyedLogic for TimeWindows {
         }
 
         let change = MetricChange::between(metrics, &self.metrics.settings())?;
-        let convert_window = move |window: &Value| {
+        let convert_window = |window: &Value, change: &MetricChange| {
             let (bounds, accumulators) = window.as_list()?.split_at_checked(2)?;
             Some(bounds.iter().cloned().chain(change.convert(accumulators)).collect::<Value>())
         };
-        Some(Box::new(move |windows| windows.as_list()?.iter().map(&convert_window).collect()))
+        Some(Box::new(move |stored| {
+            let (windows, held) = split_stored(stored)?;
+            let windows: Value =
+                windows.iter().map(|window| convert_window(window, &change)).collect::<Option<_>>()?;
+            match held {
+                Some(held) => Some(join_stored(windows, HeldValues::convert(held, &change)?)),
+                None => Some(windows),
+            }
+        }))
     }
 
     fn describe(&self, windows: &OpenWindows, out: &Emitted) -> Value {
@@ -295,7 +340,11 @@ impl KeyedLogic for TimeWindows {
     }
 
     fn state_bytes(&self, windows: &OpenWindows) -> u64 {
-        windows.queue.len() as u64 * self.window_bytes() + windows.listed_bytes + windows.edge_bytes
+        let held_bytes = windows.held.as_ref().map_or(0, |held| held.bytes(&windows.queue));
+        windows.queue.len() as u64 * self.window_bytes()
+            + windows.listed_bytes
+            + windows.edge_bytes
+            + held_bytes
     }
 
     fn items_per_turn(&self) -> usize {
@@ -315,11 +364,13 @@ impl KeyedLogic for TimeWindows {
         self.check_room(slot.as_ref(), event, kept, out)?;
 
         let windows = slot.get_or_insert_default();
+        let is_too_old = self.held().is_some_and(|held| held.take_values(windows, event, &values));
         let is_late = match &self.shape {
+            _ if is_too_old && self.has_event_time => Ok(true),
             WindowShape::Spans(spans) => self.add_to_spans(spans, windows, event, (&values, kept)),
             WindowShape::Session(gap) => self.add_to_session(*gap, windows, event, (&values, kept)),
         };
-        slot.take_if(|windows| windows.queue.is_empty());
+        slot.take_if(|windows| self.due(windows).is_none());
         if is_late? && self.has_event_time {
             out.push_late(LATE, event.item.clone());
         }
@@ -327,23 +378,29 @@ impl KeyedLogic for TimeWindows {
     }
 
     fn due(&self, windows: &OpenWindows) -> Option<Micros> {
-        windows.queue.front().map(|window| self.closes_at(window))
+        match self.held() {
+            Some(held) => held.next_end(windows),
+            None => windows.queue.front().map(|window| self.closes_at(window)),
+        }
     }
 
-    fn on_timer(&self, slot: &mut Option<OpenWindows>, key: &Key, _: Micros, out: &mut Emitted) {
-        // One at a time, so that the windows of all keys leave in the order of their ends.
-        if let Some(windows) = slot
-            && let Some(window) = windows.queue.pop_front()
-        {
-            windows.listed_bytes = windows.listed_bytes.saturating_sub(self.listed_bytes(window.listed()));
-            windows.edge_bytes -= window.edge_bytes;
+    /// Closes one window at a time, so that the windows of all keys leave in the order of their ends.
+    fn on_timer(&self, slot: &mut Option<OpenWindows>, key: &Key, now: Micros, out: &mut Emitted) {
+        let Some(windows) = slot else { return };
+        match self.held() {
+            Some(held) => held.close_next(windows, key, now, out),
+            None => self.close_first(windows, key, out),
+        }
+        slot.take_if(|windows| self.due(windows).is_none());
+    }
+
+    fn on_end(&self, mut windows: OpenWindows, key: &Key, out: &mut Emitted) {
+        if let Some(held) = self.held() {
+            held.hold_until_end(&mut windows, key, out);
+        }
+        for window in windows.queue {
             self.emit(window, key, out);
         }
-        slot.take_if(|windows| windows.queue.is_empty());
-    }
-
-    fn on_end(&self, windows: OpenWindows, key: &Key, out: &mut Emitted) {
-        windows.queue.into_iter().for_each(|window| self.emit(window, key, out));
     }
 
     fn merge(&self, windows: &mut OpenWindows, older: OpenWindows) -> bool {
@@ -377,7 +434,11 @@ impl KeyedLogic for TimeWindows {
                 .chain(window.accumulators.iter().map(Accumulator::encode))
                 .collect()
         };
-        Ok(windows.queue.iter().map(encode).collect())
+        let encoded = windows.queue.iter().map(encode).collect();
+        match &windows.held {
+            Some(held) => Ok(join_stored(encoded, keyed::encode(held)?)),
+            None => Ok(encoded),
+        }
     }
 
     fn decode(&self, stored: &Value) -> Option<OpenWindows> {
@@ -397,9 +458,14 @@ impl KeyedLogic for TimeWindows {
             Some(OpenWindow { start: start.as_i64()?, end: end.as_i64()?, accumulators, edge_bytes })
         };
 
-        let queue: VecDeque<OpenWindow> = stored.as_list()?.iter().map(decode).collect::<Option<_>>()?;
+        let (windows, held) = split_stored(stored)?;
+        let held = match held.filter(|_| self.holding.is_some()) {
+            Some(held) => Some(keyed::decode(held)?),
+            None => None,
+        };
+        let queue: VecDeque<OpenWindow> = windows.iter().map(decode).collect::<Option<_>>()?;
         let listed_bytes = self.listed_bytes(queue.iter().flat_map(OpenWindow::listed));
         let edge_bytes = queue.iter().map(|window| window.edge_bytes).sum();
-        Some(OpenWindows { queue, listed_bytes, edge_bytes })
+        Some(OpenWindows { queue, held, listed_bytes, edge_bytes })
     }
 }

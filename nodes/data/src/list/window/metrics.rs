@@ -1,32 +1,53 @@
 //! The metrics of a window: those of `Aggregate`, with `first` and `last` by the time of the items.
 
-use kailash_core::{Result, Text, Value};
+use std::collections::BTreeMap;
+
+use kailash_core::{Result, Text, Value, expr::PartialExpr};
 use kailash_nodes_kit::field::Field;
 use smallvec::SmallVec;
 
 use crate::{
-    keyed::{is_bad_reading, is_spoiled, value_bytes},
+    keyed::{eval_unless_gap, is_bad_reading, is_spoiled, value_bytes},
     list::metric::{Accumulator, Metrics},
 };
 
-/// Each metric with its name, its field and its empty accumulator.
-pub(super) struct WindowMetrics(Vec<(Text, Option<Field>, Accumulator)>);
+pub(super) struct WindowMetrics {
+    /// Each metric with its name, its field and its empty accumulator.
+    metrics: Vec<(Text, Option<Field>, Accumulator)>,
+    /// The conditions of the metrics that have `when`, by their position.
+    conditions: BTreeMap<usize, PartialExpr>,
+}
 
 impl WindowMetrics {
-    pub(super) fn new(metrics: &Metrics) -> Self {
-        let metrics = metrics.0.iter().map(|(name, metric)| {
-            (name.clone(), metric.field.as_deref().map(Field::new), Accumulator::by_time(metric.op))
-        });
-        Self(metrics.collect())
+    pub(super) fn new(metrics: &Metrics) -> Result<Self> {
+        let mut all = Self { metrics: Vec::new(), conditions: BTreeMap::new() };
+        for (position, (name, metric)) in metrics.0.iter().enumerate() {
+            all.metrics.push((
+                name.clone(),
+                metric.field.as_deref().map(Field::new),
+                Accumulator::by_time(metric),
+            ));
+            if let Some(when) = &metric.when {
+                let condition =
+                    PartialExpr::condition(when).map_err(|error| error.at(format!("metrics.{name}.when")))?;
+                all.conditions.insert(position, condition);
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns for each metric whether it is weighted by time.
+    pub(super) fn weighted(&self) -> impl Iterator<Item = bool> {
+        self.metrics.iter().map(|(.., empty)| matches!(empty, Accumulator::Weighted(_)))
     }
 
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.metrics.len()
     }
 
     /// Returns those of an item's `values` that a `list` metric keeps.
     pub(super) fn listed<'v>(&self, values: &'v [Value]) -> impl Iterator<Item = &'v Value> {
-        let pairs = self.0.iter().zip(values);
+        let pairs = self.metrics.iter().zip(values);
         pairs
             .filter(|((.., empty), value)| matches!(empty, Accumulator::List(_)) && !value.is_null())
             .map(|(_, value)| value)
@@ -36,7 +57,7 @@ impl WindowMetrics {
     pub(super) fn first_and_last_bytes(&self, values: &[Value]) -> (u64, u64) {
         let mut first = 0;
         let mut last = 0;
-        for ((.., empty), value) in self.0.iter().zip(values) {
+        for ((.., empty), value) in self.metrics.iter().zip(values) {
             match empty {
                 Accumulator::ByTime { is_last: false, .. } => first += value_bytes(value),
                 Accumulator::ByTime { is_last: true, .. } => last += value_bytes(value),
@@ -47,19 +68,23 @@ impl WindowMetrics {
     }
 
     pub(super) fn fields(&self) -> Vec<Field> {
-        self.0.iter().filter_map(|(_, field, _)| field.clone()).collect()
+        self.metrics.iter().filter_map(|(_, field, _)| field.clone()).collect()
     }
 
     /// Returns what stored accumulators depend on. Result names may change.
     pub(super) fn settings(&self) -> Value {
-        let metrics = self.0.iter().map(|(_, field, empty)| {
-            Value::list(vec![field.as_ref().map(Field::name).into(), empty.encode()])
+        let metrics = self.metrics.iter().enumerate().map(|(position, (_, field, empty))| {
+            let source = match self.conditions.get(&position) {
+                Some(when) => Value::list(vec![when.expression().source().clone().into()]),
+                None => field.as_ref().map(Field::name).into(),
+            };
+            Value::list(vec![source, empty.encode()])
         });
         metrics.collect()
     }
 
     pub(super) fn empty(&self) -> Box<[Accumulator]> {
-        self.0.iter().map(|(.., empty)| empty.clone()).collect()
+        self.metrics.iter().map(|(.., empty)| empty.clone()).collect()
     }
 
     /// Returns the value of `item` for each metric.
@@ -69,11 +94,17 @@ impl WindowMetrics {
     pub(super) fn read(&self, item: &Value) -> Result<SmallVec<[Value; 4]>> {
         let is_bad = is_bad_reading(item);
         let mut values = SmallVec::new();
-        for (_, field, empty) in &self.0 {
-            let value = match field {
-                None => item.clone(),
-                Some(field) if is_bad && is_spoiled(item, field.name()) => Value::Null,
-                Some(field) => {
+        for (position, (_, field, empty)) in self.metrics.iter().enumerate() {
+            let value = match (field, empty) {
+                (None, Accumulator::Weighted(_)) => {
+                    eval_unless_gap(&self.conditions[&position], item)?.map(|holds| holds.is_truthy()).into()
+                }
+                (None, _) => item.clone(),
+                (Some(field), _) if is_bad && is_spoiled(item, field.name()) => Value::Null,
+                (Some(field), Accumulator::Weighted(weighted)) => {
+                    weighted.read(field, &field.get(item).unwrap_or_default())?
+                }
+                (Some(field), _) => {
                     let value = field.get(item).unwrap_or_default();
                     empty.check(field, &value)?;
                     value
@@ -86,12 +117,16 @@ impl WindowMetrics {
 
     /// Returns whether the metrics have fields, and `item` has a value in none of them.
     pub(super) fn lacks_all_fields(&self, item: &Value) -> bool {
-        let mut fields = self.0.iter().filter_map(|(_, field, _)| field.as_ref()).peekable();
-        fields.peek().is_some() && fields.all(|field| field.get(item).is_none_or(|value| value.is_null()))
+        let mut fields = self.metrics.iter().filter_map(|(_, field, _)| field.as_ref()).peekable();
+        let has_any = fields.peek().is_some() || !self.conditions.is_empty();
+        let mut needed = self.conditions.values().flat_map(PartialExpr::needs);
+        has_any
+            && fields.all(|field| field.get(item).is_none_or(|value| value.is_null()))
+            && needed.all(|lookup| item.get(&lookup[0]).is_none_or(Value::is_null))
     }
 
     pub(super) fn add(&self, accumulators: &mut [Accumulator], values: &[Value], time: i64) -> Result<()> {
-        for ((accumulator, value), (_, field, _)) in accumulators.iter_mut().zip(values).zip(&self.0) {
+        for ((accumulator, value), (_, field, _)) in accumulators.iter_mut().zip(values).zip(&self.metrics) {
             accumulator.add_at(field.as_ref(), value, time)?;
         }
         Ok(())
@@ -99,12 +134,15 @@ impl WindowMetrics {
 
     /// Adds the accumulators of a `later` window.
     pub(super) fn merge(&self, accumulators: &mut [Accumulator], later: Box<[Accumulator]>) {
-        for ((accumulator, later), (_, field, _)) in accumulators.iter_mut().zip(later).zip(&self.0) {
+        for ((accumulator, later), (_, field, _)) in accumulators.iter_mut().zip(later).zip(&self.metrics) {
             accumulator.merge(field.as_ref(), later);
         }
     }
 
     pub(super) fn results(&self, accumulators: Box<[Accumulator]>) -> impl Iterator<Item = (Text, Value)> {
-        self.0.iter().zip(accumulators).map(|((name, ..), accumulator)| (name.clone(), accumulator.finish()))
+        self.metrics
+            .iter()
+            .zip(accumulators)
+            .map(|((name, ..), accumulator)| (name.clone(), accumulator.finish()))
     }
 }

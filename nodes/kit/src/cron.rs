@@ -1,6 +1,8 @@
 //! Parses cron patterns, including those that release 0.1.0 (croner 4) accepted and croner 5 rejects or reads differently.
 
 use croner::{Cron, CronError};
+use jiff::tz::TimeZone;
+use kailash_core::Error;
 
 /// Names as croner 4 replaced them, in any field. Only `SUN-SUN` differs: it meant every day.
 #[rustfmt::skip]
@@ -15,8 +17,23 @@ const DAY: usize = 3;
 const WEEKDAY: usize = 5;
 const YEAR: usize = 6;
 
-/// Parses `pattern`.
-pub(super) fn parse(pattern: &str) -> Result<Cron, CronError> {
+/// Parses a cron pattern and the name of its time zone.
+///
+/// # Errors
+/// Kind `Invalid`, codes `schedule.cron` and `schedule.timezone`.
+pub fn parse_times(pattern: &str, zone: &str) -> kailash_core::Result<(Cron, TimeZone)> {
+    let cron = parse(pattern).map_err(|error| {
+        Error::invalid("schedule.cron", format!("`{pattern}`: {error}"))
+            .with_hint("`0 6 * * *` is every day at 6:00, and `*/5 * * * *` every five minutes")
+    })?;
+    let zone = TimeZone::get(zone).map_err(|error| {
+        Error::invalid("schedule.timezone", error.to_string())
+            .with_hint("use a name such as `Europe/Vienna`; `Etc/GMT-2` is always two hours ahead of UTC")
+    })?;
+    Ok((cron, zone))
+}
+
+fn parse(pattern: &str) -> Result<Cron, CronError> {
     let mut fields: Vec<String> = pattern.split_whitespace().map(str::to_owned).collect();
     // A step of years counts from year 1; croner 5.1 would move `*/2` from odd years to even ones.
     if let Some(year) = fields.get_mut(YEAR) {

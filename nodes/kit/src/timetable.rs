@@ -4,23 +4,35 @@ use std::time::Duration;
 
 use croner::Cron;
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
-use kailash_host_base::clock::is_set;
 
 /// How far the clock must be set back before a schedule with fixed times of day repeats occurrences, as in Vixie cron.
 const FIXED_REPEAT_LIMIT: SignedDuration = SignedDuration::from_hours(3);
 /// The same limit for a schedule with an interval. After a smaller correction, the schedule pauses.
-pub(super) const INTERVAL_REPEAT_LIMIT: SignedDuration = SignedDuration::from_secs(10);
+pub const INTERVAL_REPEAT_LIMIT: SignedDuration = SignedDuration::from_secs(10);
 
-/// The occurrences of a schedule.
+/// 2026-01-01T00:00:00Z, in microseconds. This software was released after that date.
+const EARLIEST_VALID_MICROS: i64 = 1_767_225_600_000_000;
+
+/// Returns whether `time` is plausible. A device without a real-time clock starts in 1970, or in the year of its
+/// firmware.
+#[must_use]
+pub fn is_set(time: kailash_core::exec::Timestamp) -> bool {
+    time.unix_micros() >= EARLIEST_VALID_MICROS
+}
+
+/// The occurrences of a schedule, or of a `Timer`.
 #[derive(Clone)]
-pub(super) struct Timetable {
+pub struct Timetable {
     cron: Cron,
     zone: TimeZone,
-    pub(super) repeat_limit: SignedDuration,
+    /// How far the clock must be set back before occurrences are repeated.
+    pub repeat_limit: SignedDuration,
 }
 
 impl Timetable {
-    pub(super) fn new(cron: Cron, zone: TimeZone) -> Self {
+    /// Creates the timetable of a pattern in a time zone.
+    #[must_use]
+    pub fn new(cron: Cron, zone: TimeZone) -> Self {
         let fields: Vec<&str> = cron.as_str().split_whitespace().collect();
         let time_fields = if fields.len() == 5 { 2 } else { 3 };
         let has_interval = fields.iter().take(time_fields).any(|field| field.contains(['*', '/']));
@@ -29,50 +41,57 @@ impl Timetable {
     }
 
     /// Returns the first occurrence after `after`.
-    pub(super) fn next(&self, after: Timestamp) -> Option<Timestamp> {
+    #[must_use]
+    pub fn next(&self, after: Timestamp) -> Option<Timestamp> {
         let after = after.to_zoned_datetime(self.zone.clone());
         self.cron.find_next_occurrence(&after, false).ok().map(|next| next.timestamp())
     }
 
     /// Returns the last occurrence up to `now`.
-    pub(super) fn latest(&self, now: Timestamp) -> Option<Timestamp> {
+    #[must_use]
+    pub fn latest(&self, now: Timestamp) -> Option<Timestamp> {
         let now = Timestamp::from_second(now.as_second()).ok()?.to_zoned_datetime(self.zone.clone());
         self.cron.find_previous_occurrence(&now, true).ok().map(|latest| latest.timestamp())
     }
 
     /// Returns whether the occurrence `at` should still run at `now`, if `last` is the last claimed one.
-    pub(super) fn should_run(&self, at: Timestamp, last: Option<Timestamp>, now: Timestamp) -> bool {
+    #[must_use]
+    pub fn should_run(&self, at: Timestamp, last: Option<Timestamp>, now: Timestamp) -> bool {
         last.is_none_or(|last| at > last || last.duration_since(now) >= self.repeat_limit)
     }
 
     /// Returns the first occurrence beyond the repeat limit after `now`. If it has already run, the clock was set back
     /// beyond the limit.
-    pub(super) fn first_beyond_repeat_limit(&self, now: Timestamp) -> Option<Timestamp> {
+    #[must_use]
+    pub fn first_beyond_repeat_limit(&self, now: Timestamp) -> Option<Timestamp> {
         self.next(now.checked_add(self.repeat_limit).ok()?)
     }
 }
 
 /// An occurrence that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct DueOccurrence {
-    pub(super) at: Timestamp,
+pub struct DueOccurrence {
+    /// Its time.
+    pub at: Timestamp,
     /// The first of the earlier occurrences that were missed and are skipped.
-    pub(super) missed_from: Option<Timestamp>,
+    pub missed_from: Option<Timestamp>,
 }
 
 /// The position of a schedule in its timetable.
-pub(super) struct TimetableCursor {
+pub struct TimetableCursor {
     checked: Timestamp,
     next: Option<Timestamp>,
 }
 
 impl TimetableCursor {
-    pub(super) fn new(timetable: &Timetable, now: Timestamp) -> Self {
+    /// Starts at `now`, so that only later occurrences become due.
+    #[must_use]
+    pub fn new(timetable: &Timetable, now: Timestamp) -> Self {
         Self { checked: now, next: timetable.next(now) }
     }
 
     /// Advances to `now` in constant time. If several occurrences have passed, only the last is due.
-    pub(super) fn advance(
+    pub fn advance(
         &mut self,
         timetable: &Timetable,
         now: Timestamp,
@@ -97,7 +116,8 @@ impl TimetableCursor {
     }
 
     /// Returns the time from `now` to the next occurrence.
-    pub(super) fn remaining(&self, now: Timestamp) -> Option<Duration> {
+    #[must_use]
+    pub fn remaining(&self, now: Timestamp) -> Option<Duration> {
         self.next.map(|next| Duration::try_from(next.duration_since(now)).unwrap_or_default())
     }
 }

@@ -1,0 +1,95 @@
+//! Tests of queries that poll.
+
+use kailash_core::{
+    Value,
+    node::{Source, StageState},
+    value,
+};
+use kailash_nodes_kit::testing::{FlowOutput, flow_context};
+
+use super::{TestDatabase, all_databases};
+
+/// Opens a poll at the position in `state`, and reads until it would pause. Returns the ids of the new rows.
+async fn new_ids(db: &TestDatabase, config: &Value, state: &mut StageState) -> Vec<i64> {
+    let cx = flow_context();
+    let mut source: Box<dyn Source> = db.node(config.clone()).source(&cx).unwrap();
+    *source.state().unwrap() = state.clone();
+
+    let mut out = FlowOutput::default();
+    while source.has_backlog() {
+        source.pull(&cx, &mut out).await.unwrap();
+    }
+    *state = source.state().unwrap().clone();
+    out.items.iter().map(|row| row.get("id").and_then(Value::as_i64).unwrap()).collect()
+}
+
+async fn rows_with_one_time_arrive_once(db: &TestDatabase) {
+    let column = db.choose("DATETIME", "TIMESTAMPTZ", "DATETIME(6)");
+    db.execute_all([
+        &format!("CREATE TABLE t (id INTEGER, changed {column})"),
+        "INSERT INTO t VALUES (1, '2026-03-02 08:00:00.000001'), (2, '2026-03-02 08:00:01.5'), (3, NULL),
+         (4, '2026-03-02 08:00:01.5'), (5, '2026-03-02 08:00:01.5'), (6, '2026-03-02 08:00:02')",
+    ])
+    .await;
+
+    let queries = [
+        value!({"query": "SELECT * FROM t; -- all of them"}),
+        value!({"query": "SELECT * FROM t WHERE id > ?", "parameters": [0]}),
+        value!({"query": "SELECT * FROM t WHERE id > $1", "parameters": [0]}),
+        value!({"query": "SELECT * FROM t WHERE id > :least", "parameters": {"least": 0}}),
+    ];
+    for query in queries {
+        for cursor in [value!("changed"), value!(["changed", "id"])] {
+            let mut config = query.clone().into_map().unwrap();
+            config.insert("poll", value!({"every": 60, "cursor": cursor, "page_size": 2}));
+            let config = config.into();
+            let mut state = StageState::default();
+
+            let mut ids = new_ids(db, &config, &mut state).await;
+            ids.sort_unstable();
+            assert_eq!(ids, [1, 2, 4, 5, 6], "{config:?}");
+
+            db.execute_all(["INSERT INTO t VALUES (7, '2026-03-02 08:00:02')"]).await;
+            assert_eq!(new_ids(db, &config, &mut state).await, [7], "{config:?}");
+            assert!(new_ids(db, &config, &mut state).await.is_empty(), "{config:?}");
+            db.execute_all(["DELETE FROM t WHERE id = 7"]).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn poll_of_sqlite_continues_at_its_cursor() {
+    rows_with_one_time_arrive_once(&TestDatabase::sqlite()).await;
+}
+
+#[tokio::test]
+async fn mistakes_fail_the_first_request() {
+    let db = TestDatabase::sqlite();
+    db.execute_all(["CREATE TABLE t (id INTEGER)"]).await;
+
+    for (query, cursor, expected) in
+        [("SELECT * FROM t", "idd", "idd"), ("DELETE FROM t RETURNING id", "id", "must not change")]
+    {
+        let cx = flow_context();
+        let mut source =
+            db.node(value!({"query": query, "poll": {"every": 1, "cursor": cursor}})).source(&cx).unwrap();
+
+        let error = loop {
+            if let Err(error) = source.pull(&cx, &mut FlowOutput::default()).await {
+                break error;
+            }
+        };
+        assert!(error.message().contains(expected), "{error}");
+    }
+}
+
+mod needs_database_servers {
+    use super::*;
+
+    #[tokio::test]
+    async fn poll_continues_at_its_cursor() {
+        for db in all_databases().await {
+            rows_with_one_time_arrive_once(&db).await;
+        }
+    }
+}
