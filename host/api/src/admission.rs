@@ -73,9 +73,9 @@ impl RequestGuard {
             .map(|rate| DefaultKeyedRateLimiter::keyed(Quota::per_second(rate)));
         // Beyond loopback every caller needs a key, so a page gains nothing by DNS rebinding.
         let checks_names = address.ip().is_loopback() || !section.names.is_empty();
+        let names = section.names.iter().map(|name| name.to_ascii_lowercase()).chain(section.public_name());
         Self {
-            allowed_hosts: checks_names
-                .then(|| section.names.iter().map(|name| name.to_ascii_lowercase()).collect()),
+            allowed_hosts: checks_names.then(|| names.collect()),
             key_requirement,
             requests: Semaphore::new(section.max_requests),
             hashing: Arc::new(Semaphore::new(MAX_CONCURRENT_HASHES)),

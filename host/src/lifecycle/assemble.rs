@@ -37,10 +37,10 @@ use kailash_host_fleet::{
 use kailash_host_runs::{
     cluster::{Cluster, ClusterKeys, ClusterService},
     flows::{self, Flows},
-    runs::{RunHosts, RunMetrics, RunObservers, RunService, RunStorage, Runs},
+    runs::{RunHosts, RunLinks, RunMetrics, RunObservers, RunService, RunStorage, Runs},
     workflows::Workflows,
 };
-use kailash_nodes::{logic::RunLauncherSlot, ops::NodeMetrics, policy::NodePolicy};
+use kailash_nodes::{logic::RunLauncherSlot, ops::NodeMetrics, policy::NodePolicy, wait::LinkHostSlot};
 use kailash_runtime::Settings;
 use kailash_runtime::task;
 
@@ -78,7 +78,9 @@ impl Host {
         cluster: Cluster,
     ) -> Result<Self> {
         let launcher = RunLauncherSlot::default();
-        let services = services.overlaid(launcher.clone()).overlaid(config.memory_limits());
+        let link_host = LinkHostSlot::default();
+        let services =
+            services.overlaid(launcher.clone()).overlaid(link_host.clone()).overlaid(config.memory_limits());
         task::keep_executor_responsive();
         let functions = FunctionsSetup::register(&mut registry);
         services.get().into_iter().for_each(kailash_nodes::NodeArtifacts::announce);
@@ -154,6 +156,8 @@ impl Host {
         let runs =
             Runs::new(runtime, storage, workflows.clone(), observers, &config.runs, clock.clone(), hosts);
         launcher.fill(runs.downgrade());
+        let links = RunLinks::new(&config, &identity, &runs)?;
+        link_host.fill(links.clone());
         runs.recover(&config.host.data.join("journal"), &unusable).await?;
         #[cfg(feature = "sql")]
         let hub = Hub::open(&config, &services, &workflows, &runs, clock.clone()).await?;
@@ -260,6 +264,7 @@ impl Host {
             identity,
             workflows,
             runs,
+            links,
             flows,
             functions,
             placement,

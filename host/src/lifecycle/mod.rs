@@ -28,7 +28,7 @@ use kailash_host_fleet::{
 use kailash_host_runs::{
     cluster::{Cluster, ClusterKeys},
     flows::Flows,
-    runs::{Request, Runs},
+    runs::{Request, RunLinks, Runs},
     workflows::Workflows,
 };
 use kailash_runtime::Results;
@@ -43,6 +43,8 @@ pub struct Host {
     pub workflows: Workflows,
     /// The runs.
     pub runs: Runs,
+    /// The links with which people answer runs.
+    pub links: RunLinks,
     /// The deployed flows.
     pub flows: Flows,
     /// The deployed functions.

@@ -69,6 +69,8 @@ pub struct KeyPage {
     pub total: u64,
     /// The value of [`KeyQuery::after`] for the next page, if there is one.
     pub next: Option<String>,
+    /// For a state machine, the number of all its keys in each state that has any.
+    pub by_state: BTreeMap<Text, u64>,
     /// Whether a tap would mask the keys, for the name of their field or for their values.
     pub has_secret_keys: bool,
 }
@@ -101,8 +103,14 @@ impl<'q, T> KeySelection<'q, T> {
     }
 }
 
-/// What one replica has found: its first keys by their text, and how many match in all.
-type FoundKeys = (BTreeMap<String, KeyState>, u64);
+/// What one replica has found.
+pub(super) struct FoundKeys {
+    /// Its first keys, by their text.
+    first: BTreeMap<String, KeyState>,
+    /// The number of its keys that match.
+    total: u64,
+    by_state: BTreeMap<Text, u64>,
+}
 
 pub(super) enum NodeRequest {
     ListKeys(KeyQuery, oneshot::Sender<Result<FoundKeys>>),
@@ -169,10 +177,12 @@ impl FlowControl {
         let mut page = KeyPage::default();
         let mut first = BTreeMap::new();
         for mailbox in &self.stateful_node(node)?.mailboxes {
-            let (found, total) =
-                ask(node, mailbox, |answer| NodeRequest::ListKeys(query.clone(), answer)).await??;
-            first.extend(found);
-            page.total += total;
+            let found = ask(node, mailbox, |answer| NodeRequest::ListKeys(query.clone(), answer)).await??;
+            first.extend(found.first);
+            page.total += found.total;
+            for (state, count) in found.by_state {
+                *page.by_state.entry(state).or_default() += count;
+            }
         }
 
         if first.len() > query.limit {
@@ -317,7 +327,7 @@ fn list_keys(stage: &mut dyn Stage, spec: &StateSpec, query: &KeyQuery) -> Found
         keys.for_each_key(&mut |key| selection.offer(KeyQuery::text_of(&key), key));
         let found =
             selection.first.into_iter().filter_map(|(text, key)| Some((text, shown(keys.describe(&key)?))));
-        return (found.collect(), selection.total);
+        return FoundKeys { first: found.collect(), total: selection.total, by_state: keys.count_by_state() };
     }
 
     let mut selection = KeySelection::new(query);
@@ -331,7 +341,8 @@ fn list_keys(stage: &mut dyn Stage, spec: &StateSpec, query: &KeyQuery) -> Found
         let Some(key) = key else { continue };
         selection.offer(KeyQuery::text_of(&key), KeyState::new(key, value.clone(), None));
     }
-    (selection.first.into_iter().map(|(text, state)| (text, shown(state))).collect(), selection.total)
+    let first = selection.first.into_iter().map(|(text, state)| (text, shown(state))).collect();
+    FoundKeys { first, total: selection.total, by_state: BTreeMap::new() }
 }
 
 impl NodeTask {
@@ -365,9 +376,9 @@ impl NodeTask {
                 Err(Error::invalid("flow.inspect", message).with_hint("reset the whole node"))
             }
             (None, _) => {
-                let (_, count) = list_keys(&mut **stage, spec, &KeyQuery { limit: 0, ..KeyQuery::default() });
+                let found = list_keys(&mut **stage, spec, &KeyQuery { limit: 0, ..KeyQuery::default() });
                 self.reopen_without_state(stage).await?;
-                Ok(count)
+                Ok(found.total)
             }
         };
 

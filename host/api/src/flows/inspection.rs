@@ -1,13 +1,13 @@
 //! The handlers that list and reset the keys of a flow's node, and send it a test item.
 
-use std::cell::Cell;
+use std::{cell::Cell, collections::BTreeMap};
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use kailash_core::{Error, Value, exec::Timestamp, json::Lenient, node::KeyState};
+use kailash_core::{Error, Text, Value, exec::Timestamp, json::Lenient, node::KeyState};
 use kailash_host_base::keys::Scope::{Manage, Read};
 use kailash_runtime::KeyQuery;
 use schemars::JsonSchema;
@@ -97,6 +97,9 @@ pub struct FlowKeyList {
     pub total: u64,
     /// The `after` of the next page, or null on the last.
     pub next: Option<String>,
+    /// For a `StateMachine`, the number of all its keys in each state that has any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub by_state: BTreeMap<Text, u64>,
 }
 
 /// A key of a stateful node.
@@ -158,7 +161,10 @@ async fn list(
     }
 
     let keys = page.keys.into_iter().map(FlowKey::from).collect();
-    json_response(StatusCode::OK, &FlowKeyList { keys, total: page.total, next: page.next })
+    json_response(
+        StatusCode::OK,
+        &FlowKeyList { keys, total: page.total, next: page.next, by_state: page.by_state },
+    )
 }
 
 async fn reset_node(

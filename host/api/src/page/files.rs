@@ -39,13 +39,13 @@ macro_rules! files {
 }
 
 /// The page's own files. All but the first are served under `/page/`.
-pub(super) static FILES: [StaticFile; 49] = files! {
+pub(super) static FILES: [StaticFile; 51] = files! {
     "web": "index.html"
-    "alerts.js" "api.js" "base.css" "catalog.js" "cluster.css" "data.js" "deploy.js" "devices.js"
+    "alerts.js" "answer.css" "api.js" "base.css" "catalog.js" "cluster.css" "data.js" "deploy.js" "devices.js"
     "difference.js" "dom.js" "editor.js" "entries.js" "events.js" "fields.js" "fleet.js" "flow.js"
     "flows.js" "form.js" "format.js" "functions.js" "graph.js" "home.js" "host.js" "hosts.js" "icon.svg"
-    "inspection.js" "key.js" "letters.js" "live.js" "main.js" "parts.css" "placement.js" "plot.js" "problem.js"
-    "rollouts.js" "run.js" "runs.js" "schedules.js" "states.js" "timeline.js" "tree.js" "trial.js"
+    "inspection.js" "key.js" "letters.js" "live.js" "machine.js" "main.js" "parts.css" "placement.js" "plot.js"
+    "problem.js" "rollouts.js" "run.js" "runs.js" "schedules.js" "states.js" "timeline.js" "tree.js" "trial.js"
     "video.js" "view.js" "views.css" "visibility.js" "workflow.js" "workflows.js"
 };
 

@@ -5,7 +5,12 @@
 //! ```
 //! The files need no key. The page loads its data from the API, with a key if one is required.
 
+mod answer;
 mod files;
 mod serve;
 
-pub(crate) use serve::routes;
+use crate::route::Route;
+
+pub(crate) fn routes() -> Vec<Route> {
+    serve::routes().into_iter().chain(answer::routes()).collect()
+}

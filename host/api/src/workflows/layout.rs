@@ -5,11 +5,11 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use kailash_core::{Map, format::document_of, secrets::mask_json, workflow::Document};
+use kailash_core::{Map, Text, format::document_of, secrets::mask_json, subflow, workflow::Document};
 use kailash_graph::{Line, Picture};
 use kailash_host_base::keys::Scope::Read;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::{VersionQuery, find_version, graph::render, selects_version};
@@ -28,14 +28,33 @@ pub(super) fn routes() -> Vec<Route> {
         Route::get("/workflows/{name}/layout", of_workflow).access(Read, ByWorkflow).describe(|api| {
             api.named("getLayout", "Get the positions of a workflow's nodes and connections")
                 .with(selects_version)
+                .query::<OpenQuery>()
                 .returns::<GraphLayout>(200, "The layout.")
         }),
         Route::get("/flows/{name}/layout", of_flow).access(Read, ByWorkflow).describe(|api| {
             api.named("getFlowLayout", "Get the positions of a flow's nodes and links")
                 .with(flow_in_path)
+                .query::<OpenQuery>()
                 .returns::<GraphLayout>(200, "The layout.")
         }),
     ]
+}
+
+/// The query parameter that opens sub-flows.
+#[derive(Deserialize, JsonSchema)]
+struct OpenQuery {
+    /// The ids of the sub-flows and instances whose nodes are shown, separated by commas. Each other one is one node.
+    #[serde(default)]
+    open: String,
+}
+
+/// The query parameters for the layout of a workflow: those of [`VersionQuery`] and of [`OpenQuery`].
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WorkflowLayoutQuery {
+    version: Option<u32>,
+    #[serde(default)]
+    open: String,
 }
 
 /// A diagram, in pixels.
@@ -59,6 +78,9 @@ struct LaidOutNode {
     /// Its config, with secrets masked.
     #[schemars(with = "Map")]
     settings: Json,
+    /// For a sub-flow or an instance that is not open, the ids of the nodes in it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    inside: Vec<Text>,
 }
 
 /// A connection in a diagram.
@@ -84,12 +106,30 @@ impl GraphLayout {
         render(app, document, move |picture| Self::new(picture, &configs)).await
     }
 
+    /// Like [`GraphLayout::of`], with one node for each sub-flow that is not in the list `open`.
+    async fn folded(app: &App, document: &Document, open: &str) -> Result<Self, Problem> {
+        let open: Vec<&str> = open.split(',').collect();
+        let Some(mut folded) = subflow::fold(document, &open) else { return Self::of(app, document).await };
+
+        let mut layout = Self::of(app, &folded.document).await?;
+        for node in &mut layout.nodes {
+            node.inside = folded.inside.remove(node.id.as_str()).unwrap_or_default();
+        }
+        Ok(layout)
+    }
+
     fn new(picture: &Picture, configs: &[Map]) -> Self {
         let drawing = picture.drawing();
         let nodes = picture.nodes.iter().zip(drawing.boxes).zip(configs).map(|((node, frame), config)| {
             let mut settings = serde_json::to_value(config).unwrap_or_else(|_| json!({}));
             mask_json(&mut settings);
-            LaidOutNode { id: node.id.clone(), type_name: node.kind.clone(), frame, settings }
+            LaidOutNode {
+                id: node.id.clone(),
+                type_name: node.kind.clone(),
+                frame,
+                settings,
+                inside: Vec::new(),
+            }
         });
         let lines = picture.lines.iter().zip(drawing.paths).map(|(line, (path, ends))| {
             let Line { from, to, output, input, named, back, .. } = line;
@@ -110,17 +150,23 @@ impl GraphLayout {
 async fn of_workflow(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
-    params: Result<Query<VersionQuery>, QueryRejection>,
+    params: Result<Query<WorkflowLayoutQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let workflow = find_version(&app, &name, parse_query(params)?)?.workflow;
-    json_response(StatusCode::OK, &GraphLayout::of(&app, workflow.document()).await?)
+    let WorkflowLayoutQuery { version, open } = parse_query(params)?;
+    let workflow = find_version(&app, &name, VersionQuery { version })?.workflow;
+    json_response(StatusCode::OK, &GraphLayout::folded(&app, workflow.document(), &open).await?)
 }
 
-async fn of_flow(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
+async fn of_flow(
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    params: Result<Query<OpenQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let OpenQuery { open } = parse_query(params)?;
     let host = &app.0.host;
     let document = match host.placement.definition(&name).filter(|_| is_placed(host, &name)) {
         Some((document, _)) => document_of(&document)?,
         None => host.workflows.version(&name, host.flows.get(&name)?.version)?.workflow.document().clone(),
     };
-    json_response(StatusCode::OK, &GraphLayout::of(&app, &document).await?)
+    json_response(StatusCode::OK, &GraphLayout::folded(&app, &document, &open).await?)
 }

@@ -9,6 +9,7 @@ use kailash_core::{
     Text,
     expr::UNKNOWN_NAME,
     format::locate,
+    subflow,
     validate::{Issue, Severity},
 };
 use kailash_host_base::keys::Scope::Manage;
@@ -77,11 +78,16 @@ async fn validate(
     let document = read_draft(&app, text, syntax, name);
     let drawn = document.as_ref().ok().filter(|_| editor);
     let name = drawn.map(|document| document.name.clone());
-    let layout = match drawn {
-        Some(document) => GraphLayout::of(&app, document).await.ok(),
-        None => None,
-    };
+    let drawn = drawn.cloned();
     let built = document.and_then(|document| app.0.host.workflows.build(document));
+    let layout = match (&drawn, &built) {
+        // Issues and trials name the nodes inside a sub-flow.
+        (Some(document), Ok(workflow)) if subflow::is_used_in(document, app.0.host.workflows.registry()) => {
+            GraphLayout::of(&app, workflow.document()).await.ok()
+        }
+        (Some(document), _) => GraphLayout::of(&app, document).await.ok(),
+        (None, _) => None,
+    };
     let mut valid = built.is_ok();
     let mut issues = built.map_or_else(|issues| issues.0, |workflow| workflow.warnings().to_vec());
 

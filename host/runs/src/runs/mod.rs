@@ -59,6 +59,7 @@ mod deprecated;
 mod detached;
 mod drain;
 mod label;
+mod links;
 mod local_journal;
 mod metrics;
 mod node_launcher;
@@ -115,6 +116,7 @@ use self::{
 };
 pub use self::{
     cluster::RunHandOver,
+    links::RunLinks,
     metrics::RunMetrics,
     origin::{RunOccasion, RunOrigin, Submitter},
     outcome::RunOutcome,

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use kailash_core::{Error, Result, RunId, RunStatus, Workflow, locks::MutexExt, node::BoxFuture};
-use kailash_runtime::{HistoryEntry, ResumeCondition, TimedHistoryEntry, TimelineEntry};
+use kailash_runtime::{HistoryEntry, ResumeCondition, SignalWaits, TimedHistoryEntry, TimelineEntry};
 
 use super::{Filter, RunOrigin, RunOutcome, RunSummary, Runs, completion::wait_for_outcome};
 
@@ -55,6 +55,14 @@ impl Runs {
             Some(storage) => storage.journal.timed_history_page(run, from, limit).await,
             None => Ok(Vec::new()),
         }
+    }
+
+    /// Counts the waits of a run for the signal `name`. Returns `None` if the run has no journal.
+    #[doc(hidden)]
+    pub async fn signal_waits(&self, run: RunId, name: &str) -> Result<Option<SignalWaits>> {
+        self.summary(run)?;
+        let Some(storage) = self.0.store.storage_of(run) else { return Ok(None) };
+        storage.journal.signal_waits(run, name).await.map(Some)
     }
 
     /// Returns the state of each node of a run, in the order in which the journal got them. Empty without a journal.

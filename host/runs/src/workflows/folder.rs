@@ -6,7 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, Registry, Text, Value, Workflow, WorkflowBuilder, workflow::Document};
+use kailash_core::{
+    Error, Registry, Result, Text, Value, Workflow, WorkflowBuilder,
+    subflow::{self, SubflowFiles},
+    workflow::Document,
+};
 use kailash_host_base::unusable_files::UnusableFiles;
 use kailash_nodes_pipeline::is_pipeline;
 
@@ -25,7 +29,7 @@ pub(super) fn workflows(
     unusable: &UnusableFiles,
 ) -> Vec<(PathBuf, Workflow)> {
     let mut workflows = Vec::new();
-    for (name, documents) in documents_by_name(folder, unusable) {
+    for (name, documents) in documents_by_name(folder, registry, unusable) {
         let files: Vec<String> = documents.iter().map(|(file, _)| format!("`{}`", file.display())).collect();
         for (file, document) in documents {
             // Skip all duplicates: otherwise each would become a new version of the others at every start.
@@ -52,16 +56,43 @@ fn is_abstract_pipeline(file: &Path) -> bool {
     })
 }
 
-fn documents_by_name(folder: &Path, unusable: &UnusableFiles) -> BTreeMap<Text, Vec<(PathBuf, Document)>> {
+/// Reads the document in `file` with the nodes of its sub-flows, and adds the files of those to `parts`.
+fn read_expanded(file: &Path, registry: &Registry, parts: &mut Vec<PathBuf>) -> Result<Document> {
+    let mut document = store::read_document(file)?;
+
+    let mut files = SubflowFiles::default();
+    let expanded = subflow::expand(&mut document, file, registry, &mut files);
+    // A file among its own parts is in a cycle, which must be reported.
+    if !file.canonicalize().is_ok_and(|file| files.paths().contains(&file)) {
+        parts.extend_from_slice(files.paths());
+    }
+    expanded?;
+    Ok(document)
+}
+
+fn documents_by_name(
+    folder: &Path,
+    registry: &Registry,
+    unusable: &UnusableFiles,
+) -> BTreeMap<Text, Vec<(PathBuf, Document)>> {
     let files = store::list_entries(folder).unwrap_or_else(|error| {
         unusable.report(folder, "the documents in it are skipped", error);
         Vec::new()
     });
     let is_document =
         |path: &PathBuf| matches!(path.extension().and_then(OsStr::to_str), Some("json" | "yaml" | "yml"));
-    let mut by_name: BTreeMap<Text, Vec<_>> = BTreeMap::new();
+
+    let mut parts = Vec::new();
+    let mut documents = Vec::new();
     for file in files.into_iter().filter(is_document) {
-        match store::read_document(&file) {
+        documents.push((read_expanded(&file, registry, &mut parts), file));
+    }
+
+    let mut by_name: BTreeMap<Text, Vec<_>> = BTreeMap::new();
+    for (document, file) in documents {
+        match document {
+            // A sub-flow or a table is no workflow of its own.
+            _ if file.canonicalize().is_ok_and(|file| parts.contains(&file)) => {}
             Ok(mut document) => {
                 document.set_file(&file);
                 if document.name.is_empty() {

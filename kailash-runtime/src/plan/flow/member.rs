@@ -24,6 +24,8 @@ pub(crate) struct FlowMember {
     /// The type name, and the config with and without the values of vars.
     type_name: Text,
     configs: [Map; 2],
+    /// The inputs that it computes, which the first of those configs lacks. They may read vars too.
+    computed: Map,
     into: Option<Text>,
     /// The name of its type without any alias, and what that type declares.
     pub(crate) spec_name: &'static str,
@@ -98,6 +100,7 @@ impl FlowMember {
     /// Returns whether `other` has the same type, config, options and inputs.
     pub(crate) fn same_behavior(&self, other: &Self) -> bool {
         (&self.type_name, &self.configs, &self.into) == (&other.type_name, &other.configs, &other.into)
+            && self.computed == other.computed
             && self.options == other.options
             && self.inputs == other.inputs
     }
@@ -105,13 +108,16 @@ impl FlowMember {
     /// Returns whether `other` computes the same from the same items, whatever its id and its options.
     pub(crate) fn same_logic(&self, other: &Self) -> bool {
         (self.spec_name, &self.configs[0], &self.into) == (other.spec_name, &other.configs[0], &other.into)
+            && self.computed == other.computed
             && self.inputs == other.inputs
             && self.ports == other.ports
     }
 
     /// Formats what [`Self::same_logic`] compares.
     pub(crate) fn logic_debug(&self) -> String {
-        format!("{:?}", (self.spec_name, &self.configs[0], &self.into, &self.inputs, &self.ports))
+        let logic = (self.spec_name, &self.configs[0], &self.into, &self.inputs, &self.ports);
+        // Layouts store the digest of this text, so it stays the same for a node that computes nothing.
+        if self.computed.is_empty() { format!("{logic:?}") } else { format!("{logic:?} {:?}", self.computed) }
     }
 
     /// Returns the value that the config gives to `name`, with those of vars put in.
@@ -197,6 +203,7 @@ impl FlowGraph<'_> {
             id: node.id.clone(),
             type_name: draft.type_name.clone(),
             configs: [workflow.config_of(index).clone(), draft.config.clone()],
+            computed: node.computed_sources(),
             into: draft.into.clone(),
             spec_name: spec.name,
             state: spec.state.clone(),

@@ -8,6 +8,7 @@ import { ago, badge, clock, moment, perSecond, plural, span } from "./format.js"
 import { graphView } from "./graph.js";
 import { injectView, keysView } from "./inspection.js";
 import { lettersView } from "./letters.js";
+import { machineView } from "./machine.js";
 import { placementView } from "./placement.js";
 import { lastHour } from "./plot.js";
 import { videoView } from "./video.js";
@@ -28,14 +29,15 @@ function flowView(main, name, signal, query) {
   const trouble = h("div.notices");
   const log = h("details.sheet#log", { hidden: true }, h("summary", "Log"), h("ol.lines"));
   const counts = h("div.stack");
-  const graph = graphView(query.get("node"), signal, (node, selection) => {
+  const graph = graphView(query.get("node"), signal, (node, selection, { type, settings }) => {
     selected = node;
     showSelected();
     const nodePath = pathOf("flows", name, "nodes", node);
-    keys = keysView(nodePath, node, selection);
+    const machine = type === "StateMachine" ? machineView(settings) : null;
+    keys = keysView(nodePath, node, selection, machine?.showCounts);
     refreshKeys();
     const tap = tapView(`${path}/tap?${new URLSearchParams({ from: node })}`, selection);
-    return [counts, keys.element, tap, injectView(nodePath, node, selection)];
+    return [counts, machine?.element, keys.element, tap, injectView(nodePath, node, selection)];
   });
   const placement = placementView(name, signal);
   const letters = lettersView(name, signal);

@@ -2,6 +2,7 @@
 
 import { api } from "./api.js";
 import { fill, h, rememberInLink, svg, throttle } from "./dom.js";
+import { plural } from "./format.js";
 import { attempt } from "./problem.js";
 import { tree } from "./tree.js";
 
@@ -27,16 +28,36 @@ function drawLine({ path, ends: [[x0, y0], [x1, y1]], labels: [output, input], b
   );
 }
 
+/** The ids of the sub-flows and instances around a node: `a:b:c` is in `a` and in `a:b`. */
+function groupsAround(id) {
+  return [...(id ?? "").matchAll(/:/g)].map(({ index }) => id.slice(0, index));
+}
+
+/** The ids of all nodes of a layout, also of those in folded sub-flows. */
+export const idsOf = (layout) => layout.nodes.flatMap(({ id, inside }) => inside ?? [id]);
+
+/** A folded sub-flow shows the most urgent state of its nodes. */
+function stateOfGroup(inside, states) {
+  const known = inside.map((id) => states.get(id)).filter(Boolean);
+  const failing = known.filter(({ style }) => style === "bad").length;
+  const style = ["bad", "wait", "busy", "good"].find((style) => known.some((state) => state.style === style));
+  const text = failing > 0 ? `${failing} of ${inside.length} failing` : plural(inside.length, "node");
+  return { style, text, isEmitting: known.some(({ isEmitting }) => isEmitting) };
+}
+
 /** A heading and a tree, or nothing for an empty value. */
 export function valueSection(heading, value) {
   return Object.keys(value ?? {}).length > 0 && h("div", h("h3", heading), tree(value, 3));
 }
 
-/** Creates a graph. `details(id, signal)` returns more for the panel; its signal ends with the selection. */
+/** Creates a graph. `details(id, signal, node)` returns more for the panel; its signal ends with the selection. */
 export function graphView(firstSelected, signal, details = () => null) {
   const board = h("div.board");
   const panel = h("div.panel#node", { hidden: true, "aria-live": "polite" });
-  const element = h("section.sheet.graph", { "aria-label": "Graph" }, h("div.picture", board), panel);
+  const closers = h("p.actions#open-subflows", { hidden: true });
+  const element = h("section.sheet.graph", { "aria-label": "Graph" }, closers, h("div.picture", board), panel);
+  let open = groupsAround(firstSelected);
+  let layoutPath = null;
   let nodes = new Map();
   let lines = [];
   let states = new Map();
@@ -58,12 +79,12 @@ export function graphView(firstSelected, signal, details = () => null) {
   function showPanel() {
     selection.abort();
     selection = new AbortController();
-    for (const [id, { button }] of nodes) button.ariaPressed = String(id === selected);
+    for (const [id, { button, inside }] of nodes) button.ariaPressed = inside ? null : String(id === selected);
     const node = nodes.get(selected);
     panel.hidden = !node;
     if (!node || signal.aborted) return;
     const heading = h("h2", h("code", node.id), " ", h("span.quiet", node.type));
-    fill(panel, heading, details(node.id, selection.signal), valueSection("Settings", node.settings));
+    fill(panel, heading, details(node.id, selection.signal, node), valueSection("Settings", node.settings));
   }
 
   function select(id) {
@@ -74,12 +95,36 @@ export function graphView(firstSelected, signal, details = () => null) {
 
   function showStates(current = states) {
     states = current;
-    for (const [id, { button, note }] of nodes) {
-      const { style = "", text = "" } = states.get(id) ?? {};
+    const emitting = new Set();
+    for (const [id, { button, note, inside }] of nodes) {
+      const { style = "", text = "", isEmitting } = (inside ? stateOfGroup(inside, states) : states.get(id)) ?? {};
+      if (isEmitting) emitting.add(id);
       button.className = `node ${style}`;
       if (note.textContent !== text) note.textContent = text;
     }
-    for (const { from, drawn } of lines) drawn.classList.toggle("flowing", Boolean(states.get(from)?.isEmitting));
+    for (const { from, drawn } of lines) drawn.classList.toggle("flowing", emitting.has(from));
+  }
+
+  function load(path = layoutPath) {
+    layoutPath = path;
+    const query = open.length > 0 ? `${path.includes("?") ? "&" : "?"}${new URLSearchParams({ open })}` : "";
+    return attempt(board, signal, async () => draw(await api(path + query, { signal })));
+  }
+
+  function showOpen(ids) {
+    open = ids;
+    return load();
+  }
+
+  function drawClosers() {
+    const isWithin = (id, group) => id === group || id.startsWith(`${group}:`);
+    const shown = open.filter((group) => [...nodes.keys()].some((id) => id.startsWith(`${group}:`)));
+    const close = (group) => () => showOpen(open.filter((id) => !isWithin(id, group)));
+    closers.hidden = !layoutPath || shown.length === 0;
+    fill(
+      closers,
+      shown.map((group) => h("button", { type: "button", onclick: close(group) }, `Close ${group}`)),
+    );
   }
 
   function draw(layout) {
@@ -93,8 +138,10 @@ export function graphView(firstSelected, signal, details = () => null) {
     nodes = new Map(
       ordered.map((node) => {
         const note = h("span.note");
-        const onclick = () => select(selected === node.id ? null : node.id);
+        const onclick = () =>
+          node.inside ? showOpen([...open, node.id]) : select(selected === node.id ? null : node.id);
         const about = { type: "button", title: node.id, "data-node": node.id, onclick };
+        if (node.inside) about["aria-expanded"] = "false";
         const button = h("button.node", about, h("strong", node.id), h("span.quiet", node.type), note);
         const [x, y, ...size] = node.frame;
         return [node.id, { ...node, note, button: place(button, [x - left, y - top, ...size]) }];
@@ -111,6 +158,7 @@ export function graphView(firstSelected, signal, details = () => null) {
       [...nodes.values()].map(({ button }) => button),
     );
     fit();
+    drawClosers();
     showStates();
     showPanel();
     revealSelected();
@@ -132,10 +180,12 @@ export function graphView(firstSelected, signal, details = () => null) {
     suggest(id) {
       if (selected || !id) return;
       selected = id;
+      open = [...new Set([...open, ...groupsAround(id)])];
+      if (layoutPath && !nodes.has(id)) load();
       showPanel();
       revealSelected();
     },
-    load: (path) => attempt(board, signal, async () => draw(await api(path, { signal }))),
+    load,
     throttled: (act) => throttle(act, 120, signal),
   };
 }

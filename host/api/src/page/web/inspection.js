@@ -7,8 +7,9 @@ import { actions, redraw, table } from "./view.js";
 
 const PAGE_KEYS = 10;
 
-/** Lists the keys of the node at `path`, a page at a time, until `signal` aborts. */
-export function keysView(path, node, signal) {
+/** Lists the keys of the node at `path`, a page at a time, until `signal` aborts.
+ * `showCounts` gets the number of keys in each state of a machine. */
+export function keysView(path, node, signal, showCounts = () => {}) {
   const { refusal, button } = actions(signal);
   const list = h("div#keys");
   const note = h("span.quiet");
@@ -59,6 +60,7 @@ export function keysView(path, node, signal) {
       further.hidden = !next;
       fill(note, plural(page.total, "key"));
       showList(page.keys);
+      showCounts(page.by_state ?? {});
     } catch ({ body }) {
       if (body) fill(note, rich(`Not available: ${body.detail}.`));
     }

@@ -5,7 +5,7 @@ import { add, announce, fact, fill, h, link, RAW, rich, throttle } from "./dom.j
 import { bus, eventsOf } from "./events.js";
 import { json } from "./fields.js";
 import { badge, moment, short, since, span } from "./format.js";
-import { graphView, valueSection } from "./graph.js";
+import { graphView, idsOf, valueSection } from "./graph.js";
 import { failure, problemBox } from "./problem.js";
 import { nodesOf, statesOfEvents, statesOfJournal } from "./states.js";
 import { drawEvents, drawHistory } from "./timeline.js";
@@ -80,16 +80,15 @@ export async function page(main, { parts: [, id], query }, signal) {
     const failed = first.next === null ? [] : (await api(`${path}/nodes?failed=true&limit=50`, { signal })).nodes;
     units = [...first.nodes.filter(({ unit }) => !failed.some((other) => other.unit === unit)), ...failed];
     // The workflow of an inline run, or of a deleted version, has no graph.
-    layout ??=
-      run.version > 0 &&
-      (await api(`${pathOf("workflows", run.workflow_id, "layout")}?version=${run.version}`, { signal }).catch(
-        () => false,
-      ));
+    const layoutPath = `${pathOf("workflows", run.workflow_id, "layout")}?version=${run.version}`;
+    layout ??= run.version > 0 && (await api(layoutPath, { signal }).catch(() => false));
     const failing = nodesOf(run.errors?.[0].node ?? units.find(({ error }) => error)?.unit ?? "");
-    if (layout) graph.suggest(layout.nodes.find((node) => failing.includes(node.id))?.id);
+    if (layout) graph.suggest(idsOf(layout).find((id) => failing.includes(id)));
     if (layout && graph.element.hidden) {
       graph.element.hidden = false;
-      graph.draw(layout);
+      // Only sub-flows make the graph ask for further layouts.
+      if (layout.nodes.some(({ inside }) => inside)) await graph.load(layoutPath);
+      else graph.draw(layout);
     } else graph.showPanel();
     live();
   }
@@ -102,7 +101,7 @@ export async function page(main, { parts: [, id], query }, signal) {
     if (!hasEnded(run))
       return button("Cancel", "the run", () => post(`${path}/cancel`).then(reload), "Cancel this run?");
     if (run.status === "completed" || run.retried_by) return null;
-    const everything = () => ({ from_start: true, repeat: layout ? layout.nodes.map((node) => node.id) : [] });
+    const everything = () => ({ from_start: true, repeat: layout ? idsOf(layout) : [] });
     return [
       button(
         "Retry",
