@@ -43,6 +43,7 @@ NOT_CODES = {
         http.listen http.max_body_bytes http.max_connections http.max_requests http.max_streams_per_client http.rate_per_s
         journal.cluster_bytes journal.keep_runs nodes.machine_writes nodes.python runs.max_* runs.slow_start_s runs.timeout_s
         devices.database distributed.redis edge.cloud_url workflows.folder cluster.founders cluster.join cluster.stop_wait_s
+        poll.every poll.id poll.next http.public_url
         host.linger_s identity.capa* identity.gpu_type identity.id identity.labels identity.region identity.tls identity.zones""",
     "renamed settings": """flows.node_command flows.part http.allowed_hosts http.names journal.place journal.storage
         monitor.deep monitor.detailed monitor.every_s monitor.interval_s""",

@@ -17,6 +17,9 @@ fn kailash(arguments: &[&str], document: &Path) {
 fn each_recipe_is_short_and_valid_and_has_its_page() {
     for entry in fs::read_dir(examples().join("recipes")).unwrap() {
         let path = entry.unwrap().path();
+        if path.is_dir() {
+            continue;
+        }
         let text = fs::read_to_string(&path).unwrap();
         let is_short = text.lines().count() <= 30 && text.lines().all(|line| line.len() <= 120);
         let nodes = text
@@ -26,7 +29,9 @@ fn each_recipe_is_short_and_valid_and_has_its_page() {
             .split("\n  ")
             .filter(|line| line.starts_with(char::is_alphabetic));
         assert!(is_short && nodes.count() <= 5, "{}", path.display());
-        if cfg!(feature = "opcua") || !text.contains("OPCUA") {
+        if text.contains("SignalWait") {
+            kailash(&["validate"], &path);
+        } else if cfg!(feature = "opcua") || !text.contains("OPCUA") {
             kailash(&["validate", "--flow"], &path);
         }
         let page = examples().join("../guides/recipes").join(path.with_extension("md").file_name().unwrap());

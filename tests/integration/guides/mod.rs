@@ -178,6 +178,7 @@ guides! {
     mod pages {
         anomalies_works_as_written: "anomalies.md";
         apply_works_as_written: "apply.md";
+        approvals_works_as_written: "approvals.md";
         architecture_works_as_written: "architecture.md";
         artifacts_works_as_written: "artifacts.md";
         capacity_works_as_written: "capacity.md";
@@ -246,6 +247,7 @@ guides! {
         performance_works_as_written: "performance.md";
         pipelines_works_as_written: "pipelines.md";
         placement_works_as_written: "placement.md";
+        polling_works_as_written: "polling.md";
         python_works_as_written: "python.md";
         replay_works_as_written: "replay.md";
         retries_works_as_written: "retries.md";
@@ -259,11 +261,14 @@ guides! {
         security_works_as_written: "security.md";
         serial_and_sockets_works_as_written: "serial-and-sockets.md";
         short_form_works_as_written: "short-form.md";
+        state_machines_works_as_written: "state-machines.md";
         state_works_as_written: "state.md";
+        subflows_works_as_written: "subflows.md";
         tables_works_as_written: "tables.md";
         terms_works_as_written: "terms.md";
         testing_works_as_written: "testing.md";
         text_and_numbers_works_as_written: "text-and-numbers.md";
+        time_weighted_works_as_written: "time-weighted.md";
         upgrading_works_as_written: "upgrading.md";
         warming_works_as_written: "warming.md";
         web_page_works_as_written: "web-page.md";

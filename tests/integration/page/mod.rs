@@ -6,6 +6,7 @@
 
 mod appearance;
 mod browser;
+mod control;
 mod data;
 mod devices;
 mod events;

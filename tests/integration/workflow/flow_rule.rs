@@ -21,6 +21,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("RedisReader", "only a source"),
     ("Timer", "only a source"),
     ("VideoReader", "only a source"),
+    ("Subflow", "its nodes take its place"),
     ("SignalWait", "a signal is sent to a run, which StartRun starts for an item"),
 ];
 

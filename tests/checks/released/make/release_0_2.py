@@ -19,6 +19,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "lib"))
 from check_0_2 import artifact_command, converge, data_host, placing_hosts, replicas_of, run_model, upload_piece  # noqa: E402
+from control import make_control  # noqa: E402
 from devices import make_devices  # noqa: E402
 from functions import make_functions  # noqa: E402
 from kx import Host, clean_environment, kailash, logged, until  # noqa: E402
@@ -234,6 +235,11 @@ class Sums:
 """
 
 
+def control(root):
+    """A poll, a state machine, timers by key and held values in the middle of their rows, and a link that was sent."""
+    return make_control(PROGRAM, root)
+
+
 def keyed(root):
     """A short document whose nodes hold state by key, timers and half-written files, and a dead letter."""
     work, ticks = root / "work", 300
@@ -403,7 +409,7 @@ def formats_of(name):
 
 
 SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "keyed-0.2": keyed, "python-0.2": python_state, "signature-0.2": signature, "retry-0.2": retry, "set-0.2": applied, "placed-0.2": placed, "data-0.2": edge_data,
-        "devices-0.2": devices, "functions-0.2": functions, "recovery-0.2": recovery, "restored-0.2": restored}
+        "devices-0.2": devices, "functions-0.2": functions, "recovery-0.2": recovery, "restored-0.2": restored, "control-0.2": control}
 for name in sys.argv[2:] or SETS:
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder) / name

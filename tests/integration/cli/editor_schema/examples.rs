@@ -27,6 +27,7 @@ const TESTED_SEPARATELY: &[&str] = &[
     "SendEmail",
     "SerialReader",
     "SerialWriter",
+    "SignalLink",
     "SocketReader",
     "SocketWriter",
     "StartRun",

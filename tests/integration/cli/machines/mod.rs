@@ -1,5 +1,7 @@
 //! Flows that talk to the files, machines and servers of a site, while they are killed and cut off.
 
+mod approvals;
+mod control;
 mod files;
 #[cfg(feature = "opcua")]
 mod needs_asyncua;
@@ -10,6 +12,7 @@ mod needs_seaweedfs;
 mod notifying;
 mod probe;
 mod sources;
+mod subflows;
 mod writes;
 
 use std::{fs, io::Write, process::Stdio};
