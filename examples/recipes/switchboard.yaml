@@ -6,6 +6,6 @@ nodes:
     type: Subflow
     config: { file: switchboard/meter.yaml, each: switchboard/meters.csv, vars: { every: "{{ vars.every }}" } }
   write:
-    type: JSONLinesWriter
+    type: JSONLinesLog
     from: meters
-    config: { file_path: energy.jsonl, append: true }
+    config: { folder: energy }

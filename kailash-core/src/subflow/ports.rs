@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     Map, Text,
-    computed::escape_data,
+    computed::{ITEM, escape_data},
     nearest,
     validate::Issue,
     workflow::{ConnectionField, Document},
@@ -39,6 +39,7 @@ impl<'p> SubflowPorts<'p> {
     /// as entries for the configs of the nodes behind them.
     pub(super) fn rewire(&self, document: &mut Document) -> Result<HashMap<Text, Map>, Issue> {
         let mut connections = Vec::new();
+        let mut fed: HashSet<End> = HashSet::new();
         for (index, connection) in document.connections.iter().enumerate() {
             let at_connection = |issue: Issue| issue.at(document.connection_place(index));
             let is_order = connection.field == ConnectionField::After;
@@ -52,6 +53,11 @@ impl<'p> SubflowPorts<'p> {
             }
 
             for (to, input) in &targets {
+                fed.insert((to.clone(), input.clone()));
+                // Only a connection that names no input gives a node's tags and its `into` the item.
+                let is_like_from = input == ITEM && self.0.contains_key(&connection.to);
+                let input = if is_like_from { Text::default() } else { input.clone() };
+
                 for (from, output) in &sources {
                     let mut connection = connection.renamed(from.clone(), to.clone());
                     connection.output = output.clone();
@@ -61,8 +67,6 @@ impl<'p> SubflowPorts<'p> {
             }
         }
 
-        let mut fed: HashSet<End> =
-            connections.iter().map(|link| (link.to.clone(), link.input.clone())).collect();
         for input in document.inputs.iter_mut().flatten() {
             let mut targets = Vec::new();
             for (node, port) in &input.to {

@@ -213,7 +213,10 @@ mod tests {
         let listed = super::parameters(window);
 
         let op = listed.iter().find(|parameter| parameter.name == "metrics.NAME.op").unwrap();
-        assert_eq!(op.kind, "count | sum | mean | min | max | first | last | std | list");
+        assert_eq!(
+            op.kind,
+            "count | sum | mean | min | max | first | last | std | list | time_mean | integral | duration"
+        );
         assert!(op.required);
     }
 

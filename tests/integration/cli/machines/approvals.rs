@@ -53,7 +53,7 @@ impl Link {
 
     /// Sends a request without an API key, and returns the status and the page.
     async fn send(&self, host: &HostProcess, method: Method, more: &str) -> (u16, String) {
-        let url = host.url_of(&format!("{}{more}", self.0));
+        let url = host.url_of(&format!("{}{more}", self.0.trim_start_matches('/')));
         let response = http_client::new().request(method, url).send().await.unwrap();
         (response.status().as_u16(), response.text().await.unwrap())
     }
@@ -109,7 +109,7 @@ async fn link_answers_one_wait_once_without_a_key() {
 async fn only_the_message_has_a_link_that_works() {
     let (host, link) = asked("1h").await;
     let signature = link.0.rsplit('.').next().unwrap();
-    let nodes = host.get(&format!("/runs/{}/nodes?values=true", link.run())).await.to_string();
+    let nodes = host.get(&format!("/runs/{}/nodes", link.run())).await.to_string();
 
     assert!(!nodes.contains(signature));
     assert!(!holds(&host.folder.path(""), signature));

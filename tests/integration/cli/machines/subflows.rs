@@ -13,7 +13,7 @@ outputs: { totals: { from: label } }
 nodes:
   own: { type: Filter, config: { condition: press == vars.name } }
   total: { type: State, from: own, config: { initial: 0, update: state + 1 } }
-  label: { type: Expression, from: total, config: { expression: "[press, state * vars.factor]" } }
+  label: { type: Expression, from: total, config: { expression: "[item.press, item.state * vars.factor]" } }
 "#;
 
 const HALL: &str = r#"
@@ -62,7 +62,7 @@ fn changed_cell_reaches_a_tag_that_is_computed_for_each_item() {
     let counter = json!({
         "format": "2.0",
         "vars": {"name": null, "factor": 1},
-        "inputs": {"parts": {"to": "write.data"}},
+        "inputs": {"parts": {"to": "write.item"}},
         "nodes": {"write": {"type": "JSONLinesWriter", "config": write}},
     });
     folder.write("plant/counter.yaml", counter.to_string());
@@ -137,17 +137,16 @@ mod needs_pymodbus {
         folder.write("switchboard/meters.csv", format!("name,address\n{rows}"));
 
         for _ in 0..2 {
-            let known = lines(&folder, "energy.jsonl").len();
+            let known = folder.logged("energy").len();
             let flow = start(&folder, &["--var", "every=200ms"]);
             wait_for(&flow, "each meter has a further reading", || {
-                let rows = lines(&folder, "energy.jsonl").into_iter().skip(known);
-                let rows = rows.map(|line| serde_json::from_str::<Value>(&line).unwrap());
+                let rows = folder.logged("energy").into_iter().skip(known);
                 let good = rows.filter(|row| row["quality"] == "good");
                 BTreeSet::from_iter(good.map(|row| row["meter"].to_string())).len() == 20
             });
         }
 
-        let readings = lines(&folder, "energy.jsonl");
-        assert_eq!(BTreeSet::from_iter(&readings).len(), readings.len());
+        let readings = folder.logged("energy");
+        assert_eq!(BTreeSet::from_iter(readings.iter().map(Value::to_string)).len(), readings.len());
     }
 }
