@@ -6,7 +6,7 @@ use kailash_core::{
     Error, Map, Registry, Result, Services, Workflow, WorkflowBuilder,
     format::write,
     path_text, subflow,
-    validate::Issue,
+    validate::{Issue, Issues},
     workflow::{Dialect, Document, Params, VAR_MISSING},
 };
 use kailash_edge::monitor::collect::usable_memory;
@@ -227,12 +227,20 @@ pub(crate) fn services_in(folder: Option<PathBuf>, policy: NodePolicy) -> Result
 /// Reads the document from the file at `path`, or from stdin for `-`, with the nodes of its sub-flows.
 pub(crate) fn document(path: &Path) -> Result<(SourceText, Document), Refusal> {
     let (mut source, mut document) = written_document(path)?;
-
-    let file = if is_stream(path) { Path::new("-") } else { path };
-    match subflow::expand(&mut document, file, &registry(), &mut source.subflows) {
+    match expand_subflows(&mut document, &mut source, path) {
         Ok(()) => Ok((source, document)),
         Err(issues) => Err(Refusal::in_source(source, issues)),
     }
+}
+
+/// Replaces the sub-flows of the `document` from `path` with their nodes, and adds their texts to its `source`.
+pub(crate) fn expand_subflows(
+    document: &mut Document,
+    source: &mut SourceText,
+    path: &Path,
+) -> Result<(), Issues> {
+    let file = if is_stream(path) { Path::new("-") } else { path };
+    subflow::expand(document, file, &registry(), &mut source.subflows)
 }
 
 /// Like [`document`], with each sub-flow as the one node that it is written as. A FlowMason pipeline is translated.

@@ -32,7 +32,7 @@ pub(super) fn instances_of(
         let var = find_var(&mut shared, name).map_err(at_var)?;
         // The value of a tag is checked when the vars around it have theirs.
         if !mentions(value, "{{") {
-            var.check(value).map_err(|error| at_var(Issue::from_error(&error)))?;
+            check(var, value).map_err(at_var)?;
         }
         var.value = Some(value.clone());
     }
@@ -64,6 +64,15 @@ pub(super) fn instances_of(
         instances.push(Instance { key: Some(key), vars });
     }
     Ok(instances)
+}
+
+fn check(var: &VarDraft, value: &Value) -> Result<(), Issue> {
+    var.check(value).map_err(|error| {
+        // The codes of run parameters would be shown without a place in the document.
+        let mut issue = Issue::error("subflow.var", error.message());
+        issue.hint = error.hint().map(str::to_owned);
+        issue
+    })
 }
 
 fn find_var<'v>(vars: &'v mut [VarDraft], name: &str) -> Result<&'v mut VarDraft, Issue> {
@@ -101,7 +110,7 @@ fn vars_of(row: &Map, key: &Text, mut vars: Vec<VarDraft>) -> Result<Vec<VarDraf
 
         let var = find_var(&mut vars, column)?;
         let value = typed_cell(cell, var);
-        var.check(&value).map_err(|error| Issue::from_error(&error))?;
+        check(var, &value)?;
         var.value = Some(escape_data(&value));
     }
     Ok(vars)

@@ -67,11 +67,17 @@ impl<'p> SubflowPorts<'p> {
             }
         }
 
+        let mut target_count = 0;
         for input in document.inputs.iter_mut().flatten() {
+            let at_input = |issue: Issue| issue.at(format!("inputs.{}.to", input.name));
             let mut targets = Vec::new();
             for (node, port) in &input.to {
-                let found = self.targets(node, port, false);
-                targets.extend(found.map_err(|issue| issue.at(format!("inputs.{}.to", input.name)))?);
+                let found = self.targets(node, port, false).map_err(at_input)?;
+                target_count += found.len();
+                if target_count > MAX_CONNECTIONS {
+                    return Err(at_input(too_large()));
+                }
+                targets.extend(found);
             }
             fed.extend(targets.iter().cloned());
             input.to = targets;
@@ -94,6 +100,9 @@ impl<'p> SubflowPorts<'p> {
                 output.from = if port.is_empty() { node } else { format!("{node}.{port}").into() };
                 outputs.push(output);
             }
+            if outputs.len() > MAX_CONNECTIONS {
+                return Err(too_large().at("outputs"));
+            }
         }
 
         if let Some(declared) = &mut document.outputs {
@@ -106,7 +115,7 @@ impl<'p> SubflowPorts<'p> {
     fn sources(&self, node: &Text, output: &Text, is_order: bool) -> Result<Vec<End>, Issue> {
         let Some(group) = self.0.get(node) else { return Ok(vec![(node.clone(), output.clone())]) };
         if is_order {
-            return Ok(group.in_each_instance(&group.all_nodes(output)));
+            return group.in_each_instance(&group.all_nodes(output));
         }
 
         let declared = group.part.outputs.as_deref().unwrap_or_default();
@@ -123,28 +132,28 @@ impl<'p> SubflowPorts<'p> {
             }
             ends.push((inner.into(), format!("{port}{path}").into()));
         }
-        Ok(group.in_each_instance(&ends))
+        group.in_each_instance(&ends)
     }
 
     /// Returns the inputs that stand behind `input` of `node`.
     fn targets(&self, node: &Text, input: &Text, is_order: bool) -> Result<Vec<End>, Issue> {
         let Some(group) = self.0.get(node) else { return Ok(vec![(node.clone(), input.clone())]) };
         if is_order {
-            return Ok(group.in_each_instance(&group.all_nodes(input)));
+            return group.in_each_instance(&group.all_nodes(input));
         }
 
         let declared = group.part.inputs.as_deref().unwrap_or_default();
         let name = choose(input, declared.iter().map(|input| input.name.as_str()), node, "input")?;
         let ends: Vec<End> =
             declared.iter().filter(|input| input.name == name).flat_map(|input| input.to.clone()).collect();
-        Ok(group.in_each_instance(&ends))
+        group.in_each_instance(&ends)
     }
 
     fn defaults(&self, fed: &HashSet<End>) -> Result<HashMap<Text, Map>, Issue> {
         let mut defaults: HashMap<Text, Map> = HashMap::new();
         for (id, group) in &self.0 {
             for input in group.part.inputs.iter().flatten() {
-                for (node, port) in group.in_each_instance(&input.to) {
+                for (node, port) in group.in_each_instance(&input.to)? {
                     if fed.contains(&(node.clone(), port.clone())) {
                         continue;
                     }
@@ -168,12 +177,16 @@ impl Group<'_> {
         self.part.nodes.iter().map(|node| (node.id.clone(), port.clone())).collect()
     }
 
-    fn in_each_instance(&self, ends: &[End]) -> Vec<End> {
+    fn in_each_instance(&self, ends: &[End]) -> Result<Vec<End>, Issue> {
+        if self.instances.len() * ends.len() > MAX_CONNECTIONS {
+            return Err(too_large());
+        }
+
         let mut all = Vec::new();
         for instance in &self.instances {
             all.extend(ends.iter().map(|(node, port)| (join(instance, node), port.clone())));
         }
-        all
+        Ok(all)
     }
 }
 

@@ -231,6 +231,18 @@ impl AddedNodes {
             section.append(&mut self.rules);
         }
 
+        for rules in document.place.iter_mut().flat_map(PlaceSection::values_mut) {
+            for other in std::mem::take(&mut rules.apart_from) {
+                if self.groups.contains_key(&other) {
+                    let prefix = join(&other, "");
+                    let members = document.nodes.iter().filter(|node| node.id.starts_with(prefix.as_str()));
+                    rules.apart_from.extend(members.map(|node| node.id.clone()));
+                } else {
+                    rules.apart_from.push(other);
+                }
+            }
+        }
+
         let mut groups = groups_of(document).cloned().unwrap_or_default();
         groups.extend(self.groups);
         document.extra.insert(GROUPS, groups);

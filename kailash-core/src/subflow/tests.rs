@@ -282,3 +282,35 @@ fn nodes_of_two_instances_differ_from_those_of_one() {
     assert!(are_in_sibling_instances(workflow.document(), with_end(":a:label"), with_end(":b:label")));
     assert!(!are_in_sibling_instances(workflow.document(), with_end(":a:label"), with_end(":a:scale")));
 }
+
+#[test]
+fn default_of_a_var_wins_over_an_outer_var_of_its_name() {
+    let main = main_with("each: [a]").replace("site: Graz", "factor: 5");
+
+    let workflow = build(&[("main.yaml", &main), ("parts/scale.yaml", SCALE)]).unwrap();
+
+    assert_eq!(setting(&workflow, "presses:a:scale", "factor"), value!(1));
+}
+
+#[test]
+fn inputs_that_multiply_at_each_level_are_refused() {
+    let level = |depth: usize| {
+        let targets = ["inner.numbers"; 100].join(", ");
+        let nodes = format!("{{ inner: {{ type: Subflow, config: {{ file: {}.yaml }} }} }}", depth + 1);
+        format!("{{ format: '2.0', inputs: {{ numbers: {{ to: [{targets}] }} }}, nodes: {nodes} }}")
+    };
+
+    let files = [("0.yaml", &*level(0)), ("1.yaml", &level(1)), ("2.yaml", &level(2)), ("3.yaml", SCALE)];
+
+    assert_eq!(build(&files).unwrap_err().0[0].code, "subflow.limit");
+}
+
+#[test]
+fn node_is_kept_apart_from_each_node_of_a_subflow() {
+    let main = main_with("each: [a]") + "place: { show: { apart_from: [presses] } }";
+
+    let workflow = build(&[("main.yaml", &main), ("parts/scale.yaml", SCALE)]).unwrap();
+
+    let rules = &workflow.document().place.as_ref().unwrap()["show"];
+    assert_eq!(rules.apart_from, ["presses:a:scale", "presses:a:label"]);
+}

@@ -12,6 +12,7 @@ mod issue;
 mod nesting;
 mod outputs;
 mod secrets;
+mod signal_links;
 #[cfg(test)]
 mod tests;
 mod validator;

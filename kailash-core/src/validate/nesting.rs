@@ -106,7 +106,11 @@ impl Nesting {
             let outer = innermost.as_ref().unwrap_or(self);
             let mut issues = Vec::new();
             for var in &mut scope {
-                let Some(value) = &var.value else { continue };
+                let Some(value) = &var.value else {
+                    // A var of the same name around the sub-flow may mean something else.
+                    var.value.clone_from(&var.default);
+                    continue;
+                };
                 match bind_var(value, var.is_secret(), outer) {
                     Ok(value) => var.value = Some(value),
                     Err(error) => issues.push(Issue::from_error(&error).at(format!("vars.{}", var.name))),

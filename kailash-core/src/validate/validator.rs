@@ -86,6 +86,7 @@ pub(crate) fn validate(
     validator.warn_connected_code(&nodes, &edges);
     validator.warn_unescaped_urls(&nodes, &edges);
     validator.warn_literal_secrets(&nodes);
+    validator.check_signal_links(&nodes, &edges, nesting);
     let inputs = validator.check_inputs(&mut nodes, &edges);
     let outputs = validator.check_outputs(&nodes, &edges);
     validator.check_place(nesting);

@@ -14,6 +14,8 @@ pub struct SignalWaits {
     pub ended: u64,
     /// The number of waits that are over, or whose signal has come ahead of them.
     pub decided: u64,
+    /// The number of nodes that wait now.
+    pub waiting: usize,
 }
 
 impl Journal {
@@ -50,6 +52,6 @@ impl Journal {
                 }
             }
         }
-        Ok(waits)
+        Ok(SignalWaits { waiting: waiting.len(), ..waits })
     }
 }

@@ -193,3 +193,27 @@ pub fn with_streamed_item(error: Error, item: &Value, cx: &Context) -> Error {
 pub fn at_item(error: Error, index: usize) -> Error {
     error.at(format!("item {index}"))
 }
+
+/// Returns the first step of an expression's `lookup` that `item` lacks, with the value in which it is missing.
+#[must_use]
+pub fn missing_step<'l>(item: &Value, lookup: &'l [Text]) -> Option<(&'l Text, Value)> {
+    let steps = match lookup {
+        [first, rest @ ..] if first == ITEM => rest,
+        all => all,
+    };
+
+    let mut value = item.clone();
+    for step in steps {
+        let next = match &value {
+            Value::Map(fields) => fields.get_cloned(step),
+            Value::List(values) => values.get(step.parse::<usize>().ok()?).cloned(),
+            Value::Null => None,
+            _ => return None,
+        };
+        match next {
+            Some(next) => value = next,
+            None => return Some((step, value)),
+        }
+    }
+    None
+}

@@ -153,15 +153,21 @@ pub fn sending_links(mut body: Body, services: &Services) -> Body {
         let slot = slot.clone();
         async move {
             let links = sign_inputs(&mut inputs, &slot, &cx).await?;
-            match send.run(inputs, cx).await? {
+            match send.run(inputs, cx).await {
                 // A chat service repeats the message in its response.
-                Outcome::Done(outputs) if !links.is_empty() => {
-                    let hide = |value: Value| {
-                        links.iter().fold(value, |value, link| replace(&value, &link.signed, &link.unsigned))
-                    };
+                Ok(Outcome::Done(outputs)) if !links.is_empty() => {
+                    let hide = |value: Value| links.iter().fold(value, |value, link| link.hide_in(&value));
                     Ok(outputs.into_iter().map(|value| value.map(hide)).collect::<Outputs>().into())
                 }
-                outcome => Ok(outcome),
+                Ok(outcome) => Ok(outcome),
+                Err(error) => {
+                    // The error may quote the request. Only the latest few values of one source are masked, so this
+                    // happens as late as it can.
+                    for link in &links {
+                        secrets::register("link of a run", link.signature());
+                    }
+                    Err(error)
+                }
             }
         }
     });
@@ -173,6 +179,17 @@ pub fn sending_links(mut body: Body, services: &Services) -> Body {
 struct SentLink {
     unsigned: String,
     signed: String,
+}
+
+impl SentLink {
+    fn signature(&self) -> &str {
+        self.signed.rsplit('.').next().unwrap_or_default()
+    }
+
+    /// Returns `value` with the unsigned form of the link, and without its signature in a link that was cut up.
+    fn hide_in(&self, value: &Value) -> Value {
+        replace(&replace(value, &self.signed, &self.unsigned), self.signature(), secrets::MASK)
+    }
 }
 
 /// Signs the links of the run of `cx` in `inputs`, and returns them.
@@ -199,9 +216,10 @@ async fn sign_inputs(inputs: &mut Inputs, slot: &LinkHostSlot, cx: &Context) -> 
             });
             continue;
         };
-        // An error may quote the request.
-        secrets::register("link of a run", signed.rsplit('.').next().unwrap_or_default());
-        links.push(SentLink { unsigned: format!("{UNSIGNED}{token}"), signed });
+        let link = SentLink { unsigned: format!("{UNSIGNED}{token}"), signed };
+        // A line of the log may quote the request.
+        secrets::register("link of a run", link.signature());
+        links.push(link);
     }
 
     for index in 0..inputs.len() {
@@ -241,8 +259,18 @@ fn replace(value: &Value, from: &str, to: &str) -> Value {
     match value {
         Value::Str(text) if text.contains(from) => text.replace(from, to).into(),
         Value::List(items) => items.iter().map(|item| replace(item, from, to)).collect(),
+        Value::Bytes(bytes) => {
+            let mut replaced = Vec::with_capacity(bytes.len());
+            for chunk in bytes.utf8_chunks() {
+                replaced.extend(chunk.valid().replace(from, to).bytes());
+                replaced.extend(chunk.invalid());
+            }
+            Value::bytes(replaced)
+        }
         Value::Map(map) => {
-            map.iter().map(|(name, entry)| (name.clone(), replace(entry, from, to))).collect::<Map>().into()
+            let entries =
+                map.iter().map(|(name, entry)| (name.replace(from, to).into(), replace(entry, from, to)));
+            entries.collect::<Map>().into()
         }
         other => other.clone(),
     }
@@ -282,6 +310,18 @@ mod tests {
         assert_eq!(key.verify(RUN, &key.sign(RUN, &token).unwrap()), Some(question()));
         assert_eq!(key.verify(RUN, &token), None);
         assert_eq!(key.verify(RUN, &key.unsigned_token(RUN, &question())), None);
+    }
+
+    #[test]
+    fn signature_is_hidden_wherever_a_response_repeats_it() {
+        let link =
+            SentLink { unsigned: "unsigned-link.question.check".into(), signed: "question.5ec2e7".into() };
+        let response = |token: &str, part: &str| {
+            let bytes = Value::bytes([&[0xff], token.as_bytes()].concat());
+            Value::from(Map::from_iter([(token.into(), Value::list(vec![bytes, part.into()]))]))
+        };
+
+        assert_eq!(link.hide_in(&response(&link.signed, "5ec2e7")), response(&link.unsigned, secrets::MASK));
     }
 
     #[test]

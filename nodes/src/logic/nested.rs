@@ -7,10 +7,11 @@ use std::{
 };
 
 use kailash_core::{
-    Error, Kind, Path, Text, Value, Workflow, WorkflowBuilder,
+    Error, Kind, Path, Registry, Text, Value, Workflow, WorkflowBuilder,
     format::{self, Syntax},
     nearest,
     node::{Effect, Feed, Input, Output, Setup, Tap, TextSyntax},
+    subflow::{self, SubflowFiles},
     validate::{Issue, Issues},
     workflow::{DeclaredOutput, Dialect, Document, InputDraft, InputType, Node, Params},
 };
@@ -39,7 +40,11 @@ pub(super) fn load_document(
         }
         (None, Some(file)) => {
             let path = setup.nesting.resolve(file);
-            setup.registry.check_file(&path).map_err(Issues::from).and_then(|()| read_file(&path))
+            setup
+                .registry
+                .check_file(&path)
+                .map_err(Issues::from)
+                .and_then(|()| read_file(&path, setup.registry))
         }
         _ => {
             let message = "exactly one of `workflow` and `workflow_file` is needed";
@@ -78,13 +83,14 @@ fn without_unversioned_outputs(inline: &Value, setup: &mut Setup<'_>) -> Value {
     fields.into()
 }
 
-fn read_file(path: &std::path::Path) -> Result<Document, Issues> {
+fn read_file(path: &std::path::Path, registry: &Registry) -> Result<Document, Issues> {
     let failed = |error| Error::io(path, error);
     let mut text = String::new();
     // Read one byte more than the limit, regardless of the size that the file reports.
     let max_bytes = format::MAX_TEXT as u64 + 1;
     File::open(path).and_then(|file| file.take(max_bytes).read_to_string(&mut text)).map_err(failed)?;
     let mut document = format::read(&text, Syntax::of_path(path))?;
+    subflow::expand(&mut document, path, registry, &mut SubflowFiles::default())?;
     document.set_file(path);
     Ok(document)
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use kailash_core::{
     Text, Value,
     format::{self, Syntax},
+    subflow,
     validate::Issues,
     workflow::Dialect,
 };
@@ -15,6 +16,7 @@ use kailash_nodes::pipeline::{self, FolderSource, Includes, PipelineSource};
 use super::client::{DeviceClient, decode};
 use crate::{
     client::remote::encode_segment,
+    local::load,
     terminal::refusal::{
         Refusal,
         source::{SourceText, read_source},
@@ -40,8 +42,8 @@ impl PipelineSource for FolderThenDevice<'_> {
 
 impl PipelineFile {
     pub(super) async fn read(path: &Path, device: &DeviceClient) -> Result<Self, Refusal> {
-        let source = read_source(path)?;
-        let document = match parse(&source) {
+        let mut source = read_source(path)?;
+        let document = match parse(&mut source, path) {
             Ok(document) => document,
             Err(issues) => return Err(Refusal::in_source(source, issues)),
         };
@@ -71,11 +73,16 @@ impl PipelineFile {
     }
 }
 
-fn parse(source: &SourceText) -> Result<Value, Issues> {
-    match source.syntax {
-        Syntax::Json => Ok(Value::from_json(&source.text)?),
-        Syntax::Yaml => Ok(format::write(&format::read(&source.text, Syntax::Yaml)?, Dialect::Own)?),
+fn parse(source: &mut SourceText, path: &Path) -> Result<Value, Issues> {
+    let parsed = format::read(&source.text, source.syntax);
+    let has_subflows = parsed.as_ref().is_ok_and(|document| subflow::is_used_in(document, &load::registry()));
+    if source.syntax == Syntax::Json && !has_subflows {
+        return Ok(Value::from_json(&source.text)?);
     }
+
+    let mut document = parsed?;
+    load::expand_subflows(&mut document, source, path)?;
+    Ok(format::write(&document, Dialect::Own)?)
 }
 
 async fn cached_documents(device: &DeviceClient) -> Result<Includes, Refusal> {

@@ -25,6 +25,7 @@ use super::{
 use crate::{
     client::remote::encode_segment,
     host::data::client::DataClient,
+    local::load,
     terminal::{
         exit::exit_with,
         refusal::{Refusal, source::read_source},
@@ -60,9 +61,12 @@ pub(super) async fn push(
 
 /// Reads a document, and reports its faults with their lines. The hub checks it against its own node types.
 fn read_draft(file: &Path) -> Result<PipelineDraft, Refusal> {
-    let source = read_source(file)?;
+    let mut source = read_source(file)?;
     let Some(pipeline) = Value::from_json(&source.text).ok().filter(is_pipeline) else {
-        return match read(&source.text, source.syntax) {
+        let expanded = read(&source.text, source.syntax).and_then(|mut document| {
+            load::expand_subflows(&mut document, &mut source, file).map(|()| document)
+        });
+        return match expanded {
             Ok(document) => Ok(PipelineDraft::new(write(&document, Dialect::Own)?)),
             Err(issues) => Err(Refusal::in_source(source, issues)),
         };

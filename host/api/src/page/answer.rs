@@ -122,6 +122,12 @@ fn refusal(error: &Error) -> (StatusCode, String) {
         "answer.closed" | "run.ended" => {
             (StatusCode::GONE, "This question is closed", "It has been answered, or the time for it is over.")
         }
+        "answer.ambiguous" => {
+            tracing::warn!(target: "kailash::http::answer", %error, "cannot serve the link of a run");
+            let detail =
+                "Several questions are open under one name. Please inform the sender of the message.";
+            (StatusCode::CONFLICT, "This question cannot be answered here", detail)
+        }
         _ => {
             // The person may be a stranger to the plant, so the cause is only in the log.
             tracing::warn!(target: "kailash::http::answer", %error, "cannot serve the link of a run");

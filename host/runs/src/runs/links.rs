@@ -70,8 +70,12 @@ impl RunLinks {
         runs.discover(run).await?;
         // A run that is no longer retained has ended long ago.
         let Ok(summary) = runs.summary(run) else { return Err(closed()) };
-        if waits_of(&runs, run, &question.signal).await?.decided != question.wait || summary.status.is_end() {
+        let waits = waits_of(&runs, run, &question.signal).await?;
+        if waits.decided != question.wait || summary.status.is_end() {
             return Err(closed());
+        }
+        if waits.waiting > 1 {
+            return Err(ambiguous(run, &question.signal));
         }
         if SystemClock::default().now().unix_millis() / 1000 >= question.expires {
             return Err(Error::new(ErrorKind::Conflict, "answer.expired", "this link has expired"));
@@ -160,6 +164,14 @@ fn load_or_create_key(file: &Path) -> Result<LinkKey> {
 
 fn invalid_link() -> Error {
     Error::new(ErrorKind::Denied, "answer.invalid", "this link is not valid")
+}
+
+/// Validation does not see the waits that the calls of a nested workflow have at the same time.
+fn ambiguous(run: RunId, signal: &str) -> Error {
+    let message =
+        format!("several nodes of the run {run} wait for `{signal}`, so an answer could reach the wrong one");
+    Error::invalid("answer.ambiguous", message)
+        .with_hint("ask one question at a time, or each in a run of its own")
 }
 
 fn closed() -> Error {

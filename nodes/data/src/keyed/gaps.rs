@@ -6,7 +6,7 @@ use kailash_core::{
     data_warnings::{self, DataWarnings},
     expr::PartialExpr,
 };
-use kailash_nodes_kit::field::ITEM;
+use kailash_nodes_kit::field::{ITEM, missing_step};
 
 use super::{Key, logic::an_item_of};
 
@@ -88,6 +88,15 @@ pub(crate) fn eval_unless_gap(expression: &PartialExpr, item: &Value) -> Result<
         data_warnings::record(example.code(), || example.clone());
     }
     result
+}
+
+/// Like [`eval_unless_gap`], for items that come from several sensors: a field that `item` lacks is a gap too.
+pub(crate) fn eval_unless_absent(expression: &PartialExpr, item: &Value) -> Result<Option<Value>> {
+    let is_absent = |lookup: &[Text]| missing_step(item, lookup).is_some();
+    if !expression.needs().any(is_absent) {
+        return eval_unless_gap(expression, item);
+    }
+    expression.eval_item(ITEM, item, &|lookup| is_absent(lookup) || finds_gap(item, lookup))
 }
 
 /// Counts an item that leaves the state of its `key` as it is, because it has no value for the setting `name`.

@@ -26,7 +26,7 @@ use kailash_core::node::{StateSetting, StateSpec};
 pub(crate) use kailash_nodes_kit::key::{Key, KeyConfig, KeyReader};
 
 pub(crate) use self::{
-    gaps::{count_gap, eval_unless_gap, finds_gap, is_bad_reading, is_gap, is_spoiled},
+    gaps::{count_gap, eval_unless_absent, eval_unless_gap, finds_gap, is_bad_reading, is_gap, is_spoiled},
     logic::{
         Emitted, Event, KeyedLogic, OldItems, StateConverter, an_item_of, check_state_size, decode, encode,
         value_bytes, with_fields,

@@ -75,9 +75,7 @@ impl CronTimes {
         match self.missed {
             MissedTimes::Skip if is_late(due.at, now) => (Vec::new(), Some(first)),
             // A clock that was not set has missed nothing.
-            MissedTimes::All
-                if is_set(kailash_core::exec::Timestamp::from_unix_micros(first.as_microsecond())) =>
-            {
+            MissedTimes::All if is_plausible(first) => {
                 let before = |time: &Timestamp| self.timetable.latest(*time - SignedDuration::from_secs(1));
                 let earlier = std::iter::successors(Some(due.at), before);
                 let mut times: Vec<Timestamp> =
@@ -95,6 +93,11 @@ impl CronTimes {
     }
 }
 
+/// Returns whether `time` can come from a clock that has been set.
+fn is_plausible(time: Timestamp) -> bool {
+    is_set(kailash_core::exec::Timestamp::from_unix_micros(time.as_microsecond()))
+}
+
 fn is_late(time: Timestamp, now: Timestamp) -> bool {
     now.duration_since(time) > MAX_DELAY
 }
@@ -105,12 +108,20 @@ pub(super) struct CronSource {
     opened_at: Monotonic,
     /// Made by the first pull, before which the flow has restored the state.
     cursor: Option<TimetableCursor>,
+    was_clock_set: bool,
     state: StageState,
 }
 
 impl CronSource {
     pub(super) fn new(times: CronTimes, count: Option<u64>, cx: &Context) -> Self {
-        Self { times, count, opened_at: cx.clock().monotonic(), cursor: None, state: StageState::default() }
+        Self {
+            times,
+            count,
+            opened_at: cx.clock().monotonic(),
+            cursor: None,
+            was_clock_set: false,
+            state: StageState::default(),
+        }
     }
 
     fn handled(&self) -> Option<Timestamp> {
@@ -154,7 +165,10 @@ impl CronSource {
         }
 
         if self.times.timetable.should_run(due.at, handled, now) {
-            self.state.set(HANDLED_KEY, due.at.as_microsecond());
+            // The last real time must outlast a start in 1970, because the missed times follow from it.
+            if is_plausible(due.at) || !handled.is_some_and(is_plausible) {
+                self.state.set(HANDLED_KEY, due.at.as_microsecond());
+            }
             self.state.set(TICKS_KEY, tick);
         }
         items
@@ -173,6 +187,11 @@ impl Source for CronSource {
         }
 
         let now = Timestamp::from_microsecond(cx.clock().now().unix_micros()).unwrap_or_default();
+        let was_clock_set = std::mem::replace(&mut self.was_clock_set, is_plausible(now));
+        if !was_clock_set && self.was_clock_set && self.handled().is_some_and(is_plausible) {
+            self.cursor = None;
+        }
+
         let mut cursor = self.cursor.take().unwrap_or_else(|| self.resume(now));
         let due = cursor.advance(
             &self.times.timetable,
@@ -247,6 +266,20 @@ mod tests {
             ["06:00:00+01:00 late", "14:00:00+01:00 late"]
         );
         assert_eq!(ticks(MissedTimes::All, &[0, 24_000]).await.len(), MAX_MISSED);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn start_in_1970_does_not_hide_the_missed_times() {
+        let times = CronTimes::new("0 6,14,22 * * *", "UTC", MissedTimes::All).unwrap();
+        let mut source = CronSource::new(times, None, &context_at(NOW));
+        let mut out = FlowOutput::default();
+
+        for second in [NOW, 0, 7 * HOUR, NOW + 15 * HOUR] {
+            source.pull(&context_at(second), &mut out).await.unwrap();
+        }
+
+        let times: Vec<&str> = out.items.iter().filter_map(|tick| tick.get("at")?.as_str()).collect();
+        assert_eq!(times, ["1970-01-01T06:00:00Z", "2030-01-01T06:00:00Z", "2030-01-01T14:00:00Z"]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use super::{
     config::is_blank,
     rank::{ItemNames, SEEN_PREFIX},
 };
-use crate::field::ITEM;
+use crate::field::{ITEM, missing_step};
 
 pub(super) struct AnswerTracker {
     poll: Arc<Poll>,
@@ -34,17 +34,17 @@ impl AnswerTracker {
     fn new_token(&self, answer: &Value) -> Result<Option<Value>> {
         let Some(next) = self.poll.next.as_ref().filter(|_| !is_blank(answer)) else { return Ok(None) };
 
-        for field in next.variables().iter().filter(|name| name.required && name.name != ITEM) {
-            if answer.get(&field.name).is_none() {
+        for lookup in next.needs() {
+            if let Some((name, parent)) = missing_step(answer, lookup) {
                 // Once a token was found, the name is known to be right.
                 if self.token == self.poll.start {
-                    warn_of_similar_field(&field.name, answer);
+                    warn_of_similar_field(name, &parent);
                 }
                 return Ok(None);
             }
         }
 
-        let token = next.eval_item(ITEM, answer)?;
+        let token = next.expression().eval_item(ITEM, answer)?;
         Ok(Some(token).filter(|token| !is_blank(token) && *token != self.token))
     }
 
@@ -103,9 +103,14 @@ impl Tracker for AnswerTracker {
             }
             return Ok(Step { new_items, has_more: false });
         };
-        self.remember(HashSet::new(), state);
+        // A service may give the same items a new token each time. Only an id shows that they are the same.
+        if self.poll.id.is_none() {
+            self.remember(HashSet::new(), state);
+        } else if !is_empty {
+            self.remember(on_page, state);
+        }
         state.set(CURSOR, token.clone());
         self.token = token;
-        Ok(Step { new_items, has_more: !is_empty })
+        Ok(Step { has_more: !new_items.is_empty(), new_items })
     }
 }

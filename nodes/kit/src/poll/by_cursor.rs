@@ -10,13 +10,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, Text, Value, comparison::display_value, data_warnings, node::StageState,
-    value,
+    Error, ErrorKind, Result, Retry, Text, Value, comparison::display_value, data_warnings, exec::Timestamp,
+    node::StageState, value,
 };
 
 use super::{
     CURSOR, Poll, Position, Step, Tracker,
-    rank::{ItemNames, Rank, SEEN_PREFIX},
+    rank::{ItemNames, Rank, SEEN_PREFIX, is_future, is_serial_number},
 };
 use crate::field::{Field, ITEM};
 
@@ -68,6 +68,7 @@ pub(super) struct CursorTracker {
     resume_at: Option<Mark>,
     seen: BTreeMap<Rank, SeenItems>,
     largest_page: usize,
+    now: Timestamp,
 }
 
 impl CursorTracker {
@@ -81,6 +82,7 @@ impl CursorTracker {
             resume_at: None,
             seen: BTreeMap::new(),
             largest_page: largest_page.unwrap_or(0),
+            now: Timestamp::from_unix_millis(0),
             poll: Arc::clone(poll),
         };
 
@@ -138,8 +140,8 @@ impl CursorTracker {
                 Some(id) => Some(id.eval_item(ITEM, &item)?),
                 None => item.get("id").cloned(),
             };
-            // A whole number that only one item has identifies it, also after its other fields have changed.
-            let is_own_id = id.is_none() && mark.value.as_i64().is_some() && counts[&mark.rank] == 1;
+            // A serial number that only one item has identifies it, also after its other fields have changed.
+            let is_own_id = id.is_none() && is_serial_number(&mark.value) && counts[&mark.rank] == 1;
             let name = names.next(&value!([(mark.value.clone()), (id.unwrap_or_else(|| item.clone()))]));
 
             let is_old = self.floor.as_ref().is_some_and(|floor| mark.rank < floor.rank);
@@ -206,7 +208,49 @@ impl CursorTracker {
                 data_warnings::record("poll.stuck", || self.stuck(last, rows.len()));
             }
         }
-        Ok(if is_ahead(last) { Continuation::From(last.clone()) } else { Continuation::End })
+        if is_ahead(last) {
+            return Ok(Continuation::From(last.clone()));
+        }
+
+        if self.poll.page_size.is_some() && origin.is_some_and(|origin| rows[0].mark.rank < origin.rank) {
+            data_warnings::record("poll.stuck", || {
+                Error::invalid(
+                    "poll.stuck",
+                    "a full page has only earlier items, so the service seems to ignore the cursor",
+                )
+                .with_hint("check the name of the parameter that carries `{{ cursor }}`")
+            });
+        }
+        Ok(Continuation::End)
+    }
+
+    /// Warns of a new item whose cursor does not fit the order in which further ones will come.
+    fn warn_of_odd_cursor(&self, cursor: &Value) {
+        /// A database may send a larger number as a text.
+        const MAX_DIGITS: usize = 15;
+
+        if is_future(cursor, self.poll.overlap, self.now) {
+            data_warnings::record("poll.future", || {
+                let message =
+                    format!("an item has the time {}, so the cursor stays before it", display_value(cursor));
+                Error::invalid("poll.future", message).with_hint("check the clocks, or correct the item")
+            });
+        }
+
+        let is_unpadded_number = |text: &str| {
+            text.len() <= MAX_DIGITS
+                && !text.starts_with('0')
+                && text.bytes().all(|byte| byte.is_ascii_digit())
+        };
+        if self.poll.is_exact && cursor.as_str().is_some_and(is_unpadded_number) {
+            data_warnings::record("poll.order", || {
+                Error::invalid(
+                    "poll.order",
+                    "the cursor is a number in a text, and a database puts '10' before '9'",
+                )
+                .with_hint("convert it in the query, as in `cast(id as integer) as id`")
+            });
+        }
     }
 
     fn stuck(&self, mark: &Mark, count: usize) -> Error {
@@ -232,12 +276,24 @@ impl CursorTracker {
 
     /// Raises the floor as far as the overlap and `ceiling` allow, and forgets the items before it.
     fn raise_floor(&mut self, ceiling: Option<Rank>, state: &mut StageState) {
-        let Some(before_overlap) = self.seen.keys().next_back().and_then(|top| top.less(self.poll.overlap))
+        // A wrong time must not make the items up to it seem old.
+        let mut from_top = self.seen.iter().rev();
+        let Some((top, at_top)) =
+            from_top.find(|(_, seen)| !is_future(&seen.value, self.poll.overlap, self.now))
         else {
             return;
         };
+        let Some(before_overlap) = top.less(self.poll.overlap) else { return };
+
+        // A further item may get the newest time, and a service may answer only with those after the cursor.
+        let stays_below_top =
+            !self.poll.is_exact && self.fields.len() == 1 && !is_serial_number(&at_top.value);
         let highest = ceiling.into_iter().fold(before_overlap, Ord::min);
-        let Some((rank, seen)) = self.seen.range(..=highest).next_back() else { return };
+        let Some((rank, seen)) =
+            self.seen.range(..=highest).rfind(|(rank, _)| !stays_below_top || *rank < top)
+        else {
+            return;
+        };
         if self.floor.as_ref().is_some_and(|floor| floor.rank >= *rank) {
             return;
         }
@@ -270,6 +326,10 @@ impl Tracker for CursorTracker {
         Position { cursor, limit }
     }
 
+    fn set_time(&mut self, now: Timestamp) {
+        self.now = now;
+    }
+
     fn take_page(&mut self, _: &Value, items: Vec<Value>, state: &mut StageState) -> Result<Step> {
         let mut rows = self.rows_of(items, state)?;
         let is_full = self.is_full(rows.len());
@@ -284,6 +344,7 @@ impl Tracker for CursorTracker {
         }
         let mut new_items = Vec::new();
         for row in rows.into_iter().filter(|row| row.is_new) {
+            self.warn_of_odd_cursor(&row.mark.value);
             state.set(row.name.clone(), row.mark.value.clone());
             self.add_seen(row.mark, row.name);
             new_items.push(row.item);

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use kailash_core::{
     Error, Kind, Result, Value,
     comparison::display_value,
-    expr::Expr,
+    expr::{Expr, PartialExpr},
     node::{Output, Role, Setup},
     validate::Issue,
 };
@@ -76,7 +76,7 @@ pub struct Poll {
     pub(super) every: Duration,
     pub(super) items: Option<Arc<Expr>>,
     pub(super) cursor: Vec<String>,
-    pub(super) next: Option<Arc<Expr>>,
+    pub(super) next: Option<Arc<PartialExpr>>,
     pub(super) start: Value,
     pub(super) overlap: Overlap,
     pub(super) id: Option<Arc<Expr>>,
@@ -92,8 +92,9 @@ impl PollConfig {
     /// An invalid setting, or one that has no effect beside the others.
     pub fn configure(&self, setup: &mut Setup<'_>) -> Result<Poll> {
         let poll = self.compile()?;
+        let next = poll.next.as_deref().map(PartialExpr::expression);
         for (name, expression) in
-            [("poll.items", &poll.items), ("poll.next", &poll.next), ("poll.id", &poll.id)]
+            [("poll.items", poll.items.as_deref()), ("poll.next", next), ("poll.id", poll.id.as_deref())]
         {
             let warnings = expression.iter().flat_map(|expression| expression.warnings(name));
             setup.issues.extend(warnings.map(Issue::in_config));
@@ -144,11 +145,17 @@ impl PollConfig {
             .ok_or_else(|| invalid("overlap", "`overlap` must be a number of ids, or a time such as `5m`"))?;
 
         self.every.positive("poll.every")?;
+        let next = self
+            .next
+            .as_deref()
+            .map(PartialExpr::value)
+            .transpose()
+            .map_err(|error| error.at("poll.next"))?;
         Ok(Poll {
             every: self.every.duration(),
             items: compile("items", &self.items)?,
             cursor,
-            next: compile("next", &self.next)?,
+            next: next.map(Arc::new),
             start: self.start.clone(),
             overlap,
             id: compile("id", &self.id)?,

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kailash_core::{
     Result, Value,
+    exec::Timestamp,
     node::{Body, Context, Inputs, StageState},
 };
 
@@ -58,6 +59,9 @@ struct Step {
 /// Tells the new items of a page from those that were emitted, and keeps in a state what that needs.
 trait Tracker: Send {
     fn position(&self) -> Position;
+
+    /// Sets the time of the next page.
+    fn set_time(&mut self, _now: Timestamp) {}
 
     /// Takes the `items` of the `answer` to the request at [`Tracker::position`]. An error changes nothing.
     fn take_page(&mut self, answer: &Value, items: Vec<Value>, state: &mut StageState) -> Result<Step>;

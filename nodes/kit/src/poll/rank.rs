@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 
 use jiff::tz::TimeZone;
-use kailash_core::{Error, Text, Value, data_warnings, exec::Timestamp, json::Lenient};
+use kailash_core::{Text, Value, exec::Timestamp, json::Lenient};
 
 use crate::{
     item_time::read_stated_time,
     seconds::{SECOND, Seconds},
+    timetable::is_set,
 };
 
 /// The prefix of the state entries for the items that were emitted, and may be read again.
@@ -70,21 +71,22 @@ impl Rank {
     }
 }
 
-/// Warns of a `cursor` that is a time far after `now`, because the items up to that time would be passed over.
-pub(super) fn warn_of_future(cursor: &Value, now: Timestamp) {
+/// Returns whether `cursor` is a time far after `now`.
+pub(super) fn is_future(cursor: &Value, overlap: Overlap, now: Timestamp) -> bool {
     let first = cursor.as_list().and_then(<[Value]>::first).unwrap_or(cursor);
-    // A number may be an id.
-    let Some(text) = first.as_str().filter(|_| millionths(first).is_none()) else { return };
-
-    if read_stated_time(first, &TimeZone::UTC).is_ok_and(|time| time.first - now.unix_micros() > MAX_LEAD) {
-        data_warnings::record("poll.future", || {
-            let message =
-                format!("the cursor {text} is in the future, so items with an earlier time are not read");
-            Error::invalid("poll.future", message).with_hint(
-                "check the clocks; with `poll.overlap`, a single wrong time does not move the cursor",
-            )
-        });
+    let may_be_id = millionths(first).is_some() && !overlap.is_time;
+    if may_be_id || !is_set(now) {
+        return false;
     }
+    read_stated_time(first, &TimeZone::UTC).is_ok_and(|time| time.first - now.unix_micros() > MAX_LEAD)
+}
+
+/// Returns whether `cursor` is a whole number that is too small for a time. Two items rarely share such a cursor.
+pub(super) fn is_serial_number(cursor: &Value) -> bool {
+    /// The year 2001, in seconds.
+    const EARLIEST_TIME: i64 = 1_000_000_000;
+
+    cursor.as_i64().is_some_and(|number| number < EARLIEST_TIME)
 }
 
 fn part_of(value: &Value, is_time: bool) -> Option<RankPart> {

@@ -15,9 +15,7 @@ use kailash_core::{
 };
 use tokio::time::{Instant, sleep_until};
 
-use super::{
-    Fetch, Poll, Position, Tracker, by_answer::AnswerTracker, by_cursor::CursorTracker, rank::warn_of_future,
-};
+use super::{Fetch, Poll, Position, Tracker, by_answer::AnswerTracker, by_cursor::CursorTracker};
 use crate::pull::within_pull;
 
 /// The state key of what the stored position depends on.
@@ -122,11 +120,9 @@ impl PollSource {
         // A poll that has read items before has fitting settings, so a strange answer is a fault of the service.
         self.has_succeeded = self.has_succeeded || self.has_position();
 
-        let step = reporting(cx, || {
-            let step = tracker.take_page(&answer, self.poll.items_of(&answer)?, &mut self.state);
-            warn_of_future(&tracker.position().cursor, cx.clock().now());
-            step
-        })?;
+        tracker.set_time(cx.clock().now());
+        let step =
+            reporting(cx, || tracker.take_page(&answer, self.poll.items_of(&answer)?, &mut self.state))?;
 
         self.has_backlog = step.has_more;
         self.due = if step.has_more { Instant::now() } else { self.started_at + self.poll.every };

@@ -6,10 +6,7 @@ use kailash_core::{
     Result, Value, data_warnings::DataWarnings, exec::Timestamp, from_value, node::StageState, value,
 };
 
-use super::{
-    Poll, PollConfig, Position, Tracker, by_answer::AnswerTracker, by_cursor::CursorTracker,
-    rank::warn_of_future,
-};
+use super::{Poll, PollConfig, Position, Tracker, by_answer::AnswerTracker, by_cursor::CursorTracker};
 
 fn poll(settings: Value) -> Poll {
     let mut config = settings.into_map().unwrap();
@@ -250,18 +247,84 @@ fn misspelt_name_of_the_token_is_reported() {
     assert_eq!(warnings.find("poll.next").unwrap().hint(), Some("did you mean `nextToken`?"));
 }
 
+/// 2026-03-02T08:00:00Z.
+const MORNING: i64 = 1_772_438_400;
+
+/// Polls `service` until it would pause, and returns the codes of the warnings.
+fn warnings_of(reader: &mut Reader, service: impl Fn(&Position) -> Value) -> Vec<String> {
+    let mut warnings = DataWarnings::default();
+    warnings.collect(|| reader.catch_up(service)).unwrap();
+    warnings.examples().map(|example| example.code().to_owned()).collect()
+}
+
 #[test]
-fn cursor_in_the_future_is_reported() {
-    // 2026-03-02T08:00:00Z.
-    let now = Timestamp::from_unix_millis(1_772_438_400_000);
-    for (cursor, expected) in [
-        (value!("2099-01-01T00:00:00Z"), true),
-        (value!(["2026-03-04 08:00:00", 7]), true),
-        (value!("2026-03-02 21:00:00"), false),
-        (value!("4070908800"), false),
-    ] {
-        let mut warnings = DataWarnings::default();
-        warnings.collect(|| warn_of_future(&cursor, now));
-        assert_eq!(warnings.find("poll.future").is_some(), expected, "{cursor:?}");
+fn row_in_the_future_hides_no_other() {
+    let table = rows([MORNING, 2 * MORNING, 2 * MORNING + 900, MORNING + 60, MORNING + 30]);
+    let mut reader = Reader::new(poll(value!({"cursor": "at", "overlap": "5m"})).of_query().unwrap());
+    reader.tracker.set_time(Timestamp::from_unix_millis(MORNING * 1000));
+
+    let warnings = warnings_of(&mut reader, |position| page(&table[..4], "at", position, true, 9));
+    reader.catch_up(|position| page(&table, "at", position, true, 9)).unwrap();
+
+    assert_eq!(warnings, ["poll.future"]);
+    assert_eq!(reader.ids(), [0, 3, 1, 2, 4]);
+}
+
+#[test]
+fn further_item_with_the_newest_time_arrives_from_a_service_that_sends_only_later_ones() {
+    let table = rows([MORNING, MORNING + 1, MORNING + 1, MORNING + 2]);
+    let mut reader = Reader::new(poll(value!({"cursor": "at", "page_size": 9})));
+
+    for known in 1..=table.len() {
+        reader.catch_up(|position| page(&table[..known], "at", position, false, 9)).unwrap();
     }
+
+    assert_eq!(reader.emitted, table);
+}
+
+#[test]
+fn row_that_takes_the_time_of_another_is_not_mistaken_for_it() {
+    let mut reader = Reader::new(poll(value!({"cursor": "at"})).of_query().unwrap());
+
+    reader.catch_up(|_| value!([{"sku": "a", "at": MORNING}])).unwrap();
+    reader.catch_up(|_| value!([{"sku": "b", "at": MORNING}, {"sku": "a", "at": (MORNING + 1)}])).unwrap();
+
+    assert_eq!(reader.emitted.len(), 3);
+}
+
+#[test]
+fn service_that_ignores_the_cursor_is_reported() {
+    let mut reader = Reader::new(poll(value!({"cursor": "id", "page_size": 5})));
+
+    assert_eq!(warnings_of(&mut reader, |_| Value::list(rows(0..5))), ["poll.stuck"]);
+}
+
+#[test]
+fn number_in_a_column_of_texts_is_reported() {
+    for (id, expected) in [("9", 1), ("009", 0)] {
+        let mut reader = Reader::new(poll(value!({"cursor": "id"})).of_query().unwrap());
+
+        assert_eq!(warnings_of(&mut reader, |_| value!([{"id": id}])).len(), expected, "{id}");
+    }
+}
+
+#[test]
+fn last_page_may_lack_any_part_of_a_nested_token() {
+    for meta in [value!({}), Value::Null] {
+        let mut reader = Reader::new(poll(value!({"items": "rows", "next": "meta.token"})));
+
+        reader.catch_up(|_| value!({"rows": [{"id": 1}], "meta": (meta.clone())})).unwrap();
+
+        assert_eq!(reader.ids(), [1], "{meta:?}");
+    }
+}
+
+#[test]
+fn same_item_under_ever_new_tokens_arrives_once() {
+    let mut reader = Reader::new(poll(value!({"items": "rows", "next": "token", "id": "id"})));
+
+    let service = |position: &Position| value!({"rows": [{"id": 1}], "token": (position.cursor.as_i64().unwrap_or(0) + 1)});
+    reader.catch_up(service).unwrap();
+
+    assert_eq!(reader.ids(), [1]);
 }

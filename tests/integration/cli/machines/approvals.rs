@@ -8,7 +8,7 @@ use reqwest::Method;
 use serde_json::json;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use crate::cli::site;
+use crate::cli::{site, support::Folder};
 
 const PUBLIC_URL: &str = "https://gateway.example";
 const SETTINGS: [&str; 2] = ["--set", "http.public_url=https://gateway.example"];
@@ -124,6 +124,36 @@ async fn link_expires() {
 
     assert!(link.open(&host).await.1.contains("has expired"));
     assert_eq!(link.answer(&host, "Yes").await, 410);
+}
+
+#[test]
+fn link_whose_answer_has_no_single_wait_is_reported() {
+    let codes = |from: &str, to: &str| {
+        let document = ASK_TWICE.replace("CHAT", PUBLIC_URL).replace("EXPIRES", "1h").replace(from, to);
+        Folder::with("ask.yaml", document).kailash(&["validate", "ask.yaml", "--json"]).codes()
+    };
+
+    assert_eq!(codes("from: first.signal_data", "from: tell.response"), ["answer.ambiguous"]);
+    assert_eq!(codes("go, question", "goo, question"), ["answer.unawaited"]);
+    assert!(codes("name: ask", "name: ordered").is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn link_answers_none_of_the_waits_that_a_loop_has_at_once() {
+    let (url, mut messages) = chat().await;
+    let wait = "{ nodes: { wait: { type: SignalWait, config: { signal_name: go } } } }";
+    let asking = ASK_TWICE.split_once("  first:").unwrap().0.replace("CHAT", &url).replace("EXPIRES", "1h");
+    let each = format!(
+        "items: [1, 2], item: wait.data, output: wait.signal_data, max_concurrency: 2, workflow: {wait}"
+    );
+    let document = format!("{asking}  each: {{ type: ForEach, config: {{ {each} }} }}\n");
+    let host = site::with_workflow(&document, &SETTINGS);
+
+    host.post("/workflows/ask/execute", &json!({"mode": "async"})).await;
+    let link = Link::within(&host.wait("the link is sent").some(async || messages.try_recv().ok()).await);
+    host.wait_for(&format!("runs show {} --json", link.run()), "suspended");
+
+    assert_eq!(link.answer(&host, "Yes").await, 409);
 }
 
 mod needs_aiosmtpd {

@@ -366,12 +366,11 @@ impl KeyedLogic for TimeWindows {
         let windows = slot.get_or_insert_default();
         let is_too_old = self.held().is_some_and(|held| held.take_values(windows, event, &values));
         let is_late = match &self.shape {
-            _ if is_too_old && self.has_event_time => Ok(true),
             WindowShape::Spans(spans) => self.add_to_spans(spans, windows, event, (&values, kept)),
             WindowShape::Session(gap) => self.add_to_session(*gap, windows, event, (&values, kept)),
         };
         slot.take_if(|windows| self.due(windows).is_none());
-        if is_late? && self.has_event_time {
+        if (is_late? || is_too_old) && self.has_event_time {
             out.push_late(LATE, event.item.clone());
         }
         Ok(())

@@ -62,6 +62,26 @@ async fn late_value_holds_from_the_time_that_is_not_counted_yet() {
 }
 
 #[tokio::test]
+async fn item_without_the_field_of_a_condition_counts_for_the_other_metrics() {
+    let metrics = value!({"kwh": {"op": "integral", "field": "kw", "unit": "1h"}, "on": {"op": "duration", "when": "s.on", "unit": 60}});
+    let items = [value!({"at": MORNING, "kw": 1, "s": {"on": true}}), power(30, 100), power(60, 0)];
+
+    let windows = from_file(&energy(value!({"metrics": metrics})), &items).await;
+
+    assert_eq!(windows.fields(0, &["kwh", "on"]), value!([[50.5, 60.0]]));
+}
+
+#[tokio::test]
+async fn item_that_is_late_for_a_weighted_metric_counts_for_the_others() {
+    let metrics = value!({"kwh": {"op": "integral", "field": "kw"}, "peak": {"op": "max", "field": "kw"}});
+
+    let windows =
+        from_file(&energy(value!({"metrics": metrics})), &[power(0, 1), power(20, 2), power(19, 90)]).await;
+
+    assert_eq!(windows.fields(0, &["peak"]), value!([[90]]));
+}
+
+#[tokio::test]
 async fn silent_key_gets_each_window_when_it_ends() {
     let metrics = value!({"on": {"op": "duration", "when": "state == 'on'"}, "all": {"op": "duration", "field": "state"}});
     let config = value!({"length": 60, "key": "pump", "metrics": metrics});

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use kailash_core::{Result, Text, Value, expr::PartialExpr};
-use kailash_nodes_kit::field::Field;
+use kailash_nodes_kit::field::{Field, ITEM};
 use smallvec::SmallVec;
 
 use crate::{
-    keyed::{eval_unless_gap, is_bad_reading, is_spoiled, value_bytes},
+    keyed::{eval_unless_absent, is_bad_reading, is_spoiled, value_bytes},
     list::metric::{Accumulator, Metrics},
 };
 
@@ -68,7 +68,11 @@ impl WindowMetrics {
     }
 
     pub(super) fn fields(&self) -> Vec<Field> {
-        self.metrics.iter().filter_map(|(_, field, _)| field.clone()).collect()
+        let mut fields: Vec<Field> = self.metrics.iter().filter_map(|(_, field, _)| field.clone()).collect();
+        for lookup in self.conditions.values().flat_map(PartialExpr::needs) {
+            fields.extend(lookup.iter().find(|step| *step != ITEM).map(|name| Field::new(name)));
+        }
+        fields
     }
 
     /// Returns what stored accumulators depend on. Result names may change.
@@ -96,9 +100,9 @@ impl WindowMetrics {
         let mut values = SmallVec::new();
         for (position, (_, field, empty)) in self.metrics.iter().enumerate() {
             let value = match (field, empty) {
-                (None, Accumulator::Weighted(_)) => {
-                    eval_unless_gap(&self.conditions[&position], item)?.map(|holds| holds.is_truthy()).into()
-                }
+                (None, Accumulator::Weighted(_)) => eval_unless_absent(&self.conditions[&position], item)?
+                    .map(|holds| holds.is_truthy())
+                    .into(),
                 (None, _) => item.clone(),
                 (Some(field), _) if is_bad && is_spoiled(item, field.name()) => Value::Null,
                 (Some(field), Accumulator::Weighted(weighted)) => {

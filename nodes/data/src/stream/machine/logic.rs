@@ -11,7 +11,7 @@ use super::{
     table::{Transition, TransitionTable, VALUES},
 };
 use crate::keyed::{
-    self, Emitted, Event, Key, KeyedLogic, Micros, OldItems, check_state_size, eval_unless_gap,
+    self, Emitted, Event, Key, KeyedLogic, Micros, OldItems, check_state_size, eval_unless_absent,
     seconds_value, with_fields,
 };
 
@@ -62,7 +62,7 @@ impl MachineLogic {
                 fields.insert(name.clone(), Value::Null);
             }
         }
-        eval_unless_gap(expression, &fields.into())
+        eval_unless_absent(expression, &fields.into())
     }
 
     /// Returns whether the condition of `row` holds for `item`, and then changes `values` as the row says.
