@@ -159,6 +159,22 @@ fn cached_pipeline_keeps_what_it_needs_from_its_folder_and_from_the_device() {
 }
 
 #[test]
+fn cached_workflow_keeps_its_subflows() {
+    let site = EdgeFolder::new();
+    let document =
+        |node: Json| json!({ "format": "2.0", "name": "outer", "nodes": { "part": node } }).to_string();
+    site.folder
+        .write("part.json", document(json!({ "type": "Expression", "config": { "expression": "6 * 7" } })));
+    site.folder
+        .write("outer.json", document(json!({ "type": "Subflow", "config": { "file": "part.json" } })));
+
+    site.json(&["cache", "outer.json"]);
+    std::fs::remove_file(site.folder.path("part.json")).unwrap();
+
+    assert_eq!(site.json(&["run", "outer"])["output"]["part:part"]["result"], 42);
+}
+
+#[test]
 fn timeout_and_ctrl_c_end_a_run_that_waits_and_both_are_stored() {
     let site = EdgeFolder::new();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
