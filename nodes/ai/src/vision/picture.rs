@@ -19,25 +19,49 @@ pub(super) fn is_jpeg(file: &[u8]) -> bool {
     matches!(guess_format(file), Ok(ImageFormat::Jpeg))
 }
 
+/// The markers of a JPEG file for its Huffman tables, for its pixels, and for its end.
+const TABLES: u8 = 0xc4;
+const SCAN: u8 = 0xda;
+const END: [u8; 2] = [0xff, 0xd9];
+/// The length of the marker at its start.
+const START_BYTES: usize = 2;
+
+/// Returns the position of the first of `markers` in the head of a JPEG `file`. Those of a thumbnail do not count.
+fn find_marker(file: &[u8], markers: &[u8]) -> Option<usize> {
+    let mut position = START_BYTES;
+    while let Some(&[0xff, marker, high, low]) = file.get(position..position + 4) {
+        if markers.contains(&marker) {
+            return Some(position);
+        }
+        // Any marker may follow bytes that only fill.
+        position += if marker == 0xff { 1 } else { 2 + usize::from(u16::from_be_bytes([high, low])) };
+    }
+    None
+}
+
 /// Returns a JPEG `file` that the decoder accepts. Motion JPEG may leave out the standard Huffman tables, and the decoder
 /// supplies them only for frames with the mark `AVI1`.
 fn with_tables(file: &[u8]) -> Cow<'_, [u8]> {
-    const START_BYTES: usize = 2;
-    const TABLES: u8 = 0xc4;
-    const SCAN: u8 = 0xda;
     const MARK: &[u8] = b"\xff\xe0\x00\x07AVI1\x00";
 
-    let mut position = START_BYTES;
-    while let Some(&[0xff, marker, high, low]) = file.get(position..position + 4) {
-        match marker {
-            TABLES => break,
-            SCAN => return [&file[..START_BYTES], MARK, &file[START_BYTES..]].concat().into(),
-            // Any marker may follow bytes that only fill.
-            0xff => position += 1,
-            _ => position += 2 + usize::from(u16::from_be_bytes([high, low])),
+    match find_marker(file, &[TABLES, SCAN]) {
+        Some(position) if file[position + 1] == SCAN => {
+            [&file[..START_BYTES], MARK, &file[START_BYTES..]].concat().into()
         }
+        _ => file.into(),
     }
-    file.into()
+}
+
+/// Returns whether the decoder has made up a part of `picture`, because its JPEG `file` ends too early.
+fn is_cut_off(file: &[u8], picture: &RgbImage) -> bool {
+    let Some(scan) = find_marker(file, &[SCAN]) else { return false };
+    if file[scan..].windows(END.len()).rev().any(|bytes| bytes == END) {
+        return false;
+    }
+
+    // Some cameras leave out only the end marker. Further bytes then change no pixel.
+    let extended = [file, &[0xaa; 16], &END].concat();
+    !decode_as(&extended, ImageFormat::Jpeg).is_ok_and(|other| other == *picture)
 }
 
 /// Decodes a JPEG or PNG file, and turns it upright if its EXIF data says so.
@@ -50,6 +74,16 @@ pub(super) fn decode(file: &[u8]) -> Result<RgbImage> {
         Ok(format @ (ImageFormat::Jpeg | ImageFormat::Png)) => format,
         _ => return Err(Error::invalid("picture.format", "the image is neither JPEG nor PNG")),
     };
+
+    let picture = decode_as(file, format)?;
+    if format == ImageFormat::Jpeg && is_cut_off(file, &picture) {
+        return Err(Error::invalid("picture.damaged", "the JPEG file ends before its last pixels")
+            .with_hint("read a file only after it has been written completely"));
+    }
+    Ok(picture)
+}
+
+fn decode_as(file: &[u8], format: ImageFormat) -> Result<RgbImage> {
     let damaged =
         |error: ImageError| Error::invalid("picture.damaged", format!("cannot decode the image: {error}"));
     let file = if format == ImageFormat::Jpeg { with_tables(file) } else { file.into() };
@@ -167,6 +201,20 @@ mod tests {
     fn marked_photo() -> Vec<u8> {
         let colour = |x, y| image::Rgb([if x < 16 && y < 8 { 255 } else { 0 }; 3]);
         encode_jpeg(&RgbImage::from_fn(32, 16, colour)).unwrap()
+    }
+
+    #[test]
+    fn photo_may_lack_its_end_marker_but_no_pixels() {
+        let noise =
+            |x: u32, y: u32| image::Rgb([(x * y % 251) as u8, (x * 37 % 256) as u8, (y * 91 % 256) as u8]);
+        let photo = encode_jpeg(&RgbImage::from_fn(64, 64, noise)).unwrap();
+        let without_end = photo.strip_suffix(&END).unwrap();
+
+        assert_eq!(decode(without_end).unwrap(), decode(&photo).unwrap());
+        for tenths in 3..10 {
+            let error = decode(&photo[..photo.len() * tenths / 10]).unwrap_err();
+            assert_eq!(error.code(), "picture.damaged", "{tenths}");
+        }
     }
 
     #[test]
