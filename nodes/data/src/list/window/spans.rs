@@ -9,7 +9,7 @@ use jiff::{
 };
 use kailash_core::{Error, Result, Value, node::Role};
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::keyed::{Micros, Seconds};
 
@@ -31,7 +31,7 @@ pub(super) enum Spans {
 }
 
 /// The setting `calendar`.
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(
     untagged,
     expecting = "expected a unit such as `day`, or a list of times such as `[\"06:00\", \"18:00\"]`"
