@@ -85,6 +85,7 @@ impl<K: Clone + Eq + Hash + Send + 'static, T: CachedClient> ClientCache<K, T> {
     }
 
     /// Closes the unused clients whose keys `matches`, without waiting for their idle time.
+    #[cfg(any(test, feature = "mqtt"))]
     pub(crate) fn evict_unused(&self, matches: impl Fn(&K) -> bool) {
         self.0.locked().retain(|key, entry| entry.users > 0 || !matches(key));
     }
