@@ -49,6 +49,8 @@ def score():
 "#;
     let folder = chain(code, &[entry("score")]);
     let _flow = start(&folder, &[]);
+    // The two logs are written by different nodes, in any order.
+    block_until("the first pickle has loaded", || !folder.logged("out").is_empty());
     block_until("the second pickle has failed", || !folder.logged("errors").is_empty());
 
     assert_eq!(folder.logged("out")[0], 21);
