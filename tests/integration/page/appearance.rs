@@ -29,7 +29,7 @@ const FIND_LAYOUT_FAULTS: &str = r"(() => {
     for (const track of document.querySelectorAll('.track')) {
         if (track.getBoundingClientRect().width < innerWidth / 3) faults.push('a narrow track');
     }
-    const rows = [...document.querySelectorAll('.timeline li, .runs tr, .happening li, .fields, .tiles, .cards, .pair')];
+    const rows = [...document.querySelectorAll('.timeline li, .runs tr, .happening li, .fields, .tiles, .cards, .pair, .cells, .alarms li, .range')];
     for (const row of rows.filter((row) => row.checkVisibility())) {
         const boxes = [...row.children].map((cell) => cell.getBoundingClientRect()).filter((box) => box.width > 1);
         const meet = (a, b) => a.left < b.right - 1 && b.left < a.right - 1 && a.top < b.bottom - 1 && b.top < a.bottom - 1;
@@ -42,7 +42,12 @@ const FIND_LAYOUT_FAULTS: &str = r"(() => {
 
 /// Checks the open view on a dark phone and a light desktop, and saves a screenshot of each.
 pub(crate) fn assert_readable(browser: &mut Browser, view: &str) {
-    for (device, width, height, dark) in [("phone", 360, 740, true), ("desk", 1200, 900, false)] {
+    assert_readable_on(browser, view, &[("phone", 360, 740, true), ("desk", 1200, 900, false)]);
+}
+
+/// Checks the open view on each device, given by its name, its width, its height and whether it is dark.
+pub(crate) fn assert_readable_on(browser: &mut Browser, view: &str, devices: &[(&str, u32, u32, bool)]) {
+    for &(device, width, height, dark) in devices {
         browser.set_viewport(width, height);
         browser.set_dark_mode(dark);
         browser.screenshot(&format!("{device}-{}-{view}", if dark { "dark" } else { "light" }));
@@ -64,7 +69,7 @@ pub(crate) fn record_sample(browser: &mut Browser, metric: &str, tags: &Value) {
 /// Waits until the open view plots the series `name`.
 pub(crate) fn wait_for_plot(browser: &mut Browser, name: &str) {
     browser.wait_until(&format!("document.querySelector('.chart .legend').innerText.startsWith('{name} ')"));
-    let path = browser.js("document.querySelector('.chart path').getAttribute('d')");
+    let path = browser.js("document.querySelector('.chart .plot path').getAttribute('d')");
     assert!(path.as_str().is_some_and(|path| path.starts_with('M') && !path.contains("NaN")), "{path}");
 }
 

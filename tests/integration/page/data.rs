@@ -48,7 +48,7 @@ fn conflict_is_shown_side_by_side_and_settled_with_a_click() {
     let loaded =
         "performance.getEntriesByType('resource').filter(({ name }) => name.includes('/page/data.')).length";
     assert_eq!(browser.js(loaded), 0);
-    browser.click("nav a[href='#/data']");
+    browser.open(&shop.url_of("#/data"));
     browser.wait_for_text("No collection is defined yet");
     assert_eq!(browser.js(loaded), 1);
     send(&mut browser, "PUT", "/data/products", &json!({}));

@@ -39,7 +39,7 @@ fn canary_and_rollback_are_drawn_host_by_host() {
     let mut browser = Browser::start();
     browser.open(&host.url_of(""));
     wait_for_api(&mut browser, "/fleet", "body.hosts?.filter((host) => host.healthy).length === 3");
-    browser.click("nav a[href='#/functions']");
+    browser.open(&host.url_of("#/functions"));
     browser.wait_for_text("No function is deployed yet");
 
     kailash(host, FAHRENHEIT, "fn deploy convert.py --version 1.0 --env TOKEN=hunter2");
@@ -47,7 +47,7 @@ fn canary_and_rollback_are_drawn_host_by_host() {
     browser.wait_until("document.querySelector('[data-column=Calls]')?.innerText === '1'");
     assert_eq!(browser.text("[data-column=Hosts]"), "3");
     assert_readable(&mut browser, "functions");
-    browser.click("nav a[href='#/rollouts']");
+    browser.open(&host.url_of("#/rollouts"));
     browser.wait_for_text("1 call ·");
     browser.wait_for_text("completed (unproven)");
     browser.click("nav a[href='#/functions']");
@@ -80,7 +80,7 @@ fn canary_and_rollback_are_drawn_host_by_host() {
     let schedule = json!({ "function": "convert", "input": [25], "cron": "0 6 1 1 *" }).to_string();
     let put = json!({ "method": "PUT", "headers": { "content-type": "application/json" }, "body": schedule });
     assert_eq!(browser.js(&format!("fetch('/schedules/yearly', {put}).then(({{ status }}) => status)")), 201);
-    browser.click("nav a[href='#/schedules']");
+    browser.open(&host.url_of("#/schedules"));
     browser.wait_for_text("0 6 1 1 * UTC");
     assert_readable(&mut browser, "schedules");
     browser.click("nav a[href='#/hosts']");

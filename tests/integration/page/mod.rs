@@ -14,6 +14,8 @@ mod flows;
 mod functions;
 pub(crate) mod host;
 mod key;
+mod menu;
+mod panel;
 mod runs;
 mod safety;
 mod tasks;

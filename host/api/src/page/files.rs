@@ -39,14 +39,18 @@ macro_rules! files {
 }
 
 /// The page's own files. All but the first are served under `/page/`.
-pub(super) static FILES: [StaticFile; 51] = files! {
+pub(super) static FILES: [StaticFile; 76] = files! {
     "web": "index.html"
-    "alerts.js" "answer.css" "api.js" "base.css" "catalog.js" "cluster.css" "data.js" "deploy.js" "devices.js"
-    "difference.js" "dom.js" "editor.js" "entries.js" "events.js" "fields.js" "fleet.js" "flow.js"
-    "flows.js" "form.js" "format.js" "functions.js" "graph.js" "home.js" "host.js" "hosts.js" "icon.svg"
-    "inspection.js" "key.js" "letters.js" "live.js" "machine.js" "main.js" "parts.css" "placement.js" "plot.js"
-    "problem.js" "rollouts.js" "run.js" "runs.js" "schedules.js" "states.js" "timeline.js" "tree.js" "trial.js"
-    "video.js" "view.js" "views.css" "visibility.js" "workflow.js" "workflows.js"
+    "alarmlist.js" "alarms.css" "alarms.js" "alerts.js" "answer.css" "api.js" "axis.js" "base.css"
+    "cameras.js" "catalog.js" "chart.css" "chart.js" "cluster.css" "controls.js" "data.js" "deploy.js"
+    "devices.js" "difference.js" "dom.js" "drawing.js" "editor.js" "entries.js" "events.js" "fields.js"
+    "fleet.js" "flow.js" "flows.js" "form.js" "format.js" "functions.js" "graph.js" "history.js" "home.js"
+    "host.js" "hosts.js" "icon.svg" "indicators.js" "inspection.js" "key.js" "letters.js" "live.js"
+    "machine.js" "main.js" "menu.js" "panel.css" "panel.html" "panel.js" "panels.js" "parts.css"
+    "placement.js" "plot.js" "press.js" "problem.js" "question.js" "range.js" "readings.js" "rollouts.js"
+    "run.js" "runs.js" "schedules.js" "series.js" "states.js" "strips.js" "timeline.js" "tree.js" "trend.js"
+    "trial.js" "video.js" "view.js" "views.css" "visibility.js" "widgets.css" "widgets.js" "workflow.js"
+    "workflows.js"
 };
 
 /// CodeMirror, which only the editor loads. It is served under `/page/`, too.

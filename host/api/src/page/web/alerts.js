@@ -2,9 +2,8 @@
 
 import { api, post } from "./api.js";
 import { add, h, link, rich } from "./dom.js";
-import { ago, mark } from "./format.js";
+import { ago, mark, styleOfSeverity } from "./format.js";
 import { placeOfAlert } from "./home.js";
-import { styleOfAlert } from "./host.js";
 import { lastHour } from "./plot.js";
 import { actions, polledPage, redraw, table } from "./view.js";
 
@@ -18,7 +17,7 @@ export const page = polledPage((main, signal, query) => {
     const href = placeOfAlert(alert);
     const state = resolved ? ["ended ", ago(resolved)] : acknowledged && "acknowledged";
     return [
-      mark(state ? "none" : styleOfAlert(alert), severity),
+      mark(state ? "none" : styleOfSeverity(alert), severity),
       href ? h("a", { href, "data-focus": `alert ${id}` }, rich(message)) : rich(message),
       ago(timestamp),
       state ? h("span.whole", state) : button("Acknowledge", `alert ${id}`, () => acknowledge(id)),

@@ -46,6 +46,11 @@ export function fill(element, ...children) {
   return add(element, children);
 }
 
+/** Leaves an unchanged text alone, so that it stays selected and is not read out again. */
+export function setText(element, text) {
+  if (element.textContent !== text) element.textContent = text;
+}
+
 /** Disables autocomplete and spell checking. */
 export const RAW = { autocomplete: "off", spellcheck: "false" };
 

@@ -18,6 +18,8 @@ const RUNS = 200;
 const EVENTS_OF_RUN = 4000;
 /** The host sends a keepalive every 15 s. */
 const IDLE_MS = 40_000;
+/** A request into a broken network can hang for minutes. */
+const CONNECT_MS = 15_000;
 const byRun = new Map();
 
 /** The received events of a run, in order. */
@@ -80,54 +82,70 @@ export async function readEvents(body, onEvent, alive = () => {}) {
 }
 
 /** Waits for a new key; with `ms`, also for that delay or the `online` event. */
-function pause(ms) {
-  return new Promise((resolve) => {
-    addEventListener("key", resolve, { once: true });
+async function pause(ms) {
+  const over = new AbortController();
+  await new Promise((resolve) => {
+    addEventListener("key", resolve, { signal: over.signal });
     if (ms === undefined) return;
     setTimeout(resolve, ms);
-    addEventListener("online", resolve, { once: true });
+    addEventListener("online", resolve, { signal: over.signal });
   });
+  over.abort();
 }
 
-/** Streams events; reconnects with exponential backoff. */
-export async function follow() {
+/** Reads the events of `path` until `signal` aborts, and reconnects with exponential backoff.
+ * `onState` gets the state of the connection, with the `problem` and the `wait` in ms if it has ended.
+ * A connection is given up after `idleMs` of silence, and when `onEvent` throws. */
+export async function keepReading(path, { onEvent, onState = () => {}, idleMs, maxWaitMs, signal }) {
   let failures = 0;
-  let before = false;
-  for (;;) {
+  while (!signal?.aborted) {
     const stop = new AbortController();
-    const signal = whileShown(stop.signal);
+    signal?.addEventListener("abort", () => stop.abort(), { signal: stop.signal });
+    let problem = null;
     let watch;
     const alive = () => {
       clearTimeout(watch);
-      watch = setTimeout(() => stop.abort(), IDLE_MS);
+      watch = setTimeout(() => stop.abort(), idleMs);
     };
+
     try {
-      set("connecting");
-      const response = await request("/events", { signal });
+      onState("connecting");
+      watch = setTimeout(() => stop.abort(), CONNECT_MS);
+      const response = await request(path, { signal: whileShown(stop.signal) });
       if (!response.ok) throw await problemOf(response);
-      if (before) gap("the connection was lost: events may be missing");
-      before = true;
       failures = 0;
-      set("live");
+      onState("live");
       alive();
-      await readEvents(response.body, onHostEvent, alive);
+      await readEvents(response.body, onEvent, alive);
     } catch (error) {
-      if (error.status === 401 || error.status === 403) {
-        set("refused");
-        await pause();
-        continue;
-      }
-    } finally {
-      clearTimeout(watch);
-      stop.abort();
+      problem = error;
     }
-    if (document.hidden) {
+    clearTimeout(watch);
+    stop.abort();
+
+    if (problem?.status === 401 || problem?.status === 403) {
+      onState("refused", { problem });
+      await pause();
+    } else if (document.hidden) {
       await untilShown();
-      continue;
+    } else {
+      failures += 1;
+      const wait = Math.min(maxWaitMs, 400 * 2 ** failures) * (0.5 + Math.random() / 2);
+      onState("waiting", { problem, wait });
+      await pause(wait);
     }
-    failures += 1;
-    const wait = Math.min(20_000, 400 * 2 ** failures) * (0.5 + Math.random() / 2);
-    set("waiting", `reconnecting in ${Math.ceil(wait / 1000)} s`);
-    await pause(wait);
   }
+}
+
+/** Streams the events of the host's runs. */
+export function follow() {
+  let wasLive = false;
+  function onState(state, { wait } = {}) {
+    if (state === "live") {
+      if (wasLive) gap("the connection was lost: events may be missing");
+      wasLive = true;
+    }
+    set(state, state === "waiting" ? `reconnecting in ${Math.ceil(wait / 1000)} s` : state);
+  }
+  return keepReading("/events", { onEvent: onHostEvent, onState, idleMs: IDLE_MS, maxWaitMs: 20_000 });
 }

@@ -38,6 +38,8 @@ export const mark = (style, text) => h(`span.badge.${style}`, text);
 
 export const badge = (state, text = state.replaceAll("_", " ")) => mark(STYLES[state] ?? "none", text);
 
+export const styleOfSeverity = ({ severity }) => (severity === "error" || severity === "critical" ? "bad" : "wait");
+
 export const cut = (text, length = 300) => (text.length > length ? `${text.slice(0, length)}…` : text);
 
 /** Formats a duration in milliseconds. */
@@ -77,9 +79,7 @@ export function since(at) {
 function agoText(at) {
   const past = now() - Date.parse(at);
   if (past < 5000) return "just now";
-  if (past < 60_000) return `${Math.floor(past / 1000)} s ago`;
-  if (past < 3_600_000) return `${Math.floor(past / 60_000)} min ago`;
-  if (past < 86_400_000) return `${Math.floor(past / 3_600_000)} h ago`;
+  if (past < 86_400_000) return `${roughSpan(past)} ago`;
   return moment(at).slice(0, 16);
 }
 
@@ -95,3 +95,24 @@ export const short = (id) => String(id).slice(-8);
 
 export const perSecond = (rate) =>
   `${rate >= 100 ? Math.round(rate).toLocaleString("en") : Number(rate.toPrecision(2))}/s`;
+
+/** Formats a duration in its largest unit. */
+export function roughSpan(ms) {
+  if (ms < 60_000) return `${Math.floor(ms / 1000)} s`;
+  if (ms < 3_600_000) return `${Math.floor(ms / 60_000)} min`;
+  if (ms < 172_800_000) return `${Math.floor(ms / 3_600_000)} h`;
+  return `${Math.floor(ms / 86_400_000)} days`;
+}
+
+/** Formats a value of a series. Without `decimals`, a fraction is rounded to about four digits. */
+export function valueText(value, decimals) {
+  if ((value ?? null) === null) return "–";
+  if (typeof value === "boolean") return value ? "On" : "Off";
+  if (typeof value !== "number") return String(value);
+
+  let text = String(Math.abs(value) >= 1000 ? Math.round(value) : Number(value.toPrecision(4)));
+  if (typeof decimals === "number") text = value.toFixed(Math.min(decimals, 20));
+  return Number(text) === 0 ? text.replace("-", "") : text;
+}
+
+export const withUnit = (text, unit) => (unit ? `${text} ${unit}` : text);

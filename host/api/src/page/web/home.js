@@ -3,8 +3,8 @@
 import { api } from "./api.js";
 import { add, fill, h, link, rich } from "./dom.js";
 import { bus } from "./events.js";
-import { badge, mark, plural } from "./format.js";
-import { host, openAlerts, styleOfAlert } from "./host.js";
+import { badge, mark, plural, styleOfSeverity } from "./format.js";
+import { host, openAlerts } from "./host.js";
 import { hintOf } from "./problem.js";
 import { followRuns } from "./runs.js";
 import { redraw, tiles } from "./view.js";
@@ -54,7 +54,7 @@ function findProblems() {
     ...ofHost.map((text) => text && { style: "bad", kind: "host", text }),
     ...(host.flows ?? []).flatMap(flowProblems),
     ...alerts.map((alert) => ({
-      style: styleOfAlert(alert),
+      style: styleOfSeverity(alert),
       kind: "alert",
       text: alert.message,
       href: placeOfAlert(alert) ?? link(["alerts"]),

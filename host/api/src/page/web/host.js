@@ -3,8 +3,8 @@
 import { api } from "./api.js";
 import { byId, fill, h, link, throttle } from "./dom.js";
 import { bus, stream } from "./events.js";
-import { badge, mark, plural } from "./format.js";
-import { key, promptKey, setKey } from "./key.js";
+import { badge, mark, plural, styleOfSeverity } from "./format.js";
+import { forgetKey, key, promptKey } from "./key.js";
 
 const POLL_MS = 5000;
 
@@ -16,14 +16,13 @@ const refused = new Set();
 
 export const failingFlows = () => (host.flows ?? []).filter(({ health }) => health === "failing");
 export const openAlerts = () => (host.alerts ?? []).filter(({ acknowledged }) => !acknowledged);
-export const styleOfAlert = ({ severity }) => (severity === "error" || severity === "critical" ? "bad" : "wait");
 
 let drawn;
 
 function show() {
   const flows = failingFlows().length;
   const alerts = openAlerts();
-  const alertStyle = alerts.some((alert) => styleOfAlert(alert) === "bad") ? "bad" : "wait";
+  const alertStyle = alerts.some((alert) => styleOfSeverity(alert) === "bad") ? "bad" : "wait";
   const state = JSON.stringify([host.status, flows, alerts.length, alertStyle, stream, key()]);
   bus.dispatchEvent(new Event("host"));
   // Drawing again would take the focus from a link.
@@ -31,7 +30,7 @@ function show() {
   drawn = state;
   const hasTrouble = flows + alerts.length > 0;
   const keyButton = key()
-    ? h("button.plain#forget", { onclick: forget }, "Forget the key")
+    ? h("button.plain#forget", { onclick: forgetKey }, "Forget the key")
     : stream.state === "refused" && h("button.plain", { onclick: promptKey }, "Enter a key");
   fill(
     byId("standing"),
@@ -47,13 +46,8 @@ function show() {
   );
 }
 
-function forget() {
-  setKey(null);
-  location.reload();
-}
-
 /** Reads a field of a route, but never prompts for a key. */
-async function read(path, field) {
+export async function read(path, field) {
   if (stream.state !== "live" || refused.has(path)) return null;
   try {
     return (await api(path))[field];
@@ -76,7 +70,7 @@ async function poll() {
 }
 
 /** Reads the state again soon, as after an action that changes it. */
-export const refreshHost = throttle(poll, 800);
+const refreshHost = throttle(poll, 800);
 
 /** Polls the host periodically and on run events. */
 export async function watchHost() {
@@ -85,6 +79,7 @@ export async function watchHost() {
     show();
     refreshHost();
   });
+  addEventListener("acted", refreshHost);
   addEventListener("key", () => {
     refused.clear();
     show();

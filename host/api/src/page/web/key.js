@@ -1,8 +1,10 @@
-// Prompts for the API key and stores it for this tab only.
+// Prompts for the API key and stores it for this tab. Only the key of a panel is kept for longer.
 
 import { byId } from "./dom.js";
 
 const STORAGE_KEY = "kailash.key";
+/** Each page has its own entry, so a kept key is sent only by the panel that has kept it. */
+const KEPT_KEY = `kailash.key:${location.pathname}`;
 const dialog = byId("key");
 const input = byId("key-input");
 let cached = null;
@@ -12,7 +14,7 @@ let isDeclined = false;
 
 export function key() {
   try {
-    return sessionStorage.getItem(STORAGE_KEY) ?? cached;
+    return sessionStorage.getItem(STORAGE_KEY) ?? localStorage.getItem(KEPT_KEY) ?? cached;
   } catch {
     return cached;
   }
@@ -21,12 +23,29 @@ export function key() {
 export function setKey(value) {
   cached = value;
   try {
+    localStorage.removeItem(KEPT_KEY);
     if (value) sessionStorage.setItem(STORAGE_KEY, value);
     else sessionStorage.removeItem(STORAGE_KEY);
   } catch {
     // Without storage, the key lasts until the page is reloaded.
   }
   dispatchEvent(new Event("key"));
+}
+
+/** Keeps the present key on this device, so that a tablet is still signed in after a restart. */
+export function keepKey() {
+  if (!key()) return;
+  try {
+    localStorage.setItem(KEPT_KEY, key());
+    sessionStorage.removeItem(STORAGE_KEY);
+  } catch {
+    // Without storage, the key lasts until the page is reloaded.
+  }
+}
+
+export function forgetKey() {
+  setKey(null);
+  location.reload();
 }
 
 /** Prompts for a key; resolves to true if one is entered. Concurrent calls share the prompt. */

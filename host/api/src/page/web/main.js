@@ -3,6 +3,7 @@
 import { byId, fill, title } from "./dom.js";
 import { follow } from "./events.js";
 import { watchHost } from "./host.js";
+import { markCurrent, watchMenu } from "./menu.js";
 import { problemBox } from "./problem.js";
 
 /** By the first segment of the route: the title, the module of the list, and that of one item. */
@@ -17,6 +18,9 @@ const VIEWS = new Map([
   ["dead-letters", ["Dead letters", "./letters.js"]],
   ["functions", ["Functions", "./functions.js", "./functions.js"]],
   ["data", ["Data", "./data.js", "./data.js"]],
+  ["panels", ["Panels", "./panels.js"]],
+  ["alarms", ["Alarms", "./alarms.js"]],
+  ["history", ["History", "./history.js", "./history.js"]],
   ["hosts", ["Hosts", "./hosts.js"]],
   ["rollouts", ["Rollouts", "./rollouts.js"]],
   ["devices", ["Devices", "./devices.js", "./devices.js"]],
@@ -34,15 +38,6 @@ function decode(segment) {
   }
 }
 
-function markCurrent(section) {
-  for (const link of document.querySelectorAll("nav a")) {
-    const isCurrent = link.hash.slice(2) === (section === "edit" ? "workflows" : section);
-    link.ariaCurrent = isCurrent ? "page" : null;
-    // `scrollIntoView` would also move the start of the tab order.
-    if (isCurrent) link.parentElement.scrollLeft = link.offsetLeft - innerWidth / 3;
-  }
-}
-
 async function show(hasMoved) {
   shown?.abort();
   shown = new AbortController();
@@ -54,7 +49,7 @@ async function show(hasMoved) {
   const item = itemModule && parts[1];
   const heading = item ? `${{ runs: "Run ", edit: "Edit " }[section] ?? ""}${item}` : listTitle;
   document.title = `${heading} · Kailash`;
-  markCurrent(section);
+  markCurrent(section === "edit" ? "workflows" : section);
   main.className = section === "edit" ? "broad" : "";
   fill(main, title(heading));
   if (hasMoved) {
@@ -77,4 +72,5 @@ addEventListener("hashchange", () => show(true));
 addEventListener("key", () => show(false));
 follow();
 watchHost();
+watchMenu();
 show(false);

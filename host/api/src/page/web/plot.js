@@ -2,39 +2,27 @@
 
 import { api } from "./api.js";
 import { fill, h, svg } from "./dom.js";
+import { line, roundUp, runsOf, styleOfSeries, swatch } from "./drawing.js";
 import { now } from "./format.js";
 
 const HOUR_MS = 3_600_000;
 const STEP_S = 30;
 const REFRESH_MS = 15_000;
-/** Each has a pattern as well as a colour. */
 const MAX_SERIES = 5;
 /** A line is not drawn across a longer time without samples. */
 const GAP_MS = 3 * STEP_S * 1000;
 
-/** The smallest of 1, 2 or 5 times a power of ten that is at least `value`. */
-function roundUp(value) {
-  const power = 10 ** Math.floor(Math.log10(value || 1));
-  return power * ([1, 2, 5].find((times) => times * power >= value) ?? 10);
-}
-
 function draw(series, { title, format, max }) {
   const start = now() - HOUR_MS;
   const top = max ?? roundUp(Math.max(...series.flatMap(([, points]) => points.map(({ value }) => value))));
-  const place = ({ at, value }) => `${(Math.max(at - start, 0) / HOUR_MS) * 100} ${100 - (value / top) * 100}`;
-  const lines = series.flatMap(([, points], index) => {
-    const isJoined = (at) => points[at]?.at - points[at - 1]?.at <= GAP_MS;
-    const line = points.map((point, at) => `${isJoined(at) ? "L" : "M"}${place(point)}`);
-    // A line without length is drawn as a dot.
-    const dots = points.filter((_, at) => !isJoined(at) && !isJoined(at + 1)).map((point) => `M${place(point)}h0`);
-    return [
-      svg("path", { class: `series-${index}`, d: line.join("") }),
-      svg("path", { class: `series-${index} dots`, d: dots.join("") }),
-    ];
-  });
+  const place = ({ at, value }) => [(Math.max(at - start, 0) / HOUR_MS) * 100, 100 - (value / top) * 100];
+  const isJoined = (before, point) => point.at - before.at <= GAP_MS;
+  const lines = series.map(([, points], index) =>
+    svg("g", { class: styleOfSeries(index) }, line(runsOf(points, isJoined), place)),
+  );
   // What is idle has no samples, so its last one is not its present value.
   const current = ({ at, value }) => (now() - at <= GAP_MS ? format(value) : "–");
-  const legend = series.map(([name, points], index) => h(`span.series-${index}`, `${name} ${current(points.at(-1))}`));
+  const legend = series.map(([name, points], index) => h("span", swatch(index), `${name} ${current(points.at(-1))}`));
   return [
     h("div.head", h("h2", title), h("p.actions.quiet.legend.end", legend)),
     h(

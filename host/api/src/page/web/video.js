@@ -9,7 +9,7 @@ import { whileShown } from "./visibility.js";
 /** Figures that change with every frame could not be read. */
 const CAPTION_MS = 250;
 /** The host sends the state of each video five times a second. */
-const STALLED_MS = 900;
+export const STALLED_MS = 900;
 
 /** Returns the videos' element, and a function that follows the polled state of the flow. */
 export function videoView(path, signal) {
@@ -66,7 +66,8 @@ export function videoView(path, signal) {
   return { element, show };
 }
 
-function screenOf(name, signal) {
+/** Returns the picture of one video. `say` covers it with a text. */
+export function screenOf(name, signal) {
   const canvas = h("canvas", { width: 320, height: 180, role: "img", "aria-label": `Video of ${name}` });
   const notice = h("p.signal", { hidden: true });
   const figures = h("span.quiet.figures");

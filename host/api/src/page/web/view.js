@@ -1,7 +1,6 @@
 // What the views share: polling, tables, actions, and drawing without losing the focus.
 
 import { add, announce, fill, h } from "./dom.js";
-import { refreshHost } from "./host.js";
 import { problemBox } from "./problem.js";
 
 const POLL_MS = 1000;
@@ -43,9 +42,9 @@ export function actions(signal) {
       running.add(label);
       fill(refusal);
       try {
-        await act();
-        announce(`${label}: done`);
-        refreshHost();
+        // An action returns false if the user has cancelled it.
+        if ((await act()) !== false) announce(`${label}: done`);
+        dispatchEvent(new Event("acted"));
       } catch (problem) {
         if (!signal.aborted) fill(refusal, problemBox(problem)).scrollIntoView({ block: "nearest" });
       }
@@ -103,5 +102,30 @@ export function redraw(into, draw) {
     fill(into, draw(data));
     const successor = [...into.querySelectorAll("[data-focus]")].find((element) => element.dataset.focus === focused);
     successor?.focus({ preventScroll: true });
+  };
+}
+
+/** Returns a function that shows a list of entries in `into`, and returns their parts. `create(entry, signal)` makes
+ * a part with an `element`. A part stays untouched while `identify` finds its entry, so it keeps focus and input. */
+export function keyedList(into, create, identify = (entry) => entry) {
+  let shown = new Map();
+  return (entries) => {
+    const wanted = new Map(entries.map((entry) => [JSON.stringify(identify(entry)), entry]));
+    for (const [id, { part, stop }] of shown) {
+      if (wanted.has(id)) continue;
+      stop.abort();
+      part.element.remove();
+    }
+
+    const next = new Map();
+    for (const [id, entry] of wanted) {
+      const stop = new AbortController();
+      const kept = shown.get(id) ?? { part: create(entry, stop.signal), stop };
+      const occupant = into.children[next.size] ?? null;
+      if (occupant !== kept.part.element) into.insertBefore(kept.part.element, occupant);
+      next.set(id, kept);
+    }
+    shown = next;
+    return [...next.values()].map(({ part }) => part);
   };
 }
