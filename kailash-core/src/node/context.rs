@@ -13,7 +13,7 @@ use futures_channel::oneshot;
 
 use super::Upstream;
 use crate::{
-    Error, ErrorKind, MemoryBudget, Reservation, Result, RunId, UnitId,
+    Error, ErrorKind, MemoryBudget, Reservation, Result, RunId, Text, UnitId,
     event::EventKind,
     exec::{Clock, Monotonic, Priority, Timestamp},
     locks::MutexExt,
@@ -62,6 +62,10 @@ pub trait RunScope: Send + Sync {
     }
     /// See [`Context::flow_start`].
     fn flow_start(&self) -> Option<RunId> {
+        None
+    }
+    /// See [`Context::flow_name`].
+    fn flow_name(&self) -> Option<Text> {
         None
     }
     /// See [`Context::discards`].
@@ -288,6 +292,12 @@ impl Context {
     #[must_use]
     pub fn flow_start(&self) -> Option<RunId> {
         self.run.flow_start()
+    }
+
+    /// Returns the name of the flow, or `None` in a run. It is empty if the document has no name.
+    #[must_use]
+    pub fn flow_name(&self) -> Option<Text> {
+        self.run.flow_name()
     }
 
     /// Returns whether values of `output` are discarded. A flow discards them if no link carries them. A run retains

@@ -52,6 +52,20 @@ impl Item {
         self
     }
 
+    /// Asks the nodes that control machines to refuse the item once it is older than `max_age`, even if their own limit
+    /// is higher.
+    #[must_use]
+    pub fn with_max_age(self, max_age: Duration) -> Self {
+        self.with_meta(MAX_AGE_KEY, max_age.as_secs_f64())
+    }
+
+    /// Returns the limit that [`Item::with_max_age`] has set.
+    #[must_use]
+    pub fn max_age(&self) -> Option<Duration> {
+        let seconds = self.meta.as_ref()?.get(MAX_AGE_KEY)?.as_f64()?;
+        Duration::try_from_secs_f64(seconds).ok()
+    }
+
     /// Records in the metadata entry `trace` how many microseconds after its creation the item reached `step`.
     #[must_use]
     pub fn marked(self, step: &str, now: Timestamp) -> Self {
@@ -65,6 +79,8 @@ impl Item {
 
 /// The metadata key that [`Item::marked`] writes.
 const TRACE_KEY: &str = "trace";
+/// The metadata key that [`Item::with_max_age`] writes.
+const MAX_AGE_KEY: &str = "max_age_s";
 
 impl<T: Into<Value>> From<T> for Item {
     fn from(value: T) -> Self {

@@ -68,10 +68,14 @@ impl NodeTask {
     /// Returns the guard for the call with `item`, and with the values that are `joined` to it.
     pub(super) fn call_guard(
         &self,
-        limits: CallLimits,
+        mut limits: CallLimits,
         item: &Item,
         joined: Option<&[(usize, Value)]>,
     ) -> CallGuard {
+        if let Some(max_age) = item.max_age() {
+            limits.max_age = limits.max_age.min(max_age);
+        }
+
         // An operator who sends a dead letter again wants it written now.
         let is_resent = self.outbox.dead_letters.as_ref().is_some_and(|letters| letters.is_resending());
         let created_at =

@@ -233,6 +233,10 @@ impl RunScope for FlowScope {
         Some(self.id)
     }
 
+    fn flow_name(&self) -> Option<Text> {
+        Some(self.plan.name.clone())
+    }
+
     fn discards(&self, unit: UnitKey, output: &str) -> bool {
         let index = self.node_index(unit);
         let carries = |link: &FlowLink| {

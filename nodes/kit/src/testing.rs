@@ -106,6 +106,10 @@ impl RunScope for StandaloneRunScope {
         self.is_flow.then(|| RunId::from_u128(self.run))
     }
 
+    fn flow_name(&self) -> Option<kailash_core::Text> {
+        self.is_flow.then(|| "test".into())
+    }
+
     fn emit(&self, _: UnitKey, _: u32, _: EventKind) {}
 
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {

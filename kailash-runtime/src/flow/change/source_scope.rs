@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, Weak};
 
 use kailash_core::{
-    Error, MemoryBudget, Result, RunId, UnitId,
+    Error, MemoryBudget, Result, RunId, Text, UnitId,
     event::EventKind,
     exec::Clock,
     locks::MutexExt,
@@ -21,6 +21,7 @@ pub(in crate::flow) struct SourceScope {
     first_memory: MemoryBudget,
     /// The id that the source has while no version runs it.
     first_unit: UnitId,
+    flow_name: Text,
     binding: Mutex<Binding>,
 }
 
@@ -41,6 +42,7 @@ impl SourceScope {
             tokio: flow.tokio.clone(),
             first_memory: flow.memory.clone(),
             first_unit: flow.unit_id(unit),
+            flow_name: flow.plan.name.clone(),
             binding: Mutex::new(Binding { flow: Arc::downgrade(flow), node: unit.node, connection: None }),
         }
     }
@@ -104,6 +106,10 @@ impl RunScope for SourceScope {
             Some(flow) => Some(flow.id),
             None => Some(self.first_unit.run),
         }
+    }
+
+    fn flow_name(&self) -> Option<Text> {
+        Some(self.flow_name.clone())
     }
 
     fn discards(&self, unit: UnitKey, output: &str) -> bool {
