@@ -10,6 +10,8 @@ pub use kailash_cluster::{
     coordination, data, desired, directory, fleet, lifecycle, orchestration, placement, sync, table,
 };
 pub use kailash_insights::{anomaly, forecast, resources, warming};
+#[doc(hidden)]
+pub use kailash_plant as plant;
 
 #[doc(hidden)]
 pub use crate::deprecated::root::*;

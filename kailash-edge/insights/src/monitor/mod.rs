@@ -33,7 +33,8 @@ mod series_state;
 pub mod sketch;
 mod state;
 mod thresholds;
-mod varint;
+#[doc(hidden)]
+pub mod varint;
 
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 /// Appends `value`, seven bits per byte.
 #[inline]
-pub(super) fn put(out: &mut Vec<u8>, mut value: u64) {
+pub fn put(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
         value >>= 7;
@@ -12,18 +12,18 @@ pub(super) fn put(out: &mut Vec<u8>, mut value: u64) {
 
 /// Appends `value` in zigzag encoding, which keeps small values of either sign short.
 #[inline]
-pub(super) fn put_signed(out: &mut Vec<u8>, value: i64) {
+pub fn put_signed(out: &mut Vec<u8>, value: i64) {
     put(out, ((value << 1) ^ (value >> 63)).cast_unsigned());
 }
 
 /// Appends `bytes` with a length prefix.
-pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
 /// Reads an integer from the start of `bytes` and advances the slice; `None` if the encoding is truncated or invalid.
-pub(super) fn read(bytes: &mut &[u8]) -> Option<u64> {
+pub fn read(bytes: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
     for shift in (0..70).step_by(7) {
         let (byte, rest) = bytes.split_first()?;
@@ -41,13 +41,13 @@ pub(super) fn read(bytes: &mut &[u8]) -> Option<u64> {
 }
 
 /// Reads a value written by [`put_signed`].
-pub(super) fn read_signed(bytes: &mut &[u8]) -> Option<i64> {
+pub fn read_signed(bytes: &mut &[u8]) -> Option<i64> {
     let value = read(bytes)?;
     Some((value >> 1).cast_signed() ^ -(value & 1).cast_signed())
 }
 
 /// Reads bytes written by [`put_bytes`].
-pub(super) fn read_bytes<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
+pub fn read_bytes<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
     let length = usize::try_from(read(bytes)?).ok()?;
     let (payload, rest) = bytes.split_at_checked(length)?;
     *bytes = rest;

@@ -17,6 +17,8 @@ mod writer;
 mod tests;
 
 pub use replay::{Replay, ReplayError};
+#[doc(hidden)]
+pub use storage::rename_damaged;
 pub use storage::{JournalStorage, RestoredMonitor};
 pub use writer::Flush;
 

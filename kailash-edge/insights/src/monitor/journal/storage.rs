@@ -125,7 +125,11 @@ fn log_settings() -> LogSettings {
     LogSettings { segment_bytes: 1 << 20, ..LogSettings::default() }
 }
 
-fn rename_damaged(folder: &Path) -> Result<()> {
+/// Renames the `folder` of a damaged log to `<folder>.damaged`, replacing any earlier one.
+///
+/// # Errors
+/// A storage failure.
+pub fn rename_damaged(folder: &Path) -> Result<()> {
     let mut damaged = folder.as_os_str().to_owned();
     damaged.push(".damaged");
     let damaged = PathBuf::from(damaged);

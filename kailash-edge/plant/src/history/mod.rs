@@ -1,0 +1,321 @@
+//! The history: the samples of named series, on disk for years.
+//!
+//! ```text
+//! Recorder ──> recent samples ──seal──> blocks of a day ──merge──> one block ──retention──> its hours ──> deleted
+//!    └──> the node's state, which the flow commits
+//! ```
+//! A series has one sample for each time, and the one that was written last counts. Late and repeated samples are
+//! therefore written like any other, and `day.rs` sorts them out when it reads.
+//!
+//! The monitor's store is of no use here: it is in memory, has only numbers, and coarsens them to fit a budget.
+
+mod block;
+mod chunk;
+mod day;
+mod intervals;
+mod plain;
+mod query;
+mod recorder;
+mod retention;
+mod sample;
+mod series;
+mod store;
+mod summary;
+#[cfg(test)]
+mod tests;
+mod tidier;
+mod tidy;
+
+use std::{
+    ops::Range,
+    path::PathBuf,
+    sync::{Arc, Mutex, OnceLock},
+    time::Duration,
+};
+
+use kailash_core::{
+    Error, Result, Text,
+    exec::{Clock, Monotonic},
+    locks::MutexExt,
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+pub use self::{
+    intervals::Interval,
+    query::{Answer, MAX_POINTS, Point},
+    recorder::{BATCH_PREFIX, Recorder},
+    sample::{MAX_TEXT_BYTES, Micros, Quality, Sample, SampleValue},
+    series::LiveValue,
+};
+use self::{query::SeriesView, store::Store, tidier::Tidier};
+use crate::{NamePattern, pattern::natural_order};
+
+/// The recent samples are sealed when they take this much memory, or the oldest has this age.
+const MAX_RECENT_BYTES: usize = 16 << 20;
+const MAX_RECENT_AGE: Duration = Duration::from_secs(600);
+
+/// How much a history keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct HistorySettings {
+    /// The number of days for which samples are kept. Then only their hourly summaries stay.
+    pub sample_days: u32,
+    /// The number of days for which hourly summaries are kept.
+    pub summary_days: u32,
+    /// Maximum size of the history in bytes. The oldest samples go first, and summaries take at most half.
+    pub max_bytes: u64,
+    /// Maximum number of series. A sample of a further series fails.
+    pub max_series: usize,
+}
+
+impl Default for HistorySettings {
+    fn default() -> Self {
+        Self { sample_days: 400, summary_days: 3660, max_bytes: 1 << 30, max_series: 50_000 }
+    }
+}
+
+/// What a history has.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "HistoryListing")]
+pub struct Listing {
+    /// The series that match, by name.
+    pub series: Vec<ListedSeries>,
+    /// The size of all blocks.
+    pub bytes: u64,
+    /// A message for each block that is known to be damaged, and for a failure to merge or remove blocks.
+    pub damage: Vec<String>,
+}
+
+/// A series with its newest sample.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ListedSeries {
+    /// The name.
+    pub name: Text,
+    /// The newest sample.
+    #[serde(flatten)]
+    pub newest: Point,
+}
+
+/// A handle to the history in a folder, which its first writer creates. All methods that can fail may block.
+#[derive(Clone)]
+pub struct History(Arc<Inner>);
+
+struct Inner {
+    folder: PathBuf,
+    settings: HistorySettings,
+    clock: Arc<dyn Clock>,
+    /// Held while the store is opened, which may take seconds.
+    opening: Mutex<()>,
+    store: OnceLock<Arc<Store>>,
+    tidier: Tidier,
+    changes: watch::Sender<()>,
+}
+
+impl History {
+    /// Creates the handle. It touches no file until it is used.
+    #[must_use]
+    pub fn new(folder: PathBuf, settings: HistorySettings, clock: Arc<dyn Clock>) -> Self {
+        Self(Arc::new(Inner {
+            folder,
+            settings,
+            clock,
+            opening: Mutex::default(),
+            store: OnceLock::new(),
+            tidier: Tidier::default(),
+            changes: watch::Sender::default(),
+        }))
+    }
+
+    /// Returns the recorder of a node, each of whose values holds for at most `hold`.
+    ///
+    /// # Errors
+    /// Code `log.locked` while another process uses the folder; `format.newer`; a storage failure.
+    pub fn recorder(&self, hold: Micros) -> Result<Recorder> {
+        Ok(Recorder::new(self.clone(), Arc::clone(self.open()?), hold))
+    }
+
+    /// Returns how long the recent samples may still wait for their seal, if there are any.
+    #[must_use]
+    pub fn time_until_seal(&self) -> Option<Duration> {
+        let contents = self.0.store.get()?.contents.locked();
+        if contents.has_seal_failed || contents.series.recent_bytes >= MAX_RECENT_BYTES {
+            return Some(Duration::ZERO);
+        }
+
+        let age = self.steady().saturating_since(contents.series.recent_since?);
+        Some(MAX_RECENT_AGE.saturating_sub(age))
+    }
+
+    /// Writes all recent samples to blocks, and starts the merges and the retention that are due.
+    ///
+    /// # Errors
+    /// A storage failure. The samples then stay in memory for the next call.
+    pub fn seal(&self) -> Result<()> {
+        let Some(store) = self.0.store.get() else { return Ok(()) };
+        let sealed = store.seal(self.now());
+
+        // Retention may be what frees a full disk.
+        self.0.tidier.request(store, self.0.settings, self.now());
+        sealed
+    }
+
+    /// Waits for the merges and the retention that have been started.
+    pub fn wait_until_tidy(&self) {
+        self.0.tidier.wait();
+    }
+
+    /// Returns the series that match `pattern`.
+    ///
+    /// # Errors
+    /// Those of [`History::recorder`].
+    pub fn list(&self, pattern: &NamePattern) -> Result<Listing> {
+        let Some(store) = self.open_existing()? else { return Ok(Listing::default()) };
+        let contents = store.contents.locked();
+
+        let matching = contents.series.all.iter().filter(|series| pattern.key_of(&series.name).is_some());
+        let mut listing = Listing {
+            series: matching
+                .map(|series| ListedSeries { name: series.name.clone(), newest: series.newest() })
+                .collect(),
+            bytes: contents.blocks().map(|block| block.bytes).sum(),
+            damage: contents.damage(),
+        };
+        drop(contents);
+        listing.damage.extend(self.0.tidier.failure());
+
+        listing.series.sort_by(|left, right| natural_order(&left.name, &right.name));
+        Ok(listing)
+    }
+
+    /// Returns the names of the series that a query of `pattern` reads.
+    ///
+    /// # Errors
+    /// Code `history.unknown` if there is none; those of [`History::recorder`].
+    pub fn names(&self, pattern: &NamePattern) -> Result<Vec<Text>> {
+        let names: Vec<Text> = self.list(pattern)?.series.into_iter().map(|series| series.name).collect();
+        if names.is_empty() {
+            return Err(unknown_series(&pattern.to_string()));
+        }
+        Ok(names)
+    }
+
+    /// Returns the first `limit` samples of the series `name` in `range`, but no more than [`MAX_POINTS`].
+    ///
+    /// # Errors
+    /// Code `history.unknown` or `history.range`; those of [`History::recorder`].
+    pub fn samples(&self, name: &str, range: Range<Micros>, limit: usize) -> Result<Answer<Point>> {
+        query::check(&range, None)?;
+        self.view(name, |_| range.clone())?.0.samples(&range, limit.clamp(1, MAX_POINTS))
+    }
+
+    /// Returns the statistics of the series `name` in the intervals into which `every` divides `range`.
+    ///
+    /// # Errors
+    /// Those of [`History::samples`].
+    pub fn intervals(&self, name: &str, range: Range<Micros>, every: Micros) -> Result<Answer<Interval>> {
+        query::check(&range, Some(every))?;
+        let (view, read) = self.view(name, |hold| (range.start - hold).max(0)..range.end)?;
+        view.intervals(range, &read, every, self.now())
+    }
+
+    /// Returns a number that grows with each new series, and a mark for [`History::live_values`]. Does not block.
+    #[must_use]
+    pub fn progress(&self) -> (usize, u64) {
+        let Some(store) = self.0.store.get() else { return (0, 0) };
+        let table = &store.contents.locked().series;
+        (table.all.len(), table.batches)
+    }
+
+    /// Returns the newest value of each of these series that has one, or only of those that have changed since a mark.
+    /// Does not block, and so finds nothing before another method has opened the folder.
+    pub fn live_values<'n>(
+        &self,
+        names: impl IntoIterator<Item = &'n Text>,
+        changed_since: Option<u64>,
+    ) -> Vec<(Text, LiveValue)> {
+        let Some(store) = self.0.store.get() else { return Vec::new() };
+        let contents = store.contents.locked();
+
+        let mut values = Vec::new();
+        for series in names.into_iter().filter_map(|name| contents.series.get(name)) {
+            if changed_since.is_none_or(|mark| series.has_changed_since(mark)) {
+                values.push((series.name.clone(), series.live_value(self.now(), self.steady())));
+            }
+        }
+        values
+    }
+
+    /// Returns a receiver that is marked whenever samples were added.
+    #[must_use]
+    pub fn watch(&self) -> watch::Receiver<()> {
+        self.0.changes.subscribe()
+    }
+
+    /// Returns what is wrong with the history: damaged blocks, and why it cannot be tidied. Does not block.
+    #[must_use]
+    pub fn faults(&self) -> Vec<String> {
+        let Some(store) = self.0.store.get() else { return Vec::new() };
+        let mut faults = store.contents.locked().damage();
+        faults.extend(self.0.tidier.failure());
+        faults
+    }
+
+    /// Returns the present time by the clock of the history.
+    #[must_use]
+    pub fn now(&self) -> Micros {
+        self.0.clock.now().unix_micros()
+    }
+
+    fn steady(&self) -> Monotonic {
+        self.0.clock.monotonic()
+    }
+
+    fn settings(&self) -> &HistorySettings {
+        &self.0.settings
+    }
+
+    fn announce_change(&self) {
+        self.0.changes.send_replace(());
+    }
+
+    /// Returns the view of a series in the range that `range_for` gives for its longest hold, and that range.
+    fn view(
+        &self,
+        name: &str,
+        range_for: impl FnOnce(Micros) -> Range<Micros>,
+    ) -> Result<(SeriesView, Range<Micros>)> {
+        let unknown = || unknown_series(name);
+
+        let contents = self.open_existing()?.ok_or_else(unknown)?.contents.locked();
+        let range = range_for(contents.series.get(name).ok_or_else(unknown)?.longest_hold);
+        Ok((contents.view(name, &range).ok_or_else(unknown)?, range))
+    }
+
+    /// Opens the store, unless nothing was ever written to it.
+    fn open_existing(&self) -> Result<Option<&Arc<Store>>> {
+        if self.0.store.get().is_none() && !self.0.folder.exists() {
+            return Ok(None);
+        }
+        self.open().map(Some)
+    }
+
+    fn open(&self) -> Result<&Arc<Store>> {
+        let _only_opener = self.0.opening.locked();
+        if let Some(store) = self.0.store.get() {
+            return Ok(store);
+        }
+
+        let store = Store::open(&self.0.folder)?;
+        Ok(self.0.store.get_or_init(|| Arc::new(store)))
+    }
+}
+
+/// Returns the error for a `name` that matches no series.
+#[must_use]
+pub fn unknown_series(name: &str) -> Error {
+    Error::missing("history.unknown", format!("the history has no series `{name}`"))
+        .with_hint("`kailash history` lists the series")
+}

@@ -1,0 +1,194 @@
+//! Adds the samples of one node to the history, and keeps them in the node's state until they are sealed.
+//!
+//! The flow commits that state with the node's position, so recent samples are durable without a sync of their own.
+//! Adding a sample twice changes nothing, so a crash between a seal and the next commit does no harm.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+};
+
+use kailash_core::{Error, ErrorKind, Result, Retry, Text, Value, locks::MutexExt, node::StageState};
+use kailash_insights::monitor::varint;
+
+use super::{
+    History,
+    plain::{PlainCodec, read_text},
+    sample::{Micros, Sample},
+    series::SeriesId,
+    store::Store,
+};
+
+/// The start of the state entries with batches. The number of the batch follows.
+pub const BATCH_PREFIX: &str = "recent/";
+
+/// The first byte of a stored batch, which a later encoding must change.
+const BATCH_FORMAT: u8 = 1;
+
+/// Records the samples of one node.
+pub struct Recorder {
+    history: History,
+    store: Arc<Store>,
+    hold: Micros,
+    /// The stored batches, the oldest first: the number of each, and that of the seal which takes its samples.
+    batches: VecDeque<(u64, u64)>,
+    next_batch: u64,
+    /// The seal of the last batch, and by id whether one of its batches has the name of a series. Later batches have only
+    /// the id, and are removed together with that one.
+    named: (u64, Vec<bool>),
+}
+
+impl Recorder {
+    pub(super) fn new(history: History, store: Arc<Store>, hold: Micros) -> Self {
+        Self { history, store, hold, batches: VecDeque::new(), next_batch: 0, named: (0, Vec::new()) }
+    }
+
+    /// Adds the samples that a checkpoint has saved in `state`.
+    ///
+    /// # Errors
+    /// Code `flow.state` for a state that is not that of a recorder.
+    pub fn resume(&mut self, state: &StageState) -> Result<()> {
+        let mut stored = Vec::new();
+        for (key, batch) in state.iter() {
+            if let Some(number) = key.strip_prefix(BATCH_PREFIX) {
+                stored.push((number.parse::<u64>().map_err(|_| foreign_state())?, batch));
+            }
+        }
+        stored.sort_unstable_by_key(|(number, _)| *number);
+
+        let now = self.history.now();
+        let contents = &mut *self.store.contents.locked();
+        let table = &mut contents.series;
+        table.batches += 1;
+        let mut names = HashMap::new();
+        for (number, batch) in stored {
+            let (hold, samples) = decode(batch, &mut names).ok_or_else(foreign_state)?;
+            for (name, sample) in samples {
+                // These samples were accepted before, so a limit that was lowered since must not lose them.
+                let id = table.find(&name, 0).unwrap_or_else(|| table.insert(&name, sample.clone(), hold));
+                table.add_sample(id, sample, hold, now, None);
+            }
+            table.recent_since.get_or_insert(self.history.steady());
+            self.batches.push_back((number, contents.next_seal));
+            self.next_batch = number + 1;
+        }
+        self.history.announce_change();
+        Ok(())
+    }
+
+    /// Adds `samples`, and stores them in `state` if there is one. Returns the positions of those that were refused,
+    /// because their series would exceed the limit.
+    pub fn record(&mut self, samples: &[(Text, Sample)], state: Option<&mut StageState>) -> Vec<usize> {
+        let now = self.history.now();
+        let steady = self.history.steady();
+        let mut ids = Vec::with_capacity(samples.len());
+        let mut refused = Vec::new();
+
+        let mut contents = self.store.contents.locked();
+        let seal = contents.next_seal;
+        let table = &mut contents.series;
+        table.batches += 1;
+        let mut expected = 0;
+        for (position, (name, sample)) in samples.iter().enumerate() {
+            let id = match table.find(name, expected) {
+                Some(id) => id,
+                None if table.all.len() < self.history.settings().max_series => {
+                    table.insert(name, sample.clone(), self.hold)
+                }
+                None => {
+                    refused.push(position);
+                    continue;
+                }
+            };
+            table.add_sample(id, sample.clone(), self.hold, now, Some(steady));
+            ids.push((id, position));
+            expected = id + 1;
+        }
+        if ids.is_empty() {
+            return refused;
+        }
+        table.recent_since.get_or_insert(steady);
+        drop(contents);
+        self.history.announce_change();
+
+        if let Some(state) = state {
+            let batch = self.encode(seal, &ids, samples);
+            state.set(format!("{BATCH_PREFIX}{}", self.next_batch), Value::bytes(batch));
+            self.batches.push_back((self.next_batch, seal));
+            self.next_batch += 1;
+        }
+        refused
+    }
+
+    /// Returns the error for a sample of the series `name` that [`Recorder::record`] has refused.
+    #[must_use]
+    pub fn limit_error(&self, name: &str) -> Error {
+        let limit = self.history.settings().max_series;
+        let message = format!("`{name}` would be a new series, and the history has its limit of {limit}");
+        Error::new(ErrorKind::Limit, "history.series", message)
+            .with_retry(Retry::Never)
+            .with_hint("keep ids and times out of the names, or raise `history.max_series`")
+    }
+
+    /// Removes the batches from `state` whose samples are in blocks by now.
+    pub fn forget_sealed(&mut self, state: &mut StageState) {
+        let first_open_seal = self.store.contents.locked().first_open_seal;
+        while let Some((number, _)) = self.batches.pop_front_if(|(_, seal)| *seal < first_open_seal) {
+            state.remove(&format!("{BATCH_PREFIX}{number}"));
+        }
+    }
+
+    /// Encodes the `samples` at the positions in `ids`. Each has the distance of its id from the one before, with a bit
+    /// that announces its name.
+    fn encode(&mut self, seal: u64, ids: &[(SeriesId, usize)], samples: &[(Text, Sample)]) -> Vec<u8> {
+        if self.named.0 != seal {
+            self.named = (seal, Vec::new());
+        }
+        let is_named = &mut self.named.1;
+
+        let mut out = vec![BATCH_FORMAT];
+        varint::put_signed(&mut out, self.hold);
+        let mut codec = PlainCodec::default();
+        let mut previous = 0;
+        for &(id, position) in ids {
+            if is_named.len() <= id {
+                is_named.resize(id + 1, false);
+            }
+            let needs_name = !std::mem::replace(&mut is_named[id], true);
+            varint::put_signed(&mut out, (id as i64 - previous) << 1 | i64::from(needs_name));
+            previous = id as i64;
+
+            let (name, sample) = &samples[position];
+            if needs_name {
+                varint::put_bytes(&mut out, name.as_bytes());
+            }
+            codec.write(&mut out, sample);
+        }
+        out.shrink_to_fit();
+        out
+    }
+}
+
+/// Returns the hold and the samples of a batch. `names` has those that earlier batches have announced.
+fn decode(batch: &Value, names: &mut HashMap<i64, Text>) -> Option<(Micros, Vec<(Text, Sample)>)> {
+    let bytes = &mut batch.as_bytes()?.strip_prefix(&[BATCH_FORMAT])?;
+    let hold = varint::read_signed(bytes)?;
+
+    let mut samples = Vec::new();
+    let mut codec = PlainCodec::default();
+    let mut id: i64 = 0;
+    while !bytes.is_empty() {
+        let head = varint::read_signed(bytes)?;
+        id = id.checked_add(head >> 1)?;
+        if head & 1 == 1 {
+            names.insert(id, read_text(bytes)?);
+        }
+        samples.push((names.get(&id)?.clone(), codec.read(bytes)?));
+    }
+    Some((hold, samples))
+}
+
+fn foreign_state() -> Error {
+    Error::invalid("flow.state", "the stored state belongs to another node type, or to a newer release")
+        .with_hint("start the flow with its previous version, or raise the node's `flow.state_version`")
+}

@@ -1,0 +1,182 @@
+//! Decides which blocks are merged, reduced to their hours, or deleted. It touches no file and no clock.
+
+use super::{
+    HistorySettings,
+    sample::{DAY, HOUR, Micros},
+};
+
+/// The number of blocks of similar size that are merged into one.
+const MERGE_WIDTH: usize = 8;
+
+/// A day to which nothing was written for this long counts as complete. Until then it keeps its samples whatever its age,
+/// so that old readings which are imported in any order all reach its hours.
+const SETTLING_TIME: Micros = HOUR;
+
+/// A longer time between two seals may be a leap of the clock.
+const MAX_PLAUSIBLE_PAUSE: Micros = 2 * DAY;
+
+/// How long a clock must have run after such a leap before ages count by it.
+const PROBATION: Micros = 7 * DAY;
+
+/// What the decisions need of one day.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DayFacts {
+    pub(super) day: i64,
+    /// The size of its block of summaries, if it has one.
+    pub(super) summary_bytes: Option<u64>,
+    /// The sizes of its blocks of samples, the oldest first.
+    pub(super) sample_bytes: Vec<u64>,
+    /// When its last block was sealed.
+    pub(super) sealed_at: Micros,
+}
+
+/// One step of tidying a day.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Chore {
+    /// Merges this many of its newest blocks.
+    Merge(usize),
+    /// Replaces all its blocks with one that has only their hours.
+    Summarise,
+    Delete,
+}
+
+/// Returns the next chore with its day, if there is one. `days` are in the order of time.
+pub(super) fn next_chore(days: &[DayFacts], settings: &HistorySettings, now: Micros) -> Option<(i64, Chore)> {
+    let today = trusted_time(days, now) / DAY;
+    for facts in days {
+        let age = today - facts.day;
+        let is_settled = !(0..SETTLING_TIME).contains(&(now - facts.sealed_at));
+
+        if is_settled && age > i64::from(settings.summary_days.max(settings.sample_days)) {
+            return Some((facts.day, Chore::Delete));
+        }
+        if is_settled && age > i64::from(settings.sample_days) && !facts.sample_bytes.is_empty() {
+            return Some((facts.day, Chore::Summarise));
+        }
+    }
+
+    // Merging comes before the limit of the size, because it may make room by itself.
+    for facts in days {
+        let is_complete = facts.day < now / DAY && now - facts.sealed_at >= SETTLING_TIME;
+        if let Some(count) = blocks_to_merge(&facts.sample_bytes, is_complete) {
+            return Some((facts.day, Chore::Merge(count)));
+        }
+    }
+    make_room(days, settings.max_bytes)
+}
+
+/// Returns the time by which ages count. A clock that leaps years ahead must not delete the whole history.
+fn trusted_time(days: &[DayFacts], now: Micros) -> Micros {
+    let mut seals: Vec<Micros> = days.iter().map(|facts| facts.sealed_at).filter(|at| *at <= now).collect();
+    seals.sort_unstable();
+
+    let mut later = now;
+    for earlier in seals.into_iter().rev() {
+        if now - later > PROBATION {
+            break;
+        }
+        if later - earlier > MAX_PLAUSIBLE_PAUSE {
+            return earlier;
+        }
+        later = earlier;
+    }
+    now
+}
+
+/// Returns how many of the newest blocks are worth merging. A large block is written again only when the newer ones
+/// together are large too, which bounds the wear of the disk.
+fn blocks_to_merge(sizes: &[u64], is_complete: bool) -> Option<usize> {
+    for (index, size) in sizes.iter().enumerate() {
+        let count = sizes.len() - index;
+        let newer: u64 = sizes[index + 1..].iter().sum();
+
+        let is_due =
+            if is_complete { *size <= 32 * newer } else { count >= MERGE_WIDTH && 3 * size <= newer };
+        if is_due && count > 1 {
+            return Some(count);
+        }
+    }
+    None
+}
+
+/// Samples go before summaries, until the summaries take half of the space.
+fn make_room(days: &[DayFacts], max_bytes: u64) -> Option<(i64, Chore)> {
+    let samples: u64 = days.iter().flat_map(|facts| &facts.sample_bytes).sum();
+    let summaries: u64 = days.iter().filter_map(|facts| facts.summary_bytes).sum();
+    if samples + summaries <= max_bytes {
+        return None;
+    }
+
+    if summaries > max_bytes / 2 {
+        let oldest = days.iter().find(|facts| facts.summary_bytes.is_some())?;
+        return Some((oldest.day, Chore::Delete));
+    }
+    let oldest = days.iter().find(|facts| !facts.sample_bytes.is_empty())?;
+    Some((oldest.day, Chore::Summarise))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SETTINGS: HistorySettings =
+        HistorySettings { sample_days: 3, summary_days: 10, max_bytes: 1000, max_series: 1 };
+
+    /// Returns days that were each sealed at their end.
+    fn days_with_samples(days: std::ops::Range<i64>, bytes: u64) -> Vec<DayFacts> {
+        let facts = |day| DayFacts {
+            day,
+            summary_bytes: None,
+            sample_bytes: vec![bytes],
+            sealed_at: (day + 1) * DAY - 1,
+        };
+        days.map(facts).collect()
+    }
+
+    #[test]
+    fn samples_stay_for_their_days_and_summaries_for_theirs() {
+        let noon = 100 * DAY + 12 * HOUR;
+
+        assert_eq!(next_chore(&days_with_samples(97..100, 1), &SETTINGS, noon), None);
+        assert_eq!(next_chore(&days_with_samples(96..100, 1), &SETTINGS, noon), Some((96, Chore::Summarise)));
+        assert_eq!(next_chore(&days_with_samples(89..100, 1), &SETTINGS, noon), Some((89, Chore::Delete)));
+    }
+
+    #[test]
+    fn leap_of_the_clock_deletes_nothing_for_a_week() {
+        let mut days = days_with_samples(97..100, 1);
+        assert_eq!(next_chore(&days, &SETTINGS, 9000 * DAY), None);
+
+        days.extend(days_with_samples(9000..9006, 1));
+        assert_eq!(next_chore(&days, &SETTINGS, 9006 * DAY), None);
+
+        days.extend(days_with_samples(9006..9009, 1));
+        assert_eq!(next_chore(&days, &SETTINGS, 9009 * DAY), Some((97, Chore::Delete)));
+    }
+
+    #[test]
+    fn clock_that_is_set_back_deletes_nothing() {
+        assert_eq!(next_chore(&days_with_samples(97..100, 1), &SETTINGS, 0), None);
+    }
+
+    #[test]
+    fn limit_of_the_size_takes_the_oldest_samples_first() {
+        let mut days = days_with_samples(97..100, 400);
+        assert_eq!(next_chore(&days, &SETTINGS, 100 * DAY), Some((97, Chore::Summarise)));
+
+        days[0] = DayFacts { summary_bytes: Some(300), sample_bytes: Vec::new(), ..days[0].clone() };
+        assert_eq!(next_chore(&days, &SETTINGS, 100 * DAY), Some((98, Chore::Summarise)));
+
+        days[0].summary_bytes = Some(600);
+        assert_eq!(next_chore(&days, &SETTINGS, 100 * DAY), Some((97, Chore::Delete)));
+    }
+
+    #[test]
+    fn large_block_is_not_written_again_for_a_few_small_ones() {
+        assert_eq!(blocks_to_merge(&[1; 7], false), None);
+        assert_eq!(blocks_to_merge(&[1; 8], false), Some(8));
+        assert_eq!(blocks_to_merge(&[50, 1, 1, 1, 1, 1, 1, 1, 1], false), Some(8));
+        assert_eq!(blocks_to_merge(&[50, 1, 1], true), Some(3));
+        assert_eq!(blocks_to_merge(&[5000, 1], true), None);
+    }
+}

@@ -1,0 +1,185 @@
+//! The folder of a history: its blocks, and the seal that turns recent samples into new ones.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    ops::Range,
+    path::Path,
+    sync::{Arc, Mutex},
+};
+
+use kailash_core::{
+    Error, Result,
+    folders::{list_paths, sync_parent},
+    locks::MutexExt,
+    log::Folder,
+};
+
+use super::{
+    block::{Block, BlockKind, BlockName, BlockReader, BlockWriter, DAMAGED, UNFINISHED, set_aside},
+    query::SeriesView,
+    sample::{DAY, Micros, Sample, sort_and_replace},
+    series::{SealedSeries, SeriesTable},
+};
+
+pub(super) struct Store {
+    pub(super) folder: Folder,
+    pub(super) contents: Mutex<Contents>,
+    /// Held for the whole of a seal, so that blocks appear in the order of their numbers.
+    seal_lock: Mutex<()>,
+}
+
+#[derive(Default)]
+pub(super) struct Contents {
+    pub(super) series: SeriesTable,
+    /// The blocks of each day, the oldest first.
+    pub(super) days: BTreeMap<i64, Vec<Arc<Block>>>,
+    /// The damaged blocks that are no longer read.
+    pub(super) set_aside: Vec<BlockName>,
+    /// The number of the seal that will take the recent samples.
+    pub(super) next_seal: u64,
+    /// All seals before this one are on disk.
+    pub(super) first_open_seal: u64,
+    pub(super) has_seal_failed: bool,
+}
+
+impl Store {
+    /// Locks the folder, removes what a crash has left over, and reads the index of each block.
+    pub(super) fn open(path: &Path) -> Result<Self> {
+        let folder = Folder::open(path)?;
+        sync_parent(path).map_err(|error| Error::io(path, error))?;
+        let mut contents = Contents::default();
+
+        let mut days: BTreeMap<i64, Vec<Block>> = BTreeMap::new();
+        for path in list_paths(path).map_err(|error| Error::io(path, error))? {
+            if let Some(block) = contents.open_file(&path)? {
+                days.entry(block.name.day).or_default().push(block);
+            }
+        }
+
+        for (day, mut blocks) in days {
+            let names: Vec<BlockName> = blocks.iter().map(|block| block.name).collect();
+            for left_over in blocks.extract_if(.., |block| names.iter().any(|name| name.replaces(block.name)))
+            {
+                left_over.retire();
+            }
+
+            blocks.sort_by_key(|block| block.name.last_seal);
+            for block in &blocks {
+                for entry in BlockReader::open(block)?.entries() {
+                    contents.series.add_stored(entry?);
+                }
+            }
+            contents.days.insert(day, blocks.into_iter().map(Arc::new).collect());
+        }
+
+        contents.first_open_seal = contents.next_seal;
+        Ok(Self { folder, contents: Mutex::new(contents), seal_lock: Mutex::default() })
+    }
+
+    /// Writes the recent samples to one new block for each of their days. After a failure they stay for the next seal.
+    pub(super) fn seal(&self, now: Micros) -> Result<()> {
+        let _only_seal = self.seal_lock.locked();
+        let mut contents = self.contents.locked();
+        let number = contents.next_seal;
+        contents.next_seal += 1;
+        let sealing = contents.series.begin_seal();
+        drop(contents);
+
+        let written = self.write_blocks(number, &sealing, now);
+
+        let mut contents = self.contents.locked();
+        contents.has_seal_failed = written.is_err();
+        written?;
+        contents.series.end_seal();
+        contents.first_open_seal = number + 1;
+        Ok(())
+    }
+
+    fn write_blocks(&self, number: u64, sealing: &[SealedSeries], now: Micros) -> Result<()> {
+        let mut days = BTreeSet::new();
+        for (_, _, samples) in sealing {
+            days.extend(samples.chunk_by(|a, b| a.time / DAY == b.time / DAY).map(|day| day[0].time / DAY));
+        }
+
+        for day in days {
+            let name = BlockName { day, first_seal: number, last_seal: number, kind: BlockKind::Samples };
+            let mut writer = BlockWriter::create(self.folder.path(), name)?;
+            for (series, hold, samples) in sealing {
+                let slices = within(samples, &(day * DAY..(day + 1) * DAY)).chunks(super::chunk::MAX_SAMPLES);
+                writer.add_samples(series, *hold, slices.map(|slice| Ok(slice.to_vec())))?;
+            }
+            let block = writer.finish(now)?;
+            self.contents.locked().days.entry(day).or_default().push(Arc::new(block));
+        }
+        Ok(())
+    }
+}
+
+impl Contents {
+    /// Returns what there is of the series `name` in `range`, or `None` if there is no such series.
+    pub(super) fn view(&self, name: &str, range: &Range<Micros>) -> Option<SeriesView> {
+        let series = self.series.get(name)?;
+        let days = range.start / DAY..=(range.end - 1).max(range.start) / DAY;
+
+        let sealing = series.sealing.iter().flat_map(|samples| within(samples, range));
+        let recent = series.recent.iter().filter(|sample| range.contains(&sample.time));
+        let mut recent = sealing.chain(recent).cloned().collect();
+        sort_and_replace(&mut recent);
+
+        let lost = self.set_aside.iter().filter(|name| days.contains(&name.day));
+        Some(SeriesView {
+            name: series.name.clone(),
+            damage: lost.map(|name| set_aside_message(*name)).collect(),
+            blocks: self.days.range(days).flat_map(|(_, blocks)| blocks).cloned().collect(),
+            recent,
+            hold: series.hold,
+        })
+    }
+
+    pub(super) fn blocks(&self) -> impl Iterator<Item = &Arc<Block>> {
+        self.days.values().flatten()
+    }
+
+    /// Returns a message for each block that is known to be damaged.
+    pub(super) fn damage(&self) -> Vec<String> {
+        let in_use = self.blocks().filter_map(|block| block.damage().cloned());
+        self.set_aside.iter().map(|name| set_aside_message(*name)).chain(in_use).collect()
+    }
+
+    /// Returns the block in the file at `path`, unless it is unfinished, damaged, or none of ours.
+    fn open_file(&mut self, path: &Path) -> Result<Option<Block>> {
+        let file_name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        let (stem, extension) = match file_name.rsplit_once('.') {
+            Some((stem, extension @ (UNFINISHED | DAMAGED))) => (stem, extension),
+            _ => (file_name, ""),
+        };
+        let Some(name) = BlockName::parse(stem) else { return Ok(None) };
+        self.next_seal = self.next_seal.max(name.last_seal.saturating_add(1));
+
+        match extension {
+            UNFINISHED => fs::remove_file(path).map_err(|error| Error::io(path, error))?,
+            DAMAGED => self.set_aside.push(name),
+            _ => match Block::open(path.to_owned(), name)? {
+                Some(block) => return Ok(Some(block)),
+                None => {
+                    set_aside(path).map_err(|error| Error::io(path, error))?;
+                    tracing::warn!(target: "kailash_edge::history", "{}", set_aside_message(name));
+                    self.set_aside.push(name);
+                }
+            },
+        }
+        Ok(None)
+    }
+}
+
+fn set_aside_message(name: BlockName) -> String {
+    format!("samples of one day may be missing, because the block {name}.{DAMAGED} is damaged")
+}
+
+/// Returns those of the sorted `samples` that lie in `range`.
+fn within<'s>(samples: &'s [Sample], range: &Range<Micros>) -> &'s [Sample] {
+    let start = samples.partition_point(|sample| sample.time < range.start);
+    let end = samples.partition_point(|sample| sample.time < range.end);
+    &samples[start..end]
+}
