@@ -39,6 +39,9 @@ pub use kailash_nodes_data::stream;
 pub use kailash_nodes_edge::edge;
 #[cfg(all(feature = "edge", feature = "sql"))]
 pub use kailash_nodes_edge::model;
+#[cfg(feature = "edge")]
+#[doc(hidden)]
+pub use kailash_nodes_edge::plant;
 #[cfg(feature = "gateway")]
 pub use kailash_nodes_net::gateway;
 #[cfg(all(feature = "gateway", feature = "http"))]
@@ -118,6 +121,8 @@ pub mod code {
 ///
 /// See [`kailash_nodes_data`].
 pub mod data {
+    #[doc(hidden)]
+    pub use kailash_nodes_data::is_formula;
     pub use kailash_nodes_data::{register_data_types as register, table};
     pub use kailash_nodes_kit::{atomic::AtomicFile, compare, files::WorkDir, temporary::TemporaryFolder};
 }

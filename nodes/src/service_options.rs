@@ -90,7 +90,8 @@ pub fn services(options: ServiceOptions) -> Result<Services> {
     let services = {
         let ServiceOptions { coordination, monitoring, allocation, warming, .. } = options;
         let host = kailash_nodes_edge::EdgeServices { coordination, monitoring, allocation, warming };
-        kailash_nodes_edge::add_services(services, host)?
+        let services = kailash_nodes_edge::add_services(services, host)?;
+        kailash_nodes_edge::plant::add_services(services, &options.folder.clone().unwrap_or_default())?
     };
     #[cfg(feature = "wasm")]
     let services = wasm::add_services(services, options.sandbox.unwrap_or_default(), options.compiler)?;

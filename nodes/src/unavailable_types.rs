@@ -20,6 +20,7 @@ const BY_FEATURE: &[(&str, &[&str])] = &[
         ],
     ),
     ("edge", &["Detect", "Forecast"]),
+    ("edge", &["AlarmEvents", "History", "HistoryQuery", "Panel"]),
     ("edge,sql", &["EdgeModel"]),
     ("gateway", &["Gateway"]),
     ("gateway,http", &["HTTPRequests", "HTTPReply"]),

@@ -31,6 +31,8 @@ mod text;
 mod transfer;
 mod xml;
 
+#[doc(hidden)]
+pub use csv::is_formula;
 pub use data_types::register as register_data_types;
 use kailash_core::{Registry, Result};
 

@@ -6,6 +6,7 @@
 pub mod edge;
 #[cfg(feature = "sql")]
 pub mod model;
+pub mod plant;
 
 use kailash_core::{Registry, Result, ServicesBuilder};
 use kailash_edge::{
@@ -36,6 +37,7 @@ pub struct EdgeServices {
 /// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     edge::register(registry)?;
+    plant::register(registry)?;
     #[cfg(feature = "sql")]
     model::register(registry)?;
     Ok(())

@@ -9,7 +9,7 @@ use kailash_core::{
     Error, Result, Value,
     comparison::{as_number, display_value},
     data_warnings,
-    time_text::{DateOrder, ParsedTime},
+    time_text::{DateOrder, ParsedTime, parse_zone},
 };
 
 use crate::seconds::Micros;
@@ -24,6 +24,11 @@ pub struct StatedTime {
     pub first: Micros,
     /// The second occurrence of a local time in the hour that the clocks repeat.
     pub second: Option<Micros>,
+}
+
+/// Returns the zone of the parameter `timezone`.
+pub fn time_zone(name: Option<&str>) -> Result<TimeZone> {
+    name.map_or(Ok(TimeZone::UTC), parse_zone).map_err(|error| error.at("timezone"))
 }
 
 /// Reads the time of an item. Text without an offset is in `zone`. A time that occurs twice there counts as the first

@@ -5,6 +5,7 @@
 //!
 //! Programs use `kailash_nodes`, which re-exports the stable part. The rest serves the families and may change.
 
+pub mod alarm_list;
 pub mod artifacts;
 pub mod atomic;
 pub mod blocking;

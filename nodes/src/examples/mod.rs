@@ -25,8 +25,8 @@ const EXAMPLES: &[&[(&str, &str)]] = &[
     },
     #[cfg(feature = "edge")]
     embed! {
-        Detect EdgeAffinity EdgeCoordination EdgeData EdgeMigration EdgeMonitoring EdgeStateMachine EdgeWarming
-        Forecast ResourceAnalyzer ResourceOptimizer ResourceScaler
+        AlarmEvents Detect EdgeAffinity EdgeCoordination EdgeData EdgeMigration EdgeMonitoring EdgeStateMachine
+        EdgeWarming Forecast History HistoryQuery Panel ResourceAnalyzer ResourceOptimizer ResourceScaler
     },
     #[cfg(all(feature = "edge", feature = "sql"))]
     embed! { EdgeModel },

@@ -15,4 +15,5 @@ mod table_file;
 mod writer;
 
 pub(super) use reader::CsvReader;
+pub use row_format::is_formula;
 pub(super) use writer::CsvWriter;

@@ -119,7 +119,8 @@ impl RowFormat {
 
 /// Returns whether a spreadsheet would evaluate `text`. Numbers such as `-5` are not formulas. Some spreadsheets accept
 /// full-width operators and skip a leading tab or carriage return.
-fn is_formula(text: &str) -> bool {
+#[must_use]
+pub fn is_formula(text: &str) -> bool {
     let rest = text.trim_start();
     rest.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
         && rest.replace(',', ".").trim_end().parse::<f64>().is_err()

@@ -14,7 +14,7 @@ use kailash_core::{
 use kailash_nodes_kit::field::Field;
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{Key, Micros, time::time_value};
+use super::{Key, Listing, Micros, time::time_value};
 
 /// The field that holds an item which is not a map.
 const VALUE_FIELD: &str = "value";
@@ -133,6 +133,21 @@ pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
         false
     }
 
+    /// Returns how the node publishes its alarms, if it does. They must leave by its first output.
+    fn listing(&self) -> Option<Listing> {
+        None
+    }
+
+    /// Returns the rules whose alarms are raised in `state`. A node with one condition has the rule `None`.
+    fn raised_rules(&self, _state: &Self::State) -> Vec<Option<Text>> {
+        Vec::new()
+    }
+
+    /// Returns the item of such an alarm, with `since`.
+    fn raised_item(&self, _state: &Self::State, _key: &Key, _rule: Option<&Text>, _out: &Emitted) -> Value {
+        Value::Null
+    }
+
     /// Returns the name of `state`, if the states of the node have names.
     fn name_of<'s>(&'s self, _state: &'s Self::State) -> Option<&'s Text> {
         None
@@ -207,6 +222,8 @@ pub(crate) struct Emitted {
     pub(crate) end_of_input: Option<Micros>,
     /// While all timers fire because the clock was set back, the time that it had reached.
     pub(crate) abandoned_time: Option<Micros>,
+    /// Whether a person has acknowledged or shelved the alarm of the key whose timer fires.
+    pub(crate) is_silenced: bool,
     /// Whether the last item has come too late.
     pub(super) is_late: bool,
     /// The part of the budget that the states of the node take, from its start on.
@@ -225,6 +242,7 @@ impl Emitted {
             shift: 0,
             end_of_input: None,
             abandoned_time: None,
+            is_silenced: false,
             is_late: false,
             memory: None,
             recent_times,

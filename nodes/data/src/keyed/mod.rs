@@ -8,6 +8,7 @@
 
 mod gaps;
 mod inspection;
+mod listing;
 mod logic;
 mod recovery;
 mod settings;
@@ -27,6 +28,7 @@ pub(crate) use kailash_nodes_kit::key::{Key, KeyConfig, KeyReader};
 
 pub(crate) use self::{
     gaps::{count_gap, eval_unless_absent, eval_unless_gap, finds_gap, is_bad_reading, is_gap, is_spoiled},
+    listing::{Listing, Wording},
     logic::{
         Emitted, Event, KeyedLogic, OldItems, StateConverter, an_item_of, check_state_size, decode, encode,
         value_bytes, with_fields,

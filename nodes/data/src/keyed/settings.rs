@@ -9,10 +9,11 @@ use kailash_core::{
     node::{Body, Context, Inputs, MAIN_PORT, Setup, Stage, StageFactory},
     validate::Issue,
 };
+use kailash_nodes_kit::item_time::time_zone;
 
 use super::{
     EventTime, KeyConfig, KeyReader, KeyedLogic, Micros, Seconds, TimeBase, collect_outputs,
-    stage::KeyedStage, time::time_zone,
+    stage::KeyedStage,
 };
 
 /// The parameters that all keyed nodes have.

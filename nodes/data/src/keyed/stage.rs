@@ -106,6 +106,7 @@ impl<L: KeyedLogic> KeyedStage<L> {
                 self.add_initial_keys(now.steady);
             }
             self.join_budget(cx);
+            self.table.list_all(&self.timeline, &self.emitted, cx);
         }
         now
     }
@@ -210,6 +211,11 @@ impl<L: KeyedLogic> KeyedStage<L> {
 
     async fn emit(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         self.update_budget();
+
+        if let Some(listing) = &mut self.table.listing {
+            let raised = self.emitted.ports.first_mut().map(Vec::as_mut_slice);
+            listing.before_emitting(raised.unwrap_or_default(), cx).await;
+        }
 
         let late_cause = self.late_cause.take();
         for (port, items) in self.emitted.ports.iter_mut().enumerate() {

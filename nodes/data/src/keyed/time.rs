@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
-use kailash_core::{Result, Value, time_text::parse_zone};
+use kailash_core::Value;
 pub(crate) use kailash_nodes_kit::seconds::{Micros, SECOND, Seconds};
 
 /// Returns a duration as a number of seconds, which is whole if it can be.
@@ -17,11 +17,6 @@ pub(crate) fn seconds_value(micros: Micros) -> Value {
 
 pub(super) fn to_duration(micros: Micros) -> Duration {
     Duration::from_micros(micros.try_into().unwrap_or(0))
-}
-
-/// Returns the zone of the parameter `timezone`.
-pub(super) fn time_zone(name: Option<&str>) -> Result<TimeZone> {
-    name.map_or(Ok(TimeZone::UTC), parse_zone).map_err(|error| error.at("timezone"))
 }
 
 /// Writes a time as RFC 3339, with the offset of `zone`.
@@ -42,6 +37,8 @@ pub(crate) fn time_value(micros: Micros, zone: &TimeZone) -> Value {
 mod tests {
     use kailash_core::{data_warnings::DataWarnings, value};
     use kailash_nodes_kit::item_time::read_time;
+
+    use kailash_core::time_text::parse_zone;
 
     use super::*;
 

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, Kind, Map, Result, Value,
+    Error, Kind, Map, Result, Text, Value,
     expr::PartialExpr,
     node::{Body, BuildContext, Item, NodeType, Role, Setup, Spec, StateSetting},
     ports, value,
@@ -17,8 +17,8 @@ use kailash_core::{
 use serde::{Deserialize, Serialize};
 
 use crate::keyed::{
-    self, Emitted, Event, Key, KeyedLogic, Micros, OldItems, Seconds, count_gap, eval_unless_gap,
-    is_bad_reading, keyed_config, seconds_value, with_fields,
+    self, Emitted, Event, Key, KeyedLogic, Listing, Micros, OldItems, Seconds, Wording, count_gap,
+    eval_unless_gap, is_bad_reading, keyed_config, seconds_value, with_fields,
 };
 
 /// How many reminders a leap of the event time may make up for.
@@ -49,13 +49,23 @@ keyed_config! {
         #[schemars(with = "Vec<serde_json::Value>")]
         #[schemars(transform = Role::Data)]
         expect: Vec<Value>,
-        /// The interval at which an alarm that lasts is raised again. By default it is raised once.
+        /// The interval at which an alarm that lasts is raised again. By default it is raised once. With `text`, the
+        /// reminders end when a person acknowledges or shelves it.
         #[serde(default)]
         repeat: Option<Seconds>,
         /// With `time`, how long a sensor may hold its items back, as while it is offline. Until a key has sent nothing for
         /// this long, only its own items raise and clear its alarms.
         #[serde(default)]
         idle: Option<Seconds>,
+        /// What is wrong, as a template over the raised item, such as `{{ key }} is too hot`. With it, the alarms of a flow
+        /// appear in the list of its host.
+        #[serde(default)]
+        #[schemars(transform = Role::Template)]
+        text: Option<String>,
+        /// With `text`: `warning` (the default), `error` or `critical`, or a template that gives one of them.
+        #[serde(default)]
+        #[schemars(transform = Role::Template)]
+        severity: Option<String>,
     }
 }
 
@@ -91,6 +101,9 @@ impl NodeType for Alarm {
             source.as_deref().map(|source| setup.expression(name, source)).transpose()?;
         }
         self.keyed_settings()?.with_idle(self.idle)?.warn(setup);
+        if let Some(wording) = self.wording()? {
+            wording.warn(setup);
+        }
         self.logic().map(drop)
     }
 
@@ -98,12 +111,18 @@ impl NodeType for Alarm {
         true
     }
 
-    fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        Ok(self.keyed_settings()?.with_idle(self.idle)?.body(self.logic()?, Out::LEN))
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let listing = self.wording()?.map(|wording| Listing::new(wording, cx));
+        let logic = AlarmLogic { listing, ..self.logic()? };
+        Ok(self.keyed_settings()?.with_idle(self.idle)?.body(logic, Out::LEN))
     }
 }
 
 impl Alarm {
+    fn wording(&self) -> Result<Option<Wording>> {
+        Wording::new(self.text.as_deref(), self.severity.as_deref())
+    }
+
     fn logic(&self) -> Result<AlarmLogic> {
         let compile = |source: &String| PartialExpr::condition(source).map(Arc::new);
         let is_plain = self.hold.0 == 0 && self.clear_after.0 == 0 && self.until.is_none();
@@ -126,6 +145,7 @@ impl Alarm {
             repeat: self.repeat.map(|repeat| repeat.positive("repeat")).transpose()?,
             has_event_time: self.time.is_some(),
             expected: self.expect.iter().cloned().chain(only_key).map(Key::new).collect::<Result<_>>()?,
+            listing: None,
         })
     }
 }
@@ -140,6 +160,7 @@ struct AlarmLogic {
     repeat: Option<Micros>,
     has_event_time: bool,
     expected: Vec<Key>,
+    listing: Option<Listing>,
 }
 
 /// A key whose alarm is pending or raised.
@@ -190,7 +211,9 @@ impl AlarmLogic {
             out.push(Out::CLEARED, cause.with_value(state.report(key, since, out)));
             *slot = None;
         } else if let Some(due) = raises_at {
-            out.push(Out::RAISED, cause.with_value(state.report(key, due, out)));
+            if !out.is_silenced {
+                out.push(Out::RAISED, cause.with_value(state.report(key, due, out)));
+            }
             state.raised_at = Some(self.last_reminder(due, now));
         }
     }
@@ -296,6 +319,18 @@ impl KeyedLogic for AlarmLogic {
             *newer = older;
         }
         true
+    }
+
+    fn listing(&self) -> Option<Listing> {
+        self.listing.clone()
+    }
+
+    fn raised_rules(&self, state: &AlarmState) -> Vec<Option<Text>> {
+        if state.raised_at.is_some() { vec![None] } else { Vec::new() }
+    }
+
+    fn raised_item(&self, state: &AlarmState, key: &Key, _: Option<&Text>, out: &Emitted) -> Value {
+        state.report(key, state.raised_at.unwrap_or(state.since), out)
     }
 
     fn describe(&self, state: &AlarmState, out: &Emitted) -> Value {

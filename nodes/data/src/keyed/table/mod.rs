@@ -3,11 +3,14 @@
 mod saved;
 
 use indexmap::IndexMap;
-use kailash_core::{Error, ErrorKind, Result, Retry, node::Timers};
+use kailash_core::{
+    Error, ErrorKind, Result, Retry,
+    node::{Context, Timers},
+};
 
 pub(super) use self::saved::{KEY_PREFIX, SNAPSHOT_PREFIX};
 use super::{
-    Emitted, Event, Key, KeyedLogic, Micros,
+    Emitted, Event, Key, KeyedLogic, Listing, Micros,
     timeline::{KeyOffset, Timeline},
 };
 
@@ -35,6 +38,7 @@ struct KeyEntry<S> {
 /// The states of a keyed node.
 pub(super) struct KeyTable<L: KeyedLogic> {
     pub(super) logic: L,
+    pub(super) listing: Option<Listing>,
     /// Dense, so that spare capacity costs little, and keys that report in turn lie side by side.
     entries: IndexMap<Key, KeyEntry<L::State>>,
     /// The index after that of the last item's key. If the keys report in turn, the next item finds its key there.
@@ -53,6 +57,7 @@ pub(super) struct KeyTable<L: KeyedLogic> {
 impl<L: KeyedLogic> KeyTable<L> {
     pub(super) fn new(logic: L, expire: Option<Micros>, max_keys: usize) -> Self {
         Self {
+            listing: logic.listing(),
             logic,
             entries: IndexMap::new(),
             next_index: 0,
@@ -143,6 +148,9 @@ impl<L: KeyedLogic> KeyTable<L> {
 
             let mut slot = None;
             self.logic.on_item(&mut slot, event, out)?;
+            if let Some(listing) = &mut self.listing {
+                listing.report_key(&self.logic, event.key, slot.as_ref(), out);
+            }
             if let Some(state) = slot {
                 self.insert_at(event.key, state, event.time, offset);
             }
@@ -151,6 +159,9 @@ impl<L: KeyedLogic> KeyTable<L> {
 
         let entry = &mut self.entries[index];
         self.logic.on_item(&mut entry.state, event, out)?;
+        if let Some(listing) = &mut self.listing {
+            listing.report_key(&self.logic, event.key, entry.state.as_ref(), out);
+        }
         entry.seen = entry.seen.max(event.time);
         self.settle(index, offset);
         Ok(())
@@ -261,12 +272,26 @@ impl<L: KeyedLogic> KeyTable<L> {
             return None;
         }
 
+        out.is_silenced = self.listing.as_ref().is_some_and(|listing| listing.is_silenced(key));
         if own <= expiry {
             self.logic.on_timer(&mut entry.state, key, now.clamp(own, expiry), out);
         } else {
             self.logic.on_end(entry.state.take()?, key, out);
         }
+        out.is_silenced = false;
+
+        if let Some(listing) = &mut self.listing {
+            listing.report_key(&self.logic, key, entry.state.as_ref(), out);
+        }
         Some(due)
+    }
+
+    /// Makes the alarms in the host's list those that the states have.
+    pub(super) fn list_all(&mut self, timeline: &Timeline, out: &Emitted, cx: &Context) {
+        let Some(listing) = &mut self.listing else { return };
+
+        let states = self.entries.iter().filter_map(|(key, entry)| Some((key, entry.state.as_ref()?)));
+        listing.report_all(&self.logic, states, |key| out.for_times(timeline.offset_of(key).shift), cx);
     }
 
     /// Removes all keys, and returns them with their states in the order in which they must end.

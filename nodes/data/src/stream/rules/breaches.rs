@@ -81,6 +81,11 @@ impl Breach {
         self.report(&rule.row, key, out)
     }
 
+    /// Returns the row with which the alarm of the rule `id` was raised. An older state has only the id.
+    pub(super) fn stored_row(&self, id: &Text) -> Value {
+        self.row.clone().unwrap_or_else(|| value!({"rule": (id.clone())}))
+    }
+
     pub(super) fn report(&self, row: &Value, key: &Key, out: &Emitted) -> Value {
         let fields =
             [("key", key.to_value()), ("value", self.value.clone()), ("since", out.time(self.since))];
@@ -142,7 +147,7 @@ pub(super) fn follow_table(
                 breaches.insert(rule.id.clone(), breach);
             }
             None if breach.is_raised() => {
-                let row = breach.row.take().unwrap_or_else(|| value!({"rule": id}));
+                let row = breach.stored_row(&id);
                 cleared.push(with_fields(breach.report(&row, key, out), [("removed", true.into())]));
             }
             _ => {}

@@ -24,7 +24,9 @@ use self::{
     index::RuleIndex,
 };
 use super::live_table::{KeyColumns, LiveTable, TableConfig, TableSource, default_refresh, default_settle};
-use crate::keyed::{self, Emitted, Event, Key, KeyedLogic, Micros, OldItems, Seconds, keyed_config};
+use crate::keyed::{
+    self, Emitted, Event, Key, KeyedLogic, Listing, Micros, OldItems, Seconds, Wording, keyed_config,
+};
 
 /// How often the raised alarms of a key that sends nothing are compared with the table: each minute.
 const REVIEW_INTERVAL: Micros = 60_000_000;
@@ -57,6 +59,15 @@ keyed_config! {
         /// this long, only its own items raise and clear its alarms.
         #[serde(default)]
         idle: Option<Seconds>,
+        /// What is wrong, as a template over the raised item, such as `{{ key }} is too hot`. With it, the alarms of a flow
+        /// appear in the list of its host.
+        #[serde(default)]
+        #[schemars(transform = Role::Template)]
+        text: Option<String>,
+        /// With `text`: `warning` (the default), `error` or `critical`, or a template that gives one of them.
+        #[serde(default)]
+        #[schemars(transform = Role::Template)]
+        severity: Option<String>,
         #[serde(skip)]
         source: Option<TableSource>,
     }
@@ -95,6 +106,9 @@ impl NodeType for Rules {
         let settings = self.keyed_settings()?.with_idle(self.idle)?;
         settings.warn(setup);
         KeyColumns::resolve(self.key_columns.as_ref(), &settings.keys[0])?;
+        if let Some(wording) = self.wording()? {
+            wording.warn(setup);
+        }
         self.source = self.table.configure(setup)?;
         Ok(())
     }
@@ -116,8 +130,15 @@ impl NodeType for Rules {
             table: LiveTable::new(self.source.as_ref(), self.refresh, self.settle, cx)?,
             value: self.value.as_deref().map(PartialExpr::value).transpose()?.map(Arc::new),
             layout,
+            listing: self.wording()?.map(|wording| Listing::new(wording, cx)),
         };
         Ok(settings.body(logic, Out::LEN))
+    }
+}
+
+impl Rules {
+    fn wording(&self) -> Result<Option<Wording>> {
+        Wording::new(self.text.as_deref(), self.severity.as_deref())
     }
 }
 
@@ -126,6 +147,7 @@ struct RuleLogic {
     table: LiveTable<RuleIndex>,
     value: Option<Arc<PartialExpr>>,
     layout: RuleLayout,
+    listing: Option<Listing>,
 }
 
 #[async_trait]
@@ -216,6 +238,21 @@ impl KeyedLogic for RuleLogic {
         }
 
         slot.take_if(|breaches| breaches.is_empty());
+    }
+
+    fn listing(&self) -> Option<Listing> {
+        self.listing.clone()
+    }
+
+    fn raised_rules(&self, breaches: &Breaches) -> Vec<Option<Text>> {
+        breaches.iter().filter(|(_, breach)| breach.is_raised()).map(|(id, _)| Some(id.clone())).collect()
+    }
+
+    fn raised_item(&self, breaches: &Breaches, key: &Key, rule: Option<&Text>, out: &Emitted) -> Value {
+        match rule.and_then(|id| breaches.get_key_value(id)) {
+            Some((id, breach)) => breach.report(&breach.stored_row(id), key, out),
+            None => Value::Null,
+        }
     }
 
     fn describe(&self, breaches: &Breaches, out: &Emitted) -> Value {

@@ -1,0 +1,234 @@
+//! Gives the alarms of a keyed node a text and a severity, and keeps the list of the host in line with its states.
+
+use std::{collections::HashMap, sync::Arc};
+
+use jiff::tz::TimeZone;
+use kailash_core::{
+    Error, Result, Text, Value,
+    data_warnings::{self, reporting},
+    exec::Timestamp,
+    expr::Template,
+    node::{BuildContext, Context, Item, Setup},
+    validate::Issue,
+};
+use kailash_nodes_kit::{
+    alarm_list::{AlarmList, AlarmReporter, RaisedAlarm, SEVERITIES},
+    field::ITEM,
+    item_time::read_time,
+};
+
+use super::{Emitted, Key, KeyedLogic, with_fields};
+
+/// The longest text of an alarm, in characters.
+const MAX_TEXT_CHARS: usize = 500;
+
+/// The parameters `text` and `severity` of a node.
+pub(crate) struct Wording {
+    source: Text,
+    text: Template,
+    severity: Template,
+}
+
+impl Wording {
+    /// Returns `None` for a node that does not publish its alarms.
+    pub(crate) fn new(text: Option<&str>, severity: Option<&str>) -> Result<Option<Self>> {
+        let Some(text) = text else {
+            return match severity {
+                Some(_) => Err(Error::invalid("config.invalid", "`severity` needs `text`").at("severity")),
+                None => Ok(None),
+            };
+        };
+
+        let severity = severity.unwrap_or(SEVERITIES[0]);
+        if !severity.contains('{') && !SEVERITIES.contains(&severity) {
+            return Err(unknown_severity("config.invalid", severity).at("severity"));
+        }
+        Ok(Some(Self {
+            source: text.into(),
+            text: Template::compile(text).map_err(|error| error.at("text"))?,
+            severity: Template::compile(severity).map_err(|error| error.at("severity"))?,
+        }))
+    }
+
+    /// Reports the unknown names in the templates.
+    pub(crate) fn warn(&self, setup: &mut Setup<'_>) {
+        setup.issues.extend(
+            self.text.warnings("text").chain(self.severity.warnings("severity")).map(Issue::in_config),
+        );
+    }
+
+    /// Returns the text and the severity of a raised `item`. A mistake in them must not hide the alarm, so it only warns.
+    fn render(&self, item: &Value) -> (Text, &'static str) {
+        let mut variables = item.as_map().cloned().unwrap_or_default();
+        variables.insert(ITEM, item.clone());
+        let variables = Arc::new(variables);
+        let warn = |error: Error| {
+            let message = format!("an alarm lacks its text or its severity: {}", error.message());
+            data_warnings::record("alarm.wording", || Error::invalid("alarm.wording", message));
+        };
+
+        let text = match self.text.render(Arc::clone(&variables)) {
+            Ok(text) => text.chars().take(MAX_TEXT_CHARS).collect::<String>().into(),
+            Err(error) => {
+                warn(error);
+                self.source.clone()
+            }
+        };
+
+        let severity = self.severity.render(variables).and_then(|name| {
+            let known = SEVERITIES.into_iter().find(|known| known.eq_ignore_ascii_case(name.trim()));
+            known.ok_or_else(|| unknown_severity("alarm.wording", &name))
+        });
+        let severity = severity.unwrap_or_else(|error| {
+            warn(error);
+            SEVERITIES[SEVERITIES.len() - 1]
+        });
+        (text, severity)
+    }
+}
+
+fn unknown_severity(code: &'static str, name: &str) -> Error {
+    Error::invalid(code, format!("the severities are {}, not `{name}`", SEVERITIES.join(", ")))
+}
+
+/// Publishes the alarms of a node. Each stage has its own clone.
+#[derive(Clone)]
+pub(crate) struct Listing {
+    wording: Arc<Wording>,
+    node: Text,
+    list: Option<AlarmList>,
+    /// Set from the start of the stage, in a flow of a host.
+    reporter: Option<Arc<dyn AlarmReporter>>,
+    /// The raised rules of each key, as they were last reported.
+    reported: HashMap<Key, Vec<Option<Text>>>,
+    has_unflushed: bool,
+}
+
+impl Listing {
+    pub(crate) fn new(wording: Wording, cx: &BuildContext<'_>) -> Self {
+        Self {
+            wording: Arc::new(wording),
+            node: cx.node.clone(),
+            list: cx.services.get().cloned(),
+            reporter: None,
+            reported: HashMap::new(),
+            has_unflushed: false,
+        }
+    }
+
+    /// Returns whether a person has acknowledged or shelved the alarm of `key`.
+    pub(super) fn is_silenced(&self, key: &Key) -> bool {
+        let reporter = self.reporter.as_ref().filter(|_| self.reported.contains_key(key));
+        reporter.is_some_and(|reporter| reporter.is_silenced(&key.to_value()))
+    }
+
+    /// Reports all `states`, so that the list loses whatever a crash or a change of the flow has outdated.
+    pub(super) fn report_all<'s, L: KeyedLogic>(
+        &mut self,
+        logic: &L,
+        states: impl Iterator<Item = (&'s Key, &'s L::State)>,
+        times_of: impl Fn(&Key) -> Emitted,
+        cx: &Context,
+    ) {
+        if self.reporter.is_none() {
+            self.connect(cx);
+        }
+
+        self.reported.clear();
+        reporting(cx, || {
+            let mut raised = Vec::new();
+            for (key, state) in states {
+                let rules = logic.raised_rules(state);
+                raised.extend(
+                    rules.iter().map(|rule| self.describe(logic, key, state, rule.as_ref(), &times_of(key))),
+                );
+                if !rules.is_empty() {
+                    self.reported.insert(key.clone(), rules);
+                }
+            }
+            self.report(None, raised);
+        });
+    }
+
+    /// Reports the `state` of `key` if its alarms have changed.
+    pub(super) fn report_key<L: KeyedLogic>(
+        &mut self,
+        logic: &L,
+        key: &Key,
+        state: Option<&L::State>,
+        out: &Emitted,
+    ) {
+        let rules = state.map(|state| logic.raised_rules(state)).unwrap_or_default();
+        if self.reporter.is_none() || rules == self.reported.get(key).map_or(&[][..], Vec::as_slice) {
+            return;
+        }
+
+        let raised = rules
+            .iter()
+            .filter_map(|rule| Some(self.describe(logic, key, state?, rule.as_ref(), out)))
+            .collect();
+        self.report(Some(&key.to_value()), raised);
+        if rules.is_empty() {
+            self.reported.remove(key);
+        } else {
+            self.reported.insert(key.clone(), rules);
+        }
+    }
+
+    /// Adds `text` and `severity` to the `raised` items, and waits until the list has stored what the next checkpoint will.
+    pub(super) async fn before_emitting(&mut self, raised: &mut [Item], cx: &Context) {
+        reporting(cx, || {
+            for item in raised.iter_mut() {
+                let (text, severity) = self.wording.render(&item.value);
+                item.value =
+                    with_fields(item.value.clone(), [("text", text.into()), ("severity", severity.into())]);
+            }
+        });
+
+        let Some(reporter) = &self.reporter else {
+            if cx.flow_start().is_some() {
+                cx.warn("alarm.unlisted", raised.len() as u64, || {
+                    Error::invalid(
+                        "alarm.unlisted",
+                        "an alarm is in no list, because its node does not run in a host",
+                    )
+                    .with_hint("send the flow to a host with `kailash apply`, and do not isolate its nodes")
+                });
+            }
+            return;
+        };
+        if std::mem::take(&mut self.has_unflushed) {
+            // The host reports a list that cannot be stored. The alarms must reach people even then.
+            reporter.flush().await.ok();
+        }
+    }
+
+    fn connect(&mut self, cx: &Context) {
+        let (Some(AlarmList(list)), Some(flow)) = (&self.list, cx.flow_name()) else { return };
+        let replica = cx.unit().path.pop().map(|step| step.node).unwrap_or_default();
+        self.reporter = Some(list.reporter(flow, self.node.clone(), replica).into());
+    }
+
+    fn describe<L: KeyedLogic>(
+        &self,
+        logic: &L,
+        key: &Key,
+        state: &L::State,
+        rule: Option<&Text>,
+        out: &Emitted,
+    ) -> RaisedAlarm {
+        let item = logic.raised_item(state, key, rule, out);
+        let (text, severity) = self.wording.render(&item);
+        let since =
+            Timestamp::from_unix_micros(read_time(&item["since"], &TimeZone::UTC).unwrap_or_default());
+        RaisedAlarm { key: key.to_value(), rule: rule.cloned(), text, severity, since }
+    }
+
+    fn report(&mut self, key: Option<&Value>, raised: Vec<RaisedAlarm>) {
+        let Some(reporter) = &self.reporter else { return };
+        self.has_unflushed = true;
+        if let Err(error) = reporter.report(key, raised) {
+            data_warnings::record("alarm.unlisted", || error);
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Connects the nodes that raise alarms to the list of a host.
+
+use async_trait::async_trait;
+use kailash_core::{Error, ErrorKind, Result, Text, Value};
+use kailash_edge::{
+    monitor::Severity,
+    plant::alarms::{Alarms, MAX_ALARMS, Raised, Reporter, Watcher},
+};
+use kailash_nodes_kit::alarm_list::{AlarmPublisher, AlarmReporter, RaisedAlarm};
+
+pub(super) struct Publisher(pub(super) Alarms);
+
+struct NodeReporter(Reporter);
+
+impl AlarmPublisher for Publisher {
+    fn reporter(&self, flow: Text, node: Text, replica: Text) -> Box<dyn AlarmReporter> {
+        Box::new(NodeReporter(self.0.reporter(Watcher { flow, node, replica })))
+    }
+}
+
+#[async_trait]
+impl AlarmReporter for NodeReporter {
+    fn report(&self, key: Option<&Value>, raised: Vec<RaisedAlarm>) -> Result<()> {
+        let convert = |RaisedAlarm { key, rule, text, severity, since }| {
+            let severity = Severity::from_name(severity).unwrap_or(Severity::Critical);
+            Raised { key, rule, text, severity, since }
+        };
+        if self.0.report(key, raised.into_iter().map(convert).collect()) == 0 {
+            return Ok(());
+        }
+
+        let message = format!("an alarm is not listed, because the list has {MAX_ALARMS} already");
+        Err(Error::new(ErrorKind::Limit, "alarm.unlisted", message)
+            .with_hint("acknowledge those that have cleared"))
+    }
+
+    fn is_silenced(&self, key: &Value) -> bool {
+        self.0.is_silenced(key)
+    }
+
+    async fn flush(&self) -> Result<()> {
+        self.0.alarms().flush().await
+    }
+}

@@ -1,0 +1,322 @@
+//! `History`: stores the values of items in the history of the host.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use kailash_core::{
+    Error, Kind, Result, Text, Value,
+    data_warnings::reporting,
+    expr::Expr,
+    node::{
+        Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Outputs, Role, Setup, Spec, Stage,
+        StageState, StateSpec,
+    },
+    ports,
+};
+use kailash_edge::plant::history::{BATCH_PREFIX, History, Micros, Recorder, Sample};
+use kailash_nodes_kit::{
+    field::{Field, UnseenFields},
+    item_time::time_zone,
+    seconds::{SECOND, Seconds},
+};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::samples::{SampleReader, series_of};
+
+const DEFAULT_HOLD: Micros = 300 * SECOND;
+/// A query reads as far back as a value can hold.
+const MAX_HOLD: Micros = 31 * 86_400 * SECOND;
+
+/// The pause after a seal that has failed while no item was waiting.
+const SEAL_RETRY: Duration = Duration::from_secs(10);
+
+/// The state entries with the last time that the node has given to an item, and the number of its samples.
+const ARRIVAL_KEY: &str = "arrival";
+const COUNT_KEY: &str = "samples";
+
+/// Stores readings, or the fields of other items, as series in the history.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct HistorySink {
+    /// An expression for the name of the series, such as `topic`. Defaults to the field `name`. With several values in an
+    /// item, each series is called `NAME.FIELD`, or `FIELD` if there is no name.
+    #[serde(default)]
+    #[schemars(transform = Role::Expression)]
+    name: Option<String>,
+    /// An expression for the value. Defaults to the field `value`. Of a map, such as `payload` or `item`, each entry is stored.
+    #[serde(default)]
+    #[schemars(transform = Role::Expression)]
+    value: Option<String>,
+    /// Instead of `value`: the fields or dot paths to store, each under its last name.
+    #[serde(default)]
+    #[schemars(transform = Role::Data)]
+    fields: Vec<String>,
+    /// An expression for the time: text such as RFC 3339, or a number since 1970. Defaults to the field `time`, or else to
+    /// the time at which the source created the item.
+    #[serde(default)]
+    #[schemars(transform = Role::Expression)]
+    time: Option<String>,
+    /// The time zone of times without an offset. Defaults to UTC.
+    #[serde(default)]
+    #[schemars(transform = Role::Data)]
+    timezone: Option<String>,
+    /// How long a value holds if no other follows. A gap begins then. Defaults to `5m`, and can be up to `31d`.
+    #[serde(default)]
+    hold: Option<Seconds>,
+}
+
+ports! {
+    inputs In {
+        DATA as Data: required(Kind::List, "The items. A list counts as its elements.").streaming(),
+    }
+    outputs Out {
+        SAMPLES_WRITTEN: new(Kind::Int, "The number of samples stored."),
+    }
+}
+
+impl NodeType for HistorySink {
+    fn spec() -> Spec {
+        Spec::new("History", "stream", "Stores readings in the history, exactly once through crashes.")
+            .ports(In)
+            .ports(Out)
+            .effect(Effect::Idempotent)
+            .streams_lists()
+            .state(StateSpec::new(&[BATCH_PREFIX]))
+            .requires::<History>("history")
+            .host_local()
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        for (name, source) in [("name", &self.name), ("value", &self.value), ("time", &self.time)] {
+            if let Some(source) = source {
+                setup.expression(name, source)?;
+            }
+        }
+        self.hold()?;
+        self.reader().map(drop)
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let history = cx.services.require::<History>("history")?.clone();
+        let reader = self.reader()?;
+        let hold = self.hold()?;
+
+        Ok(Body::stage(move |_: Inputs, _: &Context| {
+            Ok(Box::new(HistoryStage {
+                history: history.clone(),
+                unseen: UnseenFields::new(reader.fields.iter().cloned()),
+                reader: reader.clone(),
+                hold,
+                recorder: None,
+                state: StageState::default(),
+                has_seal_failed: false,
+            }) as Box<dyn Stage>)
+        }))
+    }
+}
+
+impl HistorySink {
+    fn reader(&self) -> Result<SampleReader> {
+        if self.value.is_some() && !self.fields.is_empty() {
+            return Err(Error::invalid("config.invalid", "set either `value` or `fields`").at("fields"));
+        }
+
+        let fields: Vec<Field> = self.fields.iter().map(|path| Field::new(path)).collect();
+        for (index, field) in fields.iter().enumerate() {
+            let series = series_of(field);
+            if fields[..index].iter().any(|earlier| series_of(earlier) == series) {
+                let error =
+                    Error::invalid("config.invalid", format!("two of the `fields` are called `{series}`"));
+                return Err(error
+                    .at("fields")
+                    .with_hint("name them in a map: `value: \"{'a': left.x, 'b': right.x}\"`"));
+            }
+        }
+
+        let compile = |source: &Option<String>| source.as_deref().map(Expr::compile).transpose();
+        Ok(SampleReader {
+            name: compile(&self.name)?.map(Arc::new),
+            value: compile(&self.value)?.map(Arc::new),
+            time: compile(&self.time)?.map(Arc::new),
+            fields,
+            zone: time_zone(self.timezone.as_deref())?,
+        })
+    }
+
+    fn hold(&self) -> Result<Micros> {
+        let hold = self.hold.unwrap_or(Seconds(DEFAULT_HOLD)).positive("hold")?;
+        if hold > MAX_HOLD {
+            return Err(Error::invalid("config.limit", "`hold` can be 31 days at most").at("hold"));
+        }
+        Ok(hold)
+    }
+}
+
+struct HistoryStage {
+    history: History,
+    reader: SampleReader,
+    unseen: UnseenFields,
+    hold: Micros,
+    /// `None` until the history is open.
+    recorder: Option<Recorder>,
+    state: StageState,
+    has_seal_failed: bool,
+}
+
+/// The samples of a batch.
+#[derive(Default)]
+struct ReadBatch {
+    samples: Vec<(Text, Sample)>,
+    /// For each item, the position after its last sample.
+    ends: Vec<usize>,
+    /// The items that cannot be stored, by position.
+    failed: Vec<(usize, Error)>,
+}
+
+impl HistoryStage {
+    async fn take_recorder(&mut self, cx: &Context) -> Result<Recorder> {
+        if let Some(recorder) = self.recorder.take() {
+            return Ok(recorder);
+        }
+
+        let history = self.history.clone();
+        let hold = self.hold;
+        cx.blocking(move || history.recorder(hold)).await
+    }
+
+    async fn seal(&self, cx: &Context) -> Result<()> {
+        let history = self.history.clone();
+        cx.blocking(move || history.seal()).await
+    }
+
+    async fn seal_if_due(&mut self, cx: &Context) -> Result<()> {
+        if self.history.time_until_seal() == Some(Duration::ZERO) {
+            self.seal(cx).await?;
+        }
+        if let Some(recorder) = &mut self.recorder {
+            recorder.forget_sealed(&mut self.state);
+        }
+        Ok(())
+    }
+
+    fn read(&mut self, items: &[Item], cx: &Context) -> ReadBatch {
+        let stored_arrival = self.state.get(ARRIVAL_KEY).and_then(Value::as_i64).unwrap_or(0);
+        let mut last_arrival = stored_arrival;
+        let mut batch = ReadBatch::default();
+
+        for (position, item) in items.iter().enumerate() {
+            let created = item.origin.map_or_else(|| cx.logical_time(), |origin| origin.at);
+            let mut arrival = || {
+                last_arrival = distinct_arrival(created.unix_millis().max(0) * 1000, last_arrival);
+                last_arrival
+            };
+
+            let start = batch.samples.len();
+            let elements = item.value.as_list().unwrap_or(std::slice::from_ref(&item.value));
+            let read = elements
+                .iter()
+                .try_for_each(|value| self.reader.read(value, &mut arrival, &mut batch.samples));
+            if let Err(error) = read {
+                batch.samples.truncate(start);
+                batch.failed.push((position, error));
+            }
+            batch.ends.push(batch.samples.len());
+        }
+
+        if last_arrival != stored_arrival {
+            self.state.set(ARRIVAL_KEY, last_arrival);
+        }
+        batch
+    }
+
+    fn count(&self) -> u64 {
+        self.state.get(COUNT_KEY).and_then(Value::as_u64).unwrap_or(0)
+    }
+}
+
+/// Returns a time for an item that was `created` in the same millisecond as earlier ones, so that it replaces none of them.
+/// The item gets the same time when it comes again after a crash, because `last` is a part of the state.
+fn distinct_arrival(created: Micros, last: Micros) -> Micros {
+    if (0..SECOND).contains(&(last - created)) { last + 1 } else { created }
+}
+
+#[async_trait]
+impl Stage for HistoryStage {
+    async fn resume(&mut self, cx: &Context) -> Result<()> {
+        let mut recorder = self.take_recorder(cx).await?;
+        recorder.resume(&self.state)?;
+        self.recorder = Some(recorder);
+        Ok(())
+    }
+
+    async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        // A seal that fails holds the items back, so the memory stays bounded.
+        self.seal_if_due(cx).await?;
+        self.unseen.observe(&items, cx);
+        let ReadBatch { samples, ends, mut failed } = reporting(cx, || self.read(&items, cx));
+
+        let mut recorder = self.take_recorder(cx).await?;
+        let is_in_flow = cx.flow_start().is_some();
+        let refused = recorder.record(&samples, is_in_flow.then_some(&mut self.state));
+        self.state.set(COUNT_KEY, self.count() + (samples.len() - refused.len()) as u64);
+
+        for sample in refused {
+            let position = ends.partition_point(|end| *end <= sample);
+            if failed.last().is_none_or(|(last, _)| *last != position) {
+                failed.push((position, recorder.limit_error(&samples[sample].0)));
+            }
+        }
+        self.recorder = Some(recorder);
+
+        for (position, error) in failed {
+            out.leave_out(items[position].clone(), error).await?;
+        }
+        Ok(())
+    }
+
+    fn next_wake(&mut self, _: &Context) -> Option<Duration> {
+        let wait = self.history.time_until_seal()?;
+        Some(if self.has_seal_failed { wait.max(SEAL_RETRY) } else { wait })
+    }
+
+    async fn wake(&mut self, cx: &Context, _: &mut dyn Emit) -> Result<()> {
+        let sealed = self.seal_if_due(cx).await;
+        self.has_seal_failed = sealed.is_err();
+        if let Err(error) = sealed {
+            cx.warn("history.unsealed", 1, || {
+                Error::invalid(
+                    "history.unsealed",
+                    format!("recent samples wait in memory: {}", error.message()),
+                )
+            });
+        }
+        Ok(())
+    }
+
+    /// The flow may not start again with this node, so the samples must not stay only in its state.
+    async fn pause(&mut self, cx: &Context) -> Result<()> {
+        self.seal(cx).await
+    }
+
+    async fn finish(&mut self, cx: &Context, _: &mut dyn Emit) -> Result<Outputs> {
+        self.unseen.report(cx);
+        self.seal(cx).await?;
+        if let Some(recorder) = &mut self.recorder {
+            recorder.forget_sealed(&mut self.state);
+        }
+
+        // The program may end with this node, and would then never merge its blocks.
+        let history = self.history.clone();
+        cx.blocking(move || {
+            history.wait_until_tidy();
+            Ok(())
+        })
+        .await?;
+        Ok(Outputs::one(self.count()))
+    }
+
+    fn state(&mut self) -> Option<&mut StageState> {
+        Some(&mut self.state)
+    }
+}
