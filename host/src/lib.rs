@@ -25,6 +25,7 @@ mod monitor;
 pub mod monitor_json;
 mod peer_availability;
 mod persistence;
+mod plant;
 pub mod preflight;
 pub mod prices;
 pub mod rollout_subjects;

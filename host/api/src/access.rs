@@ -35,6 +35,8 @@ pub(crate) enum Visibility {
     /// Serves keys that list their workflows. The path parameters `name` and `run` are checked against the list, and the
     /// handler filters everything else.
     ByWorkflow,
+    /// Like `ByWorkflow`, and the only kind that serves keys which list their panels. The handler checks both lists.
+    ByPanel,
     /// Denies keys that list their workflows.
     WholeHost,
     /// Like `WholeHost`, and also denies keys that hide entries.
@@ -50,6 +52,17 @@ pub(crate) enum DeviceCredential {
     OptionalKey,
     /// A code in the body, which the handler checks.
     EnrolmentCode,
+}
+
+/// Returns the caller as a route with `access` may see it. Only the routes of panels serve a key for panels, and to an open
+/// route it is no key at all. This comes first, because another member to which a request is forwarded may know no panels.
+pub(crate) fn confine_panel_key(caller: Caller, access: Option<Access>) -> Result<Option<Caller>, Problem> {
+    match access {
+        _ if !caller.has_panel_list() => Ok(Some(caller)),
+        Some(Access::Key(_, Visibility::ByPanel)) => Ok(Some(caller)),
+        Some(Access::Key(..)) => Err(denied("key.panel", "the API key reaches only its panels".to_owned())),
+        _ => Ok(None),
+    }
 }
 
 /// Rejects a request unless its caller has `scope`, and no restriction that excludes `visibility`.
@@ -69,7 +82,7 @@ pub(crate) async fn authorize(
     if !caller.has_workflow_list() {
         return Ok(());
     }
-    if visibility != Visibility::ByWorkflow {
+    if !matches!(visibility, Visibility::ByWorkflow | Visibility::ByPanel) {
         let route = caller.route;
         let message =
             format!("the API key is restricted to certain workflows, and `{route}` covers the whole host");

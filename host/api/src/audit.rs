@@ -34,6 +34,10 @@ pub(crate) enum Audit {
 #[derive(Clone, Copy)]
 pub(crate) struct RunStarted;
 
+/// Says in a response what its request has acted on, where the path does not.
+#[derive(Clone)]
+pub(crate) struct AuditTarget(pub(crate) String);
+
 /// A request whose entry is not recorded yet. If the client disconnects, the handler is dropped midway and may have
 /// made its change. Dropping this value therefore records the entry without a status.
 pub(crate) struct AuditedRequest<'a> {
@@ -73,6 +77,9 @@ impl<'a> AuditedRequest<'a> {
         if let Some(location) = response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok())
         {
             entry.target = location.into();
+        }
+        if let Some(AuditTarget(target)) = response.extensions().get() {
+            entry.target = target.chars().take(MAX_TARGET_CHARS).collect::<String>().into();
         }
         self.log.record(series, &entry);
         series == Series::Changes

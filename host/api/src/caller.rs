@@ -67,6 +67,15 @@ impl Caller {
         self.restrictions().is_none_or(|restrictions| restrictions.allow_workflow(name))
     }
 
+    pub(crate) fn can_see_panel(&self, name: &str) -> bool {
+        let panels = self.restrictions().and_then(|restrictions| restrictions.panels.as_ref());
+        panels.is_none_or(|panels| panels.iter().any(|panel| panel == name))
+    }
+
+    pub(crate) fn has_panel_list(&self) -> bool {
+        self.restrictions().is_some_and(|restrictions| restrictions.panels.is_some())
+    }
+
     pub(crate) fn can_see_run(&self, host: &Host, run: RunId) -> bool {
         !self.has_workflow_list()
             || host.runs.summary(run).is_ok_and(|summary| self.can_see_workflow(&summary.workflow))

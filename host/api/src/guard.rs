@@ -15,7 +15,7 @@ use kailash_host_base::audit::Series;
 #[cfg(feature = "sql")]
 use crate::hub;
 use crate::{
-    access::Access,
+    access::{Access, confine_panel_key},
     audit::AuditedRequest,
     connections::ClientConnection,
     forward,
@@ -88,7 +88,9 @@ async fn admit(
     let mut audited = None;
     let mut sees_all_names = true;
     let forwarded = request.extensions().get();
-    if let Some(caller) = guard.caller(host, request.headers(), forwarded, &connection, path).await? {
+    if let Some(caller) = guard.caller(host, request.headers(), forwarded, &connection, path).await?
+        && let Some(caller) = confine_panel_key(caller, access)?
+    {
         if let Some(run) = forward::foreign_run(host, &caller, &request)
             && let Some(stream) = forward::open(host, &caller, run).boxed().await?
         {

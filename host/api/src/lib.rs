@@ -45,6 +45,8 @@ mod owner;
 mod page;
 mod path;
 pub mod placement;
+#[doc(hidden)]
+pub mod plant;
 mod problem;
 pub mod rollouts;
 mod route;

@@ -12,8 +12,8 @@ use crate::files::open_regular;
 const FILE: &str = "formats.json";
 
 const HOST_ID: FormatVersion = FormatVersion::new(1, 0);
-/// 1.1 adds kinds of hashes.
-const KEYS: FormatVersion = FormatVersion::new(1, 1);
+/// 1.1 adds kinds of hashes; 1.2 the panels of a key.
+const KEYS: FormatVersion = FormatVersion::new(1, 2);
 const KEY_RESTRICTIONS: FormatVersion = FormatVersion::new(1, 0);
 const KEYS_REQUIRED: FormatVersion = FormatVersion::new(1, 0);
 const AUDIT: FormatVersion = FormatVersion::new(1, 0);

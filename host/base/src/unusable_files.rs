@@ -25,7 +25,8 @@ const CODE: &str = "file.unusable";
 const HINT: &str = "the log has the reason; repair or remove the file, and restart the host";
 
 /// The folders that a host creates in its data folder, parents first.
-const FOLDERS: [&str; 17] = [
+const FOLDERS: [&str; 19] = [
+    "alarms",
     "artifacts",
     "artifacts/content",
     "artifacts/parts",
@@ -33,6 +34,7 @@ const FOLDERS: [&str; 17] = [
     "audit",
     "collections",
     "flows",
+    "history",
     "journal",
     "journal/blobs",
     "journal/blobs/content",

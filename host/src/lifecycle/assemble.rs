@@ -60,6 +60,7 @@ use crate::{
     monitor::{self, MonitorSampler, MonitorSaver},
     peer_availability::PeerAvailability,
     persistence::StateSaver,
+    plant::{self, PlantService},
     rollout_subjects, runtime,
     sets::{Sets, devices::SetAgent},
     warming::WorkflowWarmer,
@@ -98,6 +99,8 @@ impl Host {
             Some(provided) => provided.clone(),
             None => monitor::open(&config, &unusable).await?,
         };
+        let plant = plant::open(&config, &unusable);
+        let services = plant.overlay(&services);
         let webhook = Webhook::from_config(&config.monitor, &identity.id, &unusable)?;
         let clock = HostClock::open(&config);
         let mut storage = join_cluster(&config, &cluster, &clock, &unusable).await?;
@@ -146,6 +149,7 @@ impl Host {
         startup.add_optional(warming.clone().map(StateSaver)).await;
         startup.add_optional(services.get::<Allocation>().cloned().map(StateSaver)).await;
         startup.add(MonitorSaver(monitoring.clone())).await;
+        startup.add(PlantService { plant: plant.clone(), monitoring: monitoring.clone() }).await;
 
         // Runs. They resume only once a device has registered its pipelines.
         let usage = RunUsageRecorder::new(monitoring.clone(), warming);
@@ -288,6 +292,7 @@ impl Host {
             audit,
             cluster,
             monitoring,
+            plant,
             schedules,
             sets,
             node_policy: NodePolicy::of(&services),

@@ -83,6 +83,9 @@ pub struct Host {
     pub cluster: Cluster,
     /// The monitor, with samples of the machine, the runs and the nodes.
     pub monitoring: Monitoring,
+    /// The history, the alarms of the plant, and the panels.
+    #[doc(hidden)]
+    pub plant: kailash_nodes::plant::Plant,
     #[doc(hidden)]
     pub schedules: Schedules,
     #[doc(hidden)]

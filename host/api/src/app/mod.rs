@@ -29,6 +29,7 @@ const TOPICS: &[Topic] = &[
     crate::execute::TOPIC,
     crate::runs::TOPIC,
     crate::flows::TOPIC,
+    crate::plant::TOPIC,
     crate::schedules::TOPIC,
     crate::functions::TOPIC,
     crate::placement::TOPIC,

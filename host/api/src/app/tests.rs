@@ -150,7 +150,8 @@ fn security_guide_lists_every_route_with_its_scope() {
         rows.entry((path, scope)).or_default().push(method.to_uppercase());
     }
     let mut filtered = Vec::from_iter(topics(true).flat_map(Topic::all_routes));
-    filtered.retain(|route| matches!(route.access, Access::Key(_, Visibility::ByWorkflow)));
+    filtered
+        .retain(|route| matches!(route.access, Access::Key(_, Visibility::ByWorkflow | Visibility::ByPanel)));
     for ((path, scope), methods) in rows {
         let listed = match scope {
             "none" | "manage" | "device key" => "",

@@ -6,7 +6,7 @@ mod plan;
 mod recording;
 mod response;
 mod tap;
-mod video;
+pub(crate) mod video;
 
 use std::collections::BTreeMap;
 

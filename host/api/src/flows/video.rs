@@ -10,7 +10,10 @@ use axum::{
     response::{Response, sse::Event as SseEvent},
 };
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use futures_util::{StreamExt, stream};
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use kailash_core::{
     Result, Text, Value,
     exec::{Clock, SystemClock, Timestamp},
@@ -33,6 +36,7 @@ use crate::{
     access::Visibility::ByWorkflow,
     caller::Caller,
     events::{event_stream, returns_stream, sent_event_schema},
+    openapi::Operation,
     path::PathParams,
     problem::Problem,
     route::Route,
@@ -54,14 +58,18 @@ For each of the flow's `videos`, at most 16: the newest frame, up to 60 times a 
 five times a second. A slow client misses frames. The stream ends with the nodes. It is refused where a tap is.";
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![Route::get("/flows/{name}/video", video).access(Read, ByWorkflow).describe(|mut api| {
-        let event = sent_event_schema(&json!(["video"]), &[api.response_schema::<VideoEvent>()]);
-        returns_stream(api, "SentVideoEvent", event)
+    vec![Route::get("/flows/{name}/video", video).access(Read, ByWorkflow).describe(|api| {
+        api.with(returns_videos)
             .named("watchFlow", "Stream the frames that the nodes of a flow emit on this host")
             .description(DESCRIPTION)
             .with(flow_in_path)
-            .error(503, "The flow does not run in the process of this host.")
     })]
+}
+
+pub(crate) fn returns_videos(mut api: Operation) -> Operation {
+    let event = sent_event_schema(&json!(["video"]), &[api.response_schema::<VideoEvent>()]);
+    returns_stream(api, "SentVideoEvent", event)
+        .error(503, "The flow does not run in the process of this host.")
 }
 
 /// The state of a video, with its newest frame if the client has not had that.
@@ -127,14 +135,25 @@ async fn video(
 ) -> Result<Response, Problem> {
     let host = &app.0.host;
     check_may_tap(host, &caller, &name)?;
-    let outputs = VideoOutput::all(host, &name)?;
-    let permit = StreamPermit::acquire(&app, &caller)?;
+    let events = video_events(host, &name, |_| true)?;
+    Ok(event_stream(StreamPermit::acquire(&app, &caller)?, events))
+}
+
+/// Returns the events of the videos of `flow` whose nodes are `wanted`.
+pub(crate) fn video_events(
+    host: &Host,
+    flow: &str,
+    wanted: impl Fn(&str) -> bool,
+) -> Result<BoxStream<'static, Result<SseEvent, axum::Error>>> {
+    let mut outputs = VideoOutput::all(host, flow)?;
+    outputs.retain(|output| wanted(&output.node));
+
     let frames = Frames::of(host.flows.services());
     let videos = outputs
         .into_iter()
         .map(|output| Ok(stream::unfold(VideoTap::open(output, frames.clone())?, VideoTap::next).boxed()));
     let events = stream::select_all(videos.collect::<Result<Vec<_>>>()?);
-    Ok(event_stream(permit, events.map(|event| SseEvent::default().event("video").json_data(event))))
+    Ok(events.map(|event| SseEvent::default().event("video").json_data(event)).boxed())
 }
 
 /// One viewer's tap on one video.

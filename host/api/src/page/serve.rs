@@ -26,11 +26,20 @@ const SECURITY_HEADERS: [(HeaderName, HeaderValue); 6] = [
 ];
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![Route::get("/", index).open(), Route::get("/page/{file}", file).open()]
+    vec![
+        Route::get("/", index).open(),
+        Route::get("/panel/{panel}", panel).open(),
+        Route::get("/page/{file}", file).open(),
+    ]
 }
 
 async fn index(headers: HeaderMap) -> Response {
     file_response(&FILES[0], &headers)
+}
+
+/// The page is the same for each panel, and waits for one whose flow does not run yet.
+async fn panel(headers: HeaderMap) -> Result<Response, Problem> {
+    file(Path("panel.html".to_owned()), headers).await
 }
 
 async fn file(Path(name): Path<String>, headers: HeaderMap) -> Result<Response, Problem> {

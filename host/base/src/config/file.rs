@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use kailash_core::Map;
+use kailash_edge::plant::history::HistorySettings;
 use kailash_nodes_kit::policy::PolicySettings;
 use serde::{Deserialize, Serialize};
 
@@ -77,6 +78,7 @@ config_file! {
     http: HttpSection,
     journal: JournalSection,
     audit: AuditSection,
+    history: HistorySettings,
     runs: RunsSection,
     #[serde(skip_serializing_if = "Option::is_none")]
     nodes: Option<PolicySettings>,

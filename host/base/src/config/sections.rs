@@ -7,6 +7,7 @@ use std::{
 };
 
 use kailash_core::{Map, path_text, workflow::Coordinates};
+use kailash_edge::plant::history::HistorySettings;
 use kailash_nodes_kit::{policy::PolicySettings, secret::SecretRef};
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +30,8 @@ pub struct Config {
     pub journal: JournalSection,
     /// The audit log.
     pub audit: AuditSection,
+    /// How much the history keeps.
+    pub history: HistorySettings,
     /// The runtime and the limits of runs.
     pub runs: RunsSection,
     /// The resources that nodes may access. Without this section, nodes have the same access as the process.

@@ -54,8 +54,10 @@ pub(super) fn read(path: &Path) -> Result<StoredKeys> {
     let restrictions = read_json::<BTreeMap<String, Restrictions>>(&restrictions_path(path));
     let restrictions_error = restrictions.as_ref().err().cloned();
     let mut restrictions = restrictions.unwrap_or_default();
-    let complete =
-        |key: Key| Arc::new(Key { restrictions: restrictions.remove(&key.id).unwrap_or_default(), ..key });
+    let complete = |key: Key| {
+        let stored = restrictions.remove(&key.id).unwrap_or_default();
+        Arc::new(key.with_stored(stored))
+    };
     Ok(StoredKeys { keys: keys.into_iter().map(complete).collect(), restrictions_error })
 }
 
@@ -80,9 +82,9 @@ pub(super) fn write(path: &Path, before: &StoredKeys, keys: &[Arc<Key>]) -> Resu
     Ok(())
 }
 
-fn restrictions_of(keys: &[Arc<Key>]) -> BTreeMap<&str, &Restrictions> {
-    let restricted = keys.iter().filter(|key| key.restrictions != Restrictions::default());
-    restricted.map(|key| (key.id.as_str(), &key.restrictions)).collect()
+fn restrictions_of(keys: &[Arc<Key>]) -> BTreeMap<&str, Restrictions> {
+    let stored = keys.iter().map(|key| (key.id.as_str(), key.restrictions.stored_apart()));
+    stored.filter(|(_, restrictions)| *restrictions != Restrictions::default()).collect()
 }
 
 fn restrictions_path(keys: &Path) -> PathBuf {

@@ -2,6 +2,7 @@
 //!
 //! A secret has 256 random bits, so a slow password hash adds nothing to BLAKE3. Release 0.1.0 stored Argon2id, which is still
 //! verified. The hash of a restricted key has a prefix, so that the key is rejected if its restrictions are lost.
+//! A key for panels has their names before that prefix, so a release that knows no panels rejects this key and no other.
 
 use argon2::{
     Argon2,
@@ -11,6 +12,7 @@ use argon2::{
 use super::{Key, Restrictions};
 
 const RESTRICTED: &str = "restricted:";
+const PANELS: &str = "panels=";
 const BLAKE3: &str = "blake3:";
 
 /// Returns the digest of `secret`. Digests compare in constant time.
@@ -39,10 +41,23 @@ pub(super) fn verify_argon2(secret: &str, key: &Key) -> bool {
     parsed.is_some_and(|parsed| Argon2::default().verify_password(secret.as_bytes(), &parsed).is_ok())
 }
 
-fn prefix(restrictions: &Restrictions) -> &'static str {
-    if *restrictions == Restrictions::default() { "" } else { RESTRICTED }
+/// Returns the panels to which the hash of `key` limits it.
+pub(super) fn panels(key: &Key) -> Option<Vec<String>> {
+    let (names, _) = key.hash.strip_prefix(PANELS)?.split_once(':')?;
+    Some(names.split(',').map(str::to_owned).collect())
+}
+
+fn prefix(restrictions: &Restrictions) -> String {
+    let mut prefix = String::new();
+    if let Some(panels) = &restrictions.panels {
+        prefix = format!("{PANELS}{}:", panels.join(","));
+    }
+    if restrictions.stored_apart() != Restrictions::default() {
+        prefix += RESTRICTED;
+    }
+    prefix
 }
 
 fn without_prefix(key: &Key) -> Option<&str> {
-    key.hash.strip_prefix(prefix(&key.restrictions))
+    key.hash.strip_prefix(&prefix(&key.restrictions))
 }

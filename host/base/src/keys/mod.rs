@@ -90,6 +90,13 @@ impl Key {
         Self { id: id.to_owned(), name, scopes: Scopes::new([]), created, restrictions, hash }
     }
 
+    /// Returns the stored key with the restrictions that were [stored apart](Restrictions::stored_apart) from it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_stored(self, restrictions: Restrictions) -> Self {
+        Self { restrictions: Restrictions { panels: hash::panels(&self), ..restrictions }, ..self }
+    }
+
     /// Returns the one of `keys` that has the name or id `name`.
     #[doc(hidden)]
     pub fn find<'k>(keys: impl IntoIterator<Item = &'k Self>, name: &str) -> Result<&'k Self> {

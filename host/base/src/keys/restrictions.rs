@@ -22,6 +22,9 @@ pub struct Restrictions {
     pub expires: Option<Timestamp>,
     /// The only workflows that the key sees and runs. A name that ends in `*` is a prefix.
     pub workflows: Option<Vec<String>>,
+    /// The only panels that the key reaches. It reaches nothing else.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub panels: Option<Vec<String>>,
     /// Whether responses to the key omit the outputs and error messages of runs and flows.
     pub hide_outputs: bool,
     /// Whether the key is denied reading entries and leases of the cluster, and entries of collections.
@@ -46,6 +49,14 @@ impl Restrictions {
         self.workflows.as_ref().is_none_or(|patterns| patterns.iter().any(matches))
     }
 
+    /// Returns the restrictions that are stored beside a key. Its panels are a part of its hash instead, because a field
+    /// that an earlier release does not know would make that release reject all restricted keys.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stored_apart(&self) -> Self {
+        Self { panels: None, ..self.clone() }
+    }
+
     /// Returns whether the key has expired at `now`.
     #[must_use]
     pub fn is_expired(&self, now: Timestamp) -> bool {
@@ -58,12 +69,10 @@ impl Restrictions {
         if let Some(expires) = self.expires.filter(|_| self.is_expired(now)) {
             return Err(invalid(format!("the expiry {expires} is in the past")));
         }
+        self.check_panels(scopes)?;
+
         let is_invalid = |pattern: &&String| {
-            let name = pattern.strip_suffix('*').unwrap_or(pattern);
-            pattern.is_empty()
-                || !name
-                    .chars()
-                    .all(|character| character.is_ascii_alphanumeric() || "._-".contains(character))
+            pattern.is_empty() || !has_name_characters(pattern.strip_suffix('*').unwrap_or(pattern))
         };
         if let Some(pattern) = self.workflows.iter().flatten().find(is_invalid) {
             let error = invalid(format!("`{pattern}` is not the name of a workflow"));
@@ -80,4 +89,26 @@ impl Restrictions {
         }
         Ok(())
     }
+
+    fn check_panels(&self, scopes: &Scopes) -> Result<()> {
+        let Some(panels) = &self.panels else { return Ok(()) };
+        let invalid = |message: &str| Err(Error::invalid("key.restriction", message));
+
+        if panels.is_empty() || panels.iter().any(|name| name.is_empty() || !has_name_characters(name)) {
+            return invalid("the name of a panel consists of letters, digits, `.`, `_` and `-`");
+        }
+        if scopes.allow(Scope::Manage) || !scopes.allow(Scope::Read) {
+            return invalid(
+                "a key for panels has the scope `read` to view them, or `read,execute` to operate them",
+            );
+        }
+        if self.workflows.is_some() || self.hide_outputs {
+            return invalid("a key for panels cannot also list workflows, or hide outputs");
+        }
+        Ok(())
+    }
+}
+
+fn has_name_characters(name: &str) -> bool {
+    name.chars().all(|character| character.is_ascii_alphanumeric() || "._-".contains(character))
 }

@@ -38,7 +38,8 @@ pub(super) fn copy_folder(source: &Path, target: &Path, skipped: &[PathBuf]) -> 
     let mut is_whole = false;
     for round in 0..MAX_ROUNDS {
         let Some(listing) = unless_removed(list(source, skipped))? else { continue };
-        if is_whole && segments(&listing).eq(segments(&copy.copied)) {
+        let has_blocks = history_blocks(&listing).eq(history_blocks(&copy.copied));
+        if is_whole && has_blocks && segments(&listing).eq(segments(&copy.copied)) {
             drop(copy);
             return sync(target);
         }
@@ -139,6 +140,11 @@ fn list(root: &Path, skipped: &[PathBuf]) -> Result<FolderListing> {
 fn segments(listing: &FolderListing) -> impl Iterator<Item = (&PathBuf, &EntryVersion)> {
     let first_index = |name: &Path| name.file_name()?.to_str()?.strip_suffix(".log")?.parse::<u64>().ok();
     listing.iter().filter(move |(name, _)| first_index(name).is_some())
+}
+
+/// A flow drops its recent samples once a block has them, and a merged block replaces its parts.
+fn history_blocks(listing: &FolderListing) -> impl Iterator<Item = &PathBuf> {
+    listing.keys().filter(|name| name.starts_with("history"))
 }
 
 fn unless_removed<T>(result: Result<T>) -> Result<Option<T>> {

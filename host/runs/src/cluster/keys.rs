@@ -117,6 +117,7 @@ impl ClusterKeys {
             );
             return Err(error.with_retry(Retry::Never).with_hint("revoke those that have expired"));
         }
+        let restrictions = restrictions.stored_apart();
         let stored = to_value(&StoredKey { format: FORMAT, key: key.clone(), restrictions })?;
         let store = ClusterStore::new(self.coordinator().await?.clone());
         store.put(&DesiredRecord::new(RecordKey::new(KIND, &key.id), stored), None).await?;
@@ -183,8 +184,8 @@ impl ClusterKeys {
 
 /// Returns `None` for a key that this release cannot read, which it then rejects: it may have unknown restrictions.
 fn decode(record: &DesiredRecord) -> Option<Key> {
-    let StoredKey { format, mut key, restrictions } = from_value(&record.parameters).ok()?;
-    key.restrictions = restrictions;
+    let StoredKey { format, key, restrictions } = from_value(&record.parameters).ok()?;
+    let key = key.with_stored(restrictions);
     (FORMAT.check(format).is_ok() && key.is_of_cluster()).then_some(key)
 }
 
