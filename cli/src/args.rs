@@ -7,10 +7,10 @@ use crate::clusters::hub;
 #[cfg(feature = "redis")]
 use crate::clusters::{worker, worker_pool};
 use crate::{
-    analysis::{detect, forecast, simulate_placement, simulate_warming},
+    analysis::{detect, forecast, history, simulate_placement, simulate_warming},
     clusters::{cluster, edge, migrate, place, rollout},
     documents::{convert, eval, graph, nodes, probe, resume, schema, test, validate},
-    everyday::{alert, apply, flow, new, run, runs, schedule, serve, status, workflow},
+    everyday::{alarm, alert, apply, flow, new, run, runs, schedule, serve, status, workflow},
     host::{artifact, audit, backup, container, data, deploy, doctor, function, keys, mcp, monitor, upgrade},
     local::custom_tool::CustomTool,
     shell::{completions, man},
@@ -83,6 +83,8 @@ pub(crate) enum Command {
     Schedule(schedule::Args),
     #[command(alias = "alerts")]
     Alert(alert::Args),
+    #[command(alias = "alarms")]
+    Alarm(alarm::Args),
     Artifact(artifact::Args),
     Monitor(monitor::Args),
     Mcp(mcp::Args),
@@ -101,6 +103,7 @@ pub(crate) enum Command {
     Graph(graph::Args),
     Convert(convert::Args),
     New(new::Args),
+    History(history::Args),
     Detect(detect::Args),
     Forecast(forecast::Args),
     #[command(name = "simulate-warming", visible_alias = "warm-policy")]

@@ -10,11 +10,11 @@ use crate::clusters::hub;
 #[cfg(feature = "redis")]
 use crate::clusters::{worker, worker_pool};
 use crate::{
-    analysis::{detect, forecast, simulate_placement, simulate_warming},
+    analysis::{detect, forecast, history, simulate_placement, simulate_warming},
     args::{Cli, Command, parser},
     clusters::{cluster, edge, migrate, place, rollout},
     documents::{convert, eval, graph, nodes, probe, resume, schema, test, validate},
-    everyday::{alert, apply, flow, new, run, runs, schedule, serve, status, workflow},
+    everyday::{alarm, alert, apply, flow, new, run, runs, schedule, serve, status, workflow},
     host::{artifact, audit, backup, container, data, deploy, doctor, function, keys, mcp, monitor, upgrade},
     local::custom_tool::CustomTool,
     shell::{completions, man},
@@ -91,6 +91,8 @@ fn run_command(arguments: Vec<OsString>) -> ExitCode {
         Command::Status(args) => status::main(args),
         Command::Workflow(args) => workflow::main(args),
         Command::Alert(args) => alert::main(args),
+        Command::Alarm(args) => alarm::main(args),
+        Command::History(args) => history::main(args),
         Command::Runs(args) => runs::main(args),
         Command::Flow(args) => flow::main(args, cli.verbose),
         Command::Serve(args) => serve::main(args, cli.verbose),

@@ -8,7 +8,10 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Everyday commands",
-        &["new", "run", "serve", "apply", "status", "workflow", "runs", "flow", "schedule", "alert", "dlq"],
+        &[
+            "new", "run", "serve", "apply", "status", "workflow", "runs", "flow", "schedule", "alert",
+            "alarm", "dlq",
+        ],
     ),
     (
         "Document commands",
@@ -25,7 +28,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
         "Cluster and device commands",
         &["cluster", "fleet", "rollout", "place", "migrate", "worker", "workers", "queues", "edge", "hub"],
     ),
-    ("Analysis commands", &["detect", "forecast", "simulate-warming", "simulate-placement"]),
+    ("Analysis commands", &["history", "detect", "forecast", "simulate-warming", "simulate-placement"]),
     ("Shell commands", &["completions", "man"]),
 ];
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod detect;
 pub(crate) mod forecast;
+pub(crate) mod history;
 pub(crate) mod plot;
 pub(crate) mod series;
 pub(crate) mod simulate_placement;

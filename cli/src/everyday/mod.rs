@@ -1,5 +1,6 @@
 //! The commands for every day: creating, running, serving and watching workflows.
 
+pub(crate) mod alarm;
 pub(crate) mod alert;
 pub(crate) mod apply;
 pub(crate) mod flow;

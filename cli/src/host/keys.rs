@@ -39,6 +39,7 @@ Examples:
   kailash keys add dashboard --scopes read
   kailash keys add ci --scopes read,execute,manage
   kailash keys add shop --workflows 'order-*' --expires 90d --max-runs 100
+  kailash keys add tablet --panels ovens
   kailash keys add app --cluster --url http://kailash:8470 --key env:ADMIN_KEY
   kailash keys list
   kailash keys revoke dashboard
@@ -131,6 +132,9 @@ struct RestrictionArgs {
     /// Workflows that the key may read and run; a name that ends in `*` is a prefix
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     workflows: Option<Vec<String>>,
+    /// Panels that the key may view, and with the scope `execute` operate; it reaches nothing else
+    #[arg(long, alias = "panel", value_name = "NAMES", value_delimiter = ',')]
+    panels: Option<Vec<String>>,
     /// Omit outputs and error messages of runs and flows from responses
     #[arg(long)]
     hide_outputs: bool,
@@ -153,6 +157,7 @@ impl From<&RestrictionArgs> for Restrictions {
         let mut restrictions = Self::default();
         restrictions.expires = args.expires;
         restrictions.workflows = args.workflows.clone();
+        restrictions.panels = args.panels.clone();
         restrictions.hide_outputs = args.hide_outputs;
         restrictions.hide_entries = args.hide_entries;
         restrictions.rate_per_s = args.rate;
@@ -280,6 +285,7 @@ fn format_restrictions(restrictions: &Restrictions) -> String {
     let options = [
         restrictions.expires.map(|time| format!("  --expires {time}{state}")),
         restrictions.workflows.as_ref().map(|names| format!("  --workflows {}", names.join(","))),
+        restrictions.panels.as_ref().map(|names| format!("  --panels {}", names.join(","))),
         restrictions.hide_outputs.then(|| "  --hide-outputs".to_owned()),
         restrictions.hide_entries.then(|| "  --hide-entries".to_owned()),
         restrictions.rate_per_s.map(|rate| format!("  --rate {rate}")),

@@ -87,6 +87,16 @@ fn draw_panel(area: &SvgArea<'_>, panel: &PlotPanel<'_>, (from, to): (i64, i64))
     for line in &panel.lines {
         let (red, green, blue) = line.colour;
         let style = ShapeStyle::from(RGBColor(red, green, blue)).stroke_width(1);
+        if panel.shows_gaps {
+            for part in line.points.split(|(_, value)| value.is_nan()).filter(|part| !part.is_empty()) {
+                let part = downsample(part, WIDTH as usize);
+                // A part without a length would not be seen.
+                chart.draw_series([Circle::new(part[0], 1, style)])?;
+                chart.draw_series(LineSeries::new(part, style))?;
+            }
+            continue;
+        }
+
         let series = chart.draw_series(LineSeries::new(downsample(&line.points, WIDTH as usize), style))?;
         if panel.lines.len() > 1 {
             series.label(line.name).legend(move |(x, y)| PathElement::new([(x, y), (x + 16, y)], style));

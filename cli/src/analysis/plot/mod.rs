@@ -28,6 +28,8 @@ pub(crate) struct PlotPanel<'a> {
     pub(crate) marks: Vec<(i64, f64)>,
     /// A threshold, drawn as a horizontal line.
     pub(crate) limit: Option<f64>,
+    /// Whether a line is interrupted at a value that is NaN. Its points must then be few enough to be drawn as they are.
+    pub(crate) shows_gaps: bool,
     /// The height relative to the other panels.
     pub(crate) weight: u32,
 }
