@@ -89,6 +89,7 @@ export function valueTable(widget, source) {
     h("h2", titleOf(widget)),
     rows.size > 0 ? h("div.picture", table) : h("p.quiet", "No values yet"),
   );
+  element.style.setProperty("--count", widget.columns.length);
 
   function update() {
     for (const present of figures) present.update();
