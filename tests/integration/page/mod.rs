@@ -15,6 +15,7 @@ mod functions;
 pub(crate) mod host;
 mod key;
 mod menu;
+mod ovens;
 mod panel;
 mod runs;
 mod safety;
