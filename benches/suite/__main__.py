@@ -10,6 +10,7 @@ import sys
 import traceback
 from collections.abc import Callable
 
+from ..history import parts as history
 from . import distance, idle, mqtt, page, scale, serving, tables, workers, writes
 from .compiled import compiled
 from .table import Table
@@ -32,6 +33,7 @@ BENCHES: dict[str, Callable[[Table], None]] = {
     "workers": workers.measure,
     "scale": scale.measure,
     "hub": compiled("bench-devices", "slope"),
+    **{f"history-{part}": history.at_full_scale(part) for part in history.PARTS},
 }
 
 
