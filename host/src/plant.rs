@@ -33,6 +33,8 @@ pub(crate) fn open(config: &Config, unusable: &UnusableFiles) -> Plant {
     let alarms = match Alarms::open(folder.clone(), clock.clone()) {
         Ok((alarms, damage)) => {
             if let Some(damage) = damage {
+                let damage = damage
+                    .with_hint("stop the host and copy `alarms` from a backup, or continue without them");
                 unusable.report(&folder, "past alarms and acknowledgements are missing", damage);
             }
             alarms
@@ -60,6 +62,9 @@ impl HostService for PlantService {
     }
 
     async fn close(&self) {
+        if let Err(error) = self.seal().await {
+            tracing::warn!(target: "kailash::host::plant", %error, "cannot seal the recent samples");
+        }
         if let Err(error) = self.plant.alarms.flush().await {
             tracing::warn!(target: "kailash::host::plant", %error, "cannot store the alarm list");
         }
@@ -67,6 +72,11 @@ impl HostService for PlantService {
 }
 
 impl PlantService {
+    async fn seal(&self) -> Result<()> {
+        let history = self.plant.history.clone();
+        task::blocking(move || history.seal()).await
+    }
+
     async fn watch_until(self, stop: CancellationToken) -> Result<()> {
         while stop.run_until_cancelled(task::next_tick(CHECK_INTERVAL)).await.is_some() {
             let mut faults = Faults::new();
@@ -74,6 +84,13 @@ impl PlantService {
             self.plant.alarms.pass_time();
             if let Err(error) = self.plant.alarms.flush().await {
                 faults.insert("alarms".into(), format!("the alarm list cannot be stored: {}", error.code()));
+            }
+
+            // A node that has failed leaves its samples in memory, and no longer seals them.
+            if self.plant.history.time_until_seal() == Some(Duration::ZERO)
+                && let Err(error) = self.seal().await
+            {
+                faults.insert("seal".into(), format!("recent samples cannot be sealed: {}", error.code()));
             }
 
             let history_faults = self.plant.history.faults().len();

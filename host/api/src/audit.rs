@@ -1,10 +1,13 @@
 //! Writes an audit entry for each authenticated request that is not a read.
 
+use std::sync::{Arc, Mutex};
+
 use axum::{
     extract::Request,
     http::{Method, StatusCode, Uri, header},
     response::Response,
 };
+use kailash_core::locks::MutexExt;
 use kailash_host_base::{
     audit::{AuditEntry, AuditLog, Series},
     keys::Scope,
@@ -34,9 +37,15 @@ pub(crate) enum Audit {
 #[derive(Clone, Copy)]
 pub(crate) struct RunStarted;
 
-/// Says in a response what its request has acted on, where the path does not.
-#[derive(Clone)]
-pub(crate) struct AuditTarget(pub(crate) String);
+/// Lets a handler say what its request acts on, where the path does not. The entry gets it even if the client disconnects.
+#[derive(Clone, Default)]
+pub(crate) struct AuditTarget(Arc<Mutex<String>>);
+
+impl AuditTarget {
+    pub(crate) fn set(&self, target: String) {
+        *self.0.locked() = target;
+    }
+}
 
 /// A request whose entry is not recorded yet. If the client disconnects, the handler is dropped midway and may have
 /// made its change. Dropping this value therefore records the entry without a status.
@@ -46,6 +55,7 @@ pub(crate) struct AuditedRequest<'a> {
     method: Method,
     audit: Audit,
     uri: Uri,
+    target: Option<AuditTarget>,
     is_recorded: bool,
 }
 
@@ -57,6 +67,7 @@ impl<'a> AuditedRequest<'a> {
             method: request.method().clone(),
             audit,
             uri: request.uri().clone(),
+            target: request.extensions().get().cloned(),
             is_recorded: audit == Audit::Run,
         })
     }
@@ -78,9 +89,6 @@ impl<'a> AuditedRequest<'a> {
         {
             entry.target = location.into();
         }
-        if let Some(AuditTarget(target)) = response.extensions().get() {
-            entry.target = target.chars().take(MAX_TARGET_CHARS).collect::<String>().into();
-        }
         self.log.record(series, &entry);
         series == Series::Changes
     }
@@ -100,6 +108,11 @@ impl<'a> AuditedRequest<'a> {
             format!("{:.16} {}", self.method.as_str(), self.caller.route),
             path.chars().take(MAX_TARGET_CHARS).collect::<String>(),
         );
+        if let Some(target) =
+            self.target.as_ref().map(|target| target.0.locked()).filter(|target| !target.is_empty())
+        {
+            entry.target = target.chars().take(MAX_TARGET_CHARS).collect::<String>().into();
+        }
         entry.key = self.caller.key.as_ref().map(|key| key.id.as_str().into());
         entry.address = Some(self.caller.connection.address());
         entry.run = run_of(self.caller.route, &path);

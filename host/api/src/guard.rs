@@ -15,8 +15,8 @@ use kailash_host_base::audit::Series;
 #[cfg(feature = "sql")]
 use crate::hub;
 use crate::{
-    access::{Access, confine_panel_key},
-    audit::AuditedRequest,
+    access::{Access, Visibility, confine_panel_key},
+    audit::{AuditTarget, AuditedRequest},
     connections::ClientConnection,
     forward,
     problem::{Problem, without_suggestion},
@@ -98,6 +98,9 @@ async fn admit(
                 .boxed()
                 .await
                 .map_err(|cause| forward::broken(&cause));
+        }
+        if matches!(access, Some(Access::Key(_, Visibility::ByPanel))) {
+            request.extensions_mut().insert(AuditTarget::default());
         }
         audited = route.and_then(|route| AuditedRequest::start(&host.audit, &caller, route.audit, &request));
         sees_all_names = !caller.has_workflow_list();

@@ -21,7 +21,8 @@ mod deprecated;
 pub mod forecast;
 pub mod monitor;
 pub mod resources;
-mod state_file;
+#[doc(hidden)]
+pub mod state_file;
 pub mod warming;
 
 #[doc(hidden)]

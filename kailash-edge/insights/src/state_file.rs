@@ -15,7 +15,7 @@ use serde::{Serialize, de::DeserializeOwned};
 ///
 /// # Errors
 /// A storage failure. The previous file stays intact.
-pub(crate) fn write<S: Serialize>(folder: &Path, name: &str, state: &S) -> Result<()> {
+pub fn write<S: Serialize>(folder: &Path, name: &str, state: &S) -> Result<()> {
     let path = folder.join(name);
     let temp_path = folder.join(format!("{name}.new"));
     let state = rmp_serde::to_vec_named(state)
@@ -40,7 +40,7 @@ pub(crate) fn write<S: Serialize>(folder: &Path, name: &str, state: &S) -> Resul
 ///
 /// # Errors
 /// A storage failure.
-pub(crate) fn read<S: DeserializeOwned, T, E: Display>(
+pub fn read<S: DeserializeOwned, T, E: Display>(
     folder: &Path,
     name: &str,
     restore: impl FnOnce(S) -> Result<T, E>,

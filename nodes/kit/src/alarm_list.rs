@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kailash_core::{Result, Text, Value, exec::Timestamp};
+use serde::{Deserialize, Serialize};
 
 /// The severities of alarms, in ascending order.
 pub const SEVERITIES: [&str; 3] = ["warning", "error", "critical"];
@@ -17,6 +18,10 @@ pub struct AlarmList(pub Arc<dyn AlarmPublisher>);
 pub struct RaisedAlarm {
     /// Its key in the node.
     pub key: Value,
+    /// That key as people may see it.
+    pub shown_key: Value,
+    /// Whether the node has other templates than at its last report, so that a listed alarm takes this text and severity.
+    pub is_reworded: bool,
     /// The rule, if the node has several.
     pub rule: Option<Text>,
     /// What is wrong.
@@ -27,10 +32,20 @@ pub struct RaisedAlarm {
     pub since: Timestamp,
 }
 
+/// The names of one replica of a node that raises alarms.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaNames {
+    /// The name of the flow.
+    pub flow: Text,
+    /// The name of the replica, such as `hot` or `hot#2`.
+    pub replica: Text,
+}
+
 /// The alarm list of a host.
 pub trait AlarmPublisher: Send + Sync {
-    /// Returns the reporter of one replica of a node. Its alarms count as watched until it is dropped.
-    fn reporter(&self, flow: Text, node: Text, replica: Text) -> Box<dyn AlarmReporter>;
+    /// Returns the reporter of one replica of a node. Its alarms count as watched until it is dropped. It keeps those that
+    /// it had under its `former` names.
+    fn reporter(&self, names: ReplicaNames, former: Option<ReplicaNames>) -> Box<dyn AlarmReporter>;
 }
 
 /// Reports the alarms of one replica of a node.

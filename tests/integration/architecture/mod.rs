@@ -33,7 +33,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("kailash-sync", &["kailash-core"]),
     ("kailash-cluster", &["base2histogram", "kailash-core", "kailash-sync"]),
     ("kailash-insights", &["kailash-core"]),
-    ("kailash-edge", &["kailash-cluster", "kailash-functions", "kailash-insights"]),
+    ("kailash-plant", &["kailash-insights"]),
+    ("kailash-edge", &["kailash-cluster", "kailash-functions", "kailash-insights", "kailash-plant"]),
     ("kailash-nodes-kit", &["kailash-core"]),
     ("kailash-nodes-data", &["kailash-insights", "kailash-nodes-kit"]),
     ("kailash-nodes-net", &["kailash-nodes-kit"]),
@@ -72,8 +73,12 @@ const LAYERED_TREES: [&str; 2] = ["host", "nodes"];
 const FORBIDDEN_IN_CORE: [&str; 8] =
     ["tokio", "reqwest", "hyper", "axum", "rayon", "socket2", "mio", "async-std"];
 
-const EDGE_SOURCES: [&str; 3] =
-    ["kailash-edge/cluster/src", "kailash-edge/insights/src", "kailash-edge/sync/src"];
+const EDGE_SOURCES: [&str; 4] = [
+    "kailash-edge/cluster/src",
+    "kailash-edge/insights/src",
+    "kailash-edge/plant/src",
+    "kailash-edge/sync/src",
+];
 
 /// Returns the path and text of each Rust file below `tree`.
 fn sources(tree: &str) -> Vec<(String, String)> {

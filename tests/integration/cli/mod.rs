@@ -56,6 +56,7 @@ mod own_nodes;
 mod params;
 mod pipes;
 mod placement;
+mod plant;
 mod python_nodes;
 mod python_predecessors;
 mod python_runs;

@@ -10,7 +10,8 @@ use std::{
 use serde_json::Value;
 
 /// Format versions that are plain integers instead of a `FormatVersion`; `N` counts as `N.0`.
-const INTEGER_VERSIONS: [&str; 2] = [
+const INTEGER_VERSIONS: [&str; 3] = [
+    "kailash-edge/plant/src/history/recorder.rs#BATCH_FORMAT",
     "kailash-edge/insights/src/monitor/journal/entry.rs#VERSION",
     "kailash-edge/insights/src/warming/snapshot.rs#FORMAT",
 ];

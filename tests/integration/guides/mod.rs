@@ -176,6 +176,7 @@ macro_rules! guides {
 
 guides! {
     mod pages {
+        alarms_works_as_written: "alarms.md";
         anomalies_works_as_written: "anomalies.md";
         apply_works_as_written: "apply.md";
         approvals_works_as_written: "approvals.md";
@@ -222,6 +223,7 @@ guides! {
         functions_works_as_written: "functions.md";
         getting_started_works_as_written: "getting-started.md";
         glossary_works_as_written: "glossary.md";
+        history_works_as_written: "history.md";
         hub_works_as_written: "hub.md";
         index_works_as_written: "README.md";
         inputs_works_as_written: "inputs.md";
@@ -244,6 +246,7 @@ guides! {
         opcua_works_as_written: "opcua.md";
         operating_works_as_written: "operating.md";
         outputs_works_as_written: "outputs.md";
+        panels_works_as_written: "panels.md";
         performance_works_as_written: "performance.md";
         pipelines_works_as_written: "pipelines.md";
         placement_works_as_written: "placement.md";

@@ -39,7 +39,7 @@ macro_rules! files {
 }
 
 /// The page's own files. All but the first are served under `/page/`.
-pub(super) static FILES: [StaticFile; 76] = files! {
+pub(super) static FILES: [StaticFile; 77] = files! {
     "web": "index.html"
     "alarmlist.js" "alarms.css" "alarms.js" "alerts.js" "answer.css" "api.js" "axis.js" "base.css"
     "cameras.js" "catalog.js" "chart.css" "chart.js" "cluster.css" "controls.js" "data.js" "deploy.js"
@@ -48,7 +48,7 @@ pub(super) static FILES: [StaticFile; 76] = files! {
     "host.js" "hosts.js" "icon.svg" "indicators.js" "inspection.js" "key.js" "letters.js" "live.js"
     "machine.js" "main.js" "menu.js" "panel.css" "panel.html" "panel.js" "panels.js" "parts.css"
     "placement.js" "plot.js" "press.js" "problem.js" "question.js" "range.js" "readings.js" "rollouts.js"
-    "run.js" "runs.js" "schedules.js" "series.js" "states.js" "strips.js" "timeline.js" "tree.js" "trend.js"
+    "run.js" "runs.js" "schedules.js" "series.js" "start.js" "states.js" "strips.js" "timeline.js" "tree.js" "trend.js"
     "trial.js" "video.js" "view.js" "views.css" "visibility.js" "widgets.css" "widgets.js" "workflow.js"
     "workflows.js"
 };

@@ -89,6 +89,7 @@ struct PanelUpdate {
 struct Viewer {
     plant: Plant,
     panel: Arc<Panel>,
+    caller: Caller,
     layout: PanelLayout,
     /// The series of the layout.
     series: BTreeSet<Text>,
@@ -122,6 +123,7 @@ pub(super) fn stream(
         alarm_changes: plant.alarms.watch(),
         plant,
         panel,
+        caller: caller.clone(),
         layout,
         series: BTreeSet::new(),
         layout_basis: None,
@@ -199,8 +201,9 @@ impl Viewer {
 
         let mut changed_alarms = None;
         if may_have_alarms {
-            let listed =
-                self.plant.alarms.list().into_iter().filter(|alarm| self.panel.shows_alarms_of(&alarm.flow));
+            let listed = self.plant.alarms.list().into_iter().filter(|alarm| {
+                self.panel.shows_alarms_of(&alarm.flow) && self.caller.can_see_workflow(&alarm.flow)
+            });
             changed_alarms = Some(listed.take(MAX_ALARMS).collect())
                 .filter(|alarms| Some(alarms) != earlier_alarms.as_ref());
         }

@@ -6,7 +6,7 @@ use axum::{
     Extension,
     extract::{Query, State, rejection::QueryRejection},
     http::StatusCode,
-    response::{IntoResponse, Response},
+    response::Response,
 };
 use futures_util::StreamExt;
 use kailash_core::Text;
@@ -75,7 +75,7 @@ pub(super) fn routes() -> Vec<Route> {
                     &json!({ "id": "5f1c0a", "name": "oven1.setpoint", "value": 180, "confirmed": true }),
                 )
                 .returns::<PressReceipt>(200, "The press counts.")
-                .error(409, "The press has expired, or the reading of its machine is bad.")
+                .error(409, "The press has expired, the reading of its machine is bad, or another press has had its id.")
                 .error(503, "The flow has not confirmed the press, which may count.")
         }),
         Route::post("/panels/{panel}/alarms/{id}/acknowledge", acknowledge)
@@ -196,22 +196,19 @@ async fn press(
     caller: Caller,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
+    Extension(audit): Extension<AuditTarget>,
     body: RequestBody,
 ) -> Result<Response, Problem> {
     let panel = panel_of(&app, &caller, &name)?;
     let request: PressRequest = body.json()?;
 
-    // A press that is refused or in doubt is audited with its value, too.
-    let mut target = format!("{name}: {} = {}", request.name, request.value.preview());
-    let response = match panel.press(&request, person(&caller), &app.0.host.plant.history).await {
-        Ok((press, is_repeat)) => {
-            let repeat = if is_repeat { " (repeated, not sent again)" } else { "" };
-            target = format!("{name}: {} = {}{repeat}", press.name, press.value);
-            json_response(StatusCode::OK, &PressReceipt { id: press.id, is_repeat })
-        }
-        Err(error) => Err(error.into()),
-    };
-    Ok((Extension(AuditTarget(target)), response).into_response())
+    // A press that is refused, or whose client leaves, is audited with its value too.
+    audit.set(format!("{name}: {} = {}", request.name, request.value.preview()));
+    let (press, is_repeat) = panel.press(&request, person(&caller), &app.0.host.plant.history).await?;
+
+    let repeat = if is_repeat { " (repeated, not sent again)" } else { "" };
+    audit.set(format!("{name}: {}{repeat}", press.content()));
+    json_response(StatusCode::OK, &PressReceipt { id: press.id, is_repeat })
 }
 
 async fn acknowledge(
@@ -220,7 +217,7 @@ async fn acknowledge(
     PathParams((name, id)): PathParams<(String, u64)>,
 ) -> Result<Response, Problem> {
     let panel = panel_of(&app, &caller, &name)?;
-    let sees_flow = |flow: &str| panel.shows_alarms_of(flow);
+    let sees_flow = |flow: &str| panel.shows_alarms_of(flow) && caller.can_see_workflow(flow);
     AlarmAccess { app: &app, caller: &caller, sees_flow }.acknowledge(id).await
 }
 
@@ -231,6 +228,6 @@ async fn shelve(
     body: RequestBody,
 ) -> Result<Response, Problem> {
     let panel = panel_of(&app, &caller, &name)?;
-    let sees_flow = |flow: &str| panel.shows_alarms_of(flow);
+    let sees_flow = |flow: &str| panel.shows_alarms_of(flow) && caller.can_see_workflow(flow);
     AlarmAccess { app: &app, caller: &caller, sees_flow }.shelve(id, &body).await
 }

@@ -131,3 +131,20 @@ fn key_that_the_cluster_revokes_is_rejected_although_the_file_cannot_be_written(
     assert_eq!(keys.check(&shared).unwrap_err().code(), "key.wrong");
     assert!(keys.check(&own).is_ok());
 }
+
+#[test]
+fn panels_of_a_key_are_in_no_field_that_an_earlier_release_reads() {
+    let data = tempfile::tempdir().unwrap();
+    let restrictions = Restrictions {
+        panels: Some(vec!["ovens".to_owned()]),
+        hide_entries: true,
+        ..Restrictions::default()
+    };
+    let keys = Keys::open(data.path()).unwrap();
+    let (_, token) = keys.add_restricted("tablet", "read".parse().unwrap(), restrictions.clone()).unwrap();
+
+    assert_eq!(Keys::open(data.path()).unwrap().check(&token).unwrap().restrictions, restrictions);
+    assert!(!fs::read_to_string(data.path().join("key-restrictions.json")).unwrap().contains("panels"));
+    // An earlier release accepts only hashes that begin with `restricted:`, `blake3:` or `$argon2`.
+    assert!(stored(&data)[0]["hash"].as_str().unwrap().starts_with("panels=ovens:"));
+}

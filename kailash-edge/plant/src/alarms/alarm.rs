@@ -14,7 +14,7 @@ pub struct Alarm {
     pub flow: Text,
     /// The node that has raised it.
     pub node: Text,
-    /// Its key in that node.
+    /// Its key in that node, masked if it may be a secret.
     pub key: Value,
     /// The rule, if the node has several.
     pub rule: Option<Text>,
@@ -85,6 +85,8 @@ pub enum AlarmChange {
     Shelved,
     /// That time is over, or a person has ended it.
     Unshelved,
+    /// A new version of its flow has given it another text, another severity, or another name of its flow or node.
+    Changed,
     /// It was acknowledged, and its node has not run for a long time.
     Abandoned,
 }
@@ -94,6 +96,10 @@ pub enum AlarmChange {
 pub struct Raised {
     /// Its key in the node.
     pub key: Value,
+    /// That key as people may see it.
+    pub shown_key: Value,
+    /// Whether the node has other templates than at its last report, so that a listed alarm takes this text and severity.
+    pub is_reworded: bool,
     /// The rule, if the node has several.
     pub rule: Option<Text>,
     /// What is wrong.

@@ -10,6 +10,7 @@ use kailash_core::{
     Error, Result, Text, Value,
     exec::{Monotonic, Timestamp},
 };
+use serde::{Deserialize, Serialize};
 
 use super::alarm::{Acknowledgement, Alarm, AlarmChange, AlarmEvent, Raised, Shelving};
 
@@ -44,8 +45,15 @@ struct Listed {
     unwatched_since: Monotonic,
 }
 
-/// An event with what a restart needs beside it.
-pub(super) type Change = (AlarmEvent, Text);
+/// What a restart needs to know of an alarm beside what people see.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Source {
+    replica: Text,
+    /// The JSON of its key, without a mask.
+    key: String,
+}
+
+pub(super) type Change = (AlarmEvent, Source);
 
 #[derive(Default)]
 pub(super) struct AlarmList {
@@ -59,30 +67,45 @@ pub(super) struct AlarmList {
 }
 
 impl AlarmList {
-    /// Takes an alarm as the log has it, with the event that led to it.
-    pub(super) fn restore(&mut self, mut alarm: Alarm, replica: Text, event: Option<AlarmEvent>) {
-        let identity = (alarm.flow.clone(), alarm.node.clone(), alarm.key.to_string(), alarm.rule.clone());
-        alarm.is_watched = false;
-        if alarm.is_over() {
-            self.alarms.remove(&identity);
-        } else {
-            self.alarms.insert(identity, Listed { alarm, replica, unwatched_since: Monotonic::default() });
+    /// Creates the list from the last state that the log has of each alarm, and from its events.
+    pub(super) fn restored(alarms: impl Iterator<Item = (Alarm, Source)>, events: Vec<AlarmEvent>) -> Self {
+        let mut list = Self::default();
+        for (mut alarm, Source { replica, key }) in alarms.filter(|(alarm, _)| !alarm.is_over()) {
+            alarm.is_watched = false;
+            let identity = (alarm.flow.clone(), alarm.node.clone(), key, alarm.rule.clone());
+            list.alarms.insert(identity, Listed { alarm, replica, unwatched_since: Monotonic::default() });
         }
 
-        if let Some(event) = event {
-            self.last_number = event.number;
-            self.remember(event);
+        for event in events {
+            list.last_number = event.number;
+            list.remember(event);
         }
+        list
     }
 
-    /// Yields each listed alarm with its replica.
-    pub(super) fn entries(&self) -> impl Iterator<Item = (&Alarm, &Text)> {
-        self.alarms.values().map(|listed| (&listed.alarm, &listed.replica))
+    /// Yields each listed alarm.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (Alarm, Source)> {
+        self.alarms.iter().map(|(identity, listed)| (listed.alarm.clone(), listed.source(identity)))
+    }
+
+    /// Gives the alarms that a node had under its `former` names to `watcher`, with what people have done.
+    pub(super) fn rename(&mut self, former: &Watcher, watcher: &Watcher, now: Timestamp) {
+        let moved: Vec<_> = self.alarms.extract_if(.., |_, listed| listed.belongs_to(former)).collect();
+        for ((_, _, key, rule), mut listed) in moved {
+            let identity = (watcher.flow.clone(), watcher.node.clone(), key, rule);
+            listed.replica = watcher.replica.clone();
+            self.alarms.insert(identity.clone(), listed);
+
+            self.change(&identity, AlarmChange::Changed, None, now, |alarm| {
+                alarm.flow = watcher.flow.clone();
+                alarm.node = watcher.node.clone();
+            });
+        }
     }
 
     /// Returns the alarms, the most urgent first.
     pub(super) fn sorted(&self) -> Vec<Alarm> {
-        let mut alarms: Vec<Alarm> = self.entries().map(|(alarm, _)| alarm.clone()).collect();
+        let mut alarms: Vec<Alarm> = self.alarms.values().map(|listed| listed.alarm.clone()).collect();
         alarms.sort_by_key(|alarm| {
             let standing = (alarm.shelved.is_some(), alarm.cleared.is_some(), alarm.acknowledged.is_some());
             (standing, Reverse((alarm.severity, alarm.since, alarm.id)))
@@ -216,12 +239,18 @@ impl AlarmList {
     /// Returns false if the list is full. An alarm that is still listed keeps its entry, so that one which comes and goes
     /// does not flood the list.
     fn raise(&mut self, watcher: &Watcher, identity: &Identity, raised: Raised, now: Timestamp) -> bool {
-        let Raised { key, rule, text, severity, since } = raised;
+        let Raised { shown_key: key, rule, text, severity, since, is_reworded, .. } = raised;
 
         if let Some(listed) = self.alarms.get_mut(identity) {
             listed.replica = watcher.replica.clone();
             listed.alarm.is_watched = true;
             if listed.alarm.cleared.is_none() {
+                if is_reworded {
+                    self.change(identity, AlarmChange::Changed, None, now, |alarm| {
+                        alarm.text = text;
+                        alarm.severity = severity;
+                    });
+                }
                 return true;
             }
         } else if self.alarms.len() >= MAX_ALARMS {
@@ -268,7 +297,7 @@ impl AlarmList {
         let listed = self.alarms.get_mut(identity)?;
         edit(&mut listed.alarm);
         let alarm = listed.alarm.clone();
-        let replica = listed.replica.clone();
+        let source = listed.source(identity);
         if alarm.is_over() {
             self.alarms.remove(identity);
         }
@@ -276,7 +305,7 @@ impl AlarmList {
         self.last_number += 1;
         let event =
             AlarmEvent { number: self.last_number, time: now, event, by: by.cloned(), alarm: alarm.clone() };
-        self.unwritten.push((event.clone(), replica));
+        self.unwritten.push((event.clone(), source));
         self.remember(event);
         Some(alarm)
     }
@@ -297,6 +326,10 @@ impl AlarmList {
 }
 
 impl Listed {
+    fn source(&self, identity: &Identity) -> Source {
+        Source { replica: self.replica.clone(), key: identity.2.clone() }
+    }
+
     fn belongs_to(&self, watcher: &Watcher) -> bool {
         self.alarm.flow == watcher.flow && self.alarm.node == watcher.node && self.replica == watcher.replica
     }

@@ -71,10 +71,16 @@ impl Alarms {
         }))
     }
 
-    /// Returns the handle through which a node reports. Its alarms count as watched until that is dropped.
+    /// Returns the handle through which a node reports. Its alarms count as watched until that is dropped. The node keeps
+    /// those that it had under its `former` names.
     #[must_use]
-    pub fn reporter(&self, watcher: Watcher) -> Reporter {
-        self.0.list.locked().add_watcher(&watcher);
+    pub fn reporter(&self, watcher: Watcher, former: Option<&Watcher>) -> Reporter {
+        self.update(|list, now| {
+            list.add_watcher(&watcher);
+            if let Some(former) = former.filter(|former| **former != watcher) {
+                list.rename(former, &watcher, now);
+            }
+        });
         Reporter { alarms: self.clone(), watcher }
     }
 
@@ -127,9 +133,7 @@ impl Alarms {
         // The changes stay until they are written, because the caller may be dropped meanwhile.
         let (changes, all_alarms) = {
             let list = self.0.list.locked();
-            let entries =
-                || list.entries().map(|(alarm, replica)| (alarm.clone(), replica.clone())).collect();
-            (list.unwritten.clone(), log.wants_all_alarms().then(entries))
+            (list.unwritten.clone(), log.wants_all_alarms().then(|| list.entries().collect()))
         };
         if changes.is_empty() {
             return Ok(());

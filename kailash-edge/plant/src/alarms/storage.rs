@@ -1,10 +1,10 @@
 //! Keeps the alarm list in a log. Each event has its whole alarm, so the last record of an alarm is its state.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use bytes::Bytes;
 use kailash_core::{
-    Error, FormatVersion, Result, Text,
+    Error, FormatVersion, Result,
     log::{Folder, LogSettings, SegmentLog},
 };
 use kailash_insights::monitor::journal::rename_damaged;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     alarm::{Alarm, AlarmEvent},
-    list::{AlarmList, Change, MAX_EVENTS},
+    list::{AlarmList, Change, MAX_EVENTS, Source},
 };
 
 const FORMAT: FormatVersion = FormatVersion::new(1, 0);
@@ -20,7 +20,7 @@ const FORMAT: FormatVersion = FormatVersion::new(1, 0);
 #[derive(Serialize, Deserialize)]
 struct Record {
     format: FormatVersion,
-    replica: Text,
+    source: Source,
     /// A record has either an event, or an alarm that is repeated so that older records can be deleted.
     event: Option<AlarmEvent>,
     alarm: Option<Alarm>,
@@ -53,24 +53,32 @@ impl AlarmLog {
         };
 
         let mut damage = None;
+        let mut alarms = BTreeMap::new();
+        let mut events: Vec<AlarmEvent> = Vec::new();
         storage.round_start = log.first();
         for index in log.first()..log.next() {
             match read_record(&log, index) {
-                Ok(Record { replica, event: Some(event), .. }) => {
+                // A caller that is dropped during its write leaves the same events to the next one.
+                Ok(Record { event: Some(event), .. })
+                    if events.last().is_some_and(|last| event.number <= last.number) => {}
+                Ok(Record { source, event: Some(event), .. }) => {
                     storage.events_in_round += 1;
-                    list.restore(event.alarm.clone(), replica, Some(event));
+                    alarms.insert(event.alarm.id, (event.alarm.clone(), source));
+                    events.push(event);
                 }
-                Ok(Record { replica, alarm: Some(alarm), .. }) => {
+                Ok(Record { source, alarm: Some(alarm), .. }) => {
                     if std::mem::take(&mut storage.events_in_round) > 0 {
                         storage.round_start = index;
                     }
-                    list.restore(alarm, replica, None);
+                    alarms.insert(alarm.id, (alarm, source));
                 }
                 Ok(_) => {}
                 Err(error) if error.code() == "format.newer" => return Err(error),
                 Err(error) => damage = Some(error),
             }
         }
+
+        *list = AlarmList::restored(alarms.into_values(), events);
         storage.log = Some(log);
         Ok((storage, damage))
     }
@@ -84,7 +92,7 @@ impl AlarmLog {
     pub(super) async fn write(
         &mut self,
         changes: &[Change],
-        all_alarms: Option<Vec<(Alarm, Text)>>,
+        all_alarms: Option<Vec<(Alarm, Source)>>,
     ) -> Result<()> {
         // A log that has failed stays broken until it is opened again, so it is kept only after a success.
         let log = match self.log.take() {
@@ -93,14 +101,14 @@ impl AlarmLog {
         };
 
         let mut records = Vec::new();
-        for (event, replica) in changes {
-            records.push(encode(replica, Some(event.clone()), None)?);
+        for (event, source) in changes {
+            records.push(encode(source, Some(event.clone()), None)?);
         }
         log.append(records)?.await?;
         self.events_in_round += changes.len();
 
         if let Some(alarms) = all_alarms {
-            let records = alarms.into_iter().map(|(alarm, replica)| encode(&replica, None, Some(alarm)));
+            let records = alarms.into_iter().map(|(alarm, source)| encode(&source, None, Some(alarm)));
             let records = records.collect::<Result<Vec<_>>>()?;
             let round_start = log.next();
             if !records.is_empty() {
@@ -122,8 +130,8 @@ impl AlarmLog {
     }
 }
 
-fn encode(replica: &Text, event: Option<AlarmEvent>, alarm: Option<Alarm>) -> Result<Bytes> {
-    let record = Record { format: FORMAT, replica: replica.clone(), event, alarm };
+fn encode(source: &Source, event: Option<AlarmEvent>, alarm: Option<Alarm>) -> Result<Bytes> {
+    let record = Record { format: FORMAT, source: source.clone(), event, alarm };
     let bytes = rmp_serde::to_vec_named(&record);
     Ok(bytes.map_err(|error| Error::internal(format!("cannot encode an alarm: {error}")))?.into())
 }

@@ -10,18 +10,29 @@ use super::*;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
+fn watcher(flow: &str) -> Watcher {
+    Watcher { flow: flow.into(), node: "hot".into(), replica: "hot".into() }
+}
+
 fn open(folder: &TempDir, clock: &Arc<ManualClock>) -> (Alarms, Reporter) {
     let (alarms, damage) = Alarms::open(folder.path().join("alarms"), clock.clone()).unwrap();
     assert!(damage.is_none(), "{damage:?}");
 
-    let reporter =
-        alarms.reporter(Watcher { flow: "ovens".into(), node: "hot".into(), replica: "hot".into() });
+    let reporter = alarms.reporter(watcher("ovens"), None);
     (alarms, reporter)
 }
 
 fn raised(key: &str) -> Vec<Raised> {
     let since = Timestamp::from_unix_micros(0);
-    vec![Raised { key: key.into(), rule: None, text: key.into(), severity: Severity::Error, since }]
+    vec![Raised {
+        key: key.into(),
+        shown_key: "***".into(),
+        is_reworded: false,
+        rule: None,
+        text: key.into(),
+        severity: Severity::Error,
+        since,
+    }]
 }
 
 fn raise(reporter: &Reporter, key: &str) {
@@ -130,4 +141,39 @@ async fn log_drops_old_events_but_no_listed_alarm() {
     assert!(!folder.path().join("alarms/00000000000000000000.log").exists());
     assert_eq!(alarms.list()[0].text, "lasting");
     assert_eq!(alarms.events_after(0).0.len(), MAX_EVENTS);
+}
+
+#[tokio::test]
+async fn renamed_flow_keeps_its_alarms_also_after_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    let clock = Arc::default();
+    let (alarms, former) = open(&folder, &clock);
+    raise(&former, "a");
+    let acknowledged = alarms.acknowledge(1, &"ada".into()).await.unwrap();
+
+    let renamed = alarms.reporter(watcher("line"), Some(&watcher("ovens")));
+    renamed.report(None, raised("a"));
+    alarms.flush().await.unwrap();
+    drop((alarms, former, renamed));
+
+    let (alarms, _reporter) = open(&folder, &clock);
+    assert_eq!(alarms.list(), [Alarm { flow: "line".into(), is_watched: false, ..acknowledged }]);
+}
+
+#[tokio::test]
+async fn write_that_is_dropped_leaves_each_event_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let clock = Arc::default();
+    let (alarms, reporter) = open(&folder, &clock);
+    raise(&reporter, "a");
+
+    tokio::select! {
+        biased;
+        _ = alarms.flush() => {}
+        () = std::future::ready(()) => {}
+    }
+    alarms.flush().await.unwrap();
+    drop((alarms, reporter));
+
+    assert_eq!(open(&folder, &clock).0.events_after(0).0.len(), 1);
 }

@@ -92,7 +92,8 @@ impl Intervals {
                 interval.mean = Some((totals.sum / totals.numbers as f64).max(totals.min).min(totals.max));
             }
             if totals.held > 0 {
-                interval.weighted_mean = Some(totals.area / totals.held as f64);
+                interval.weighted_mean =
+                    Some(totals.area / totals.held as f64).filter(|mean| mean.is_finite());
             }
             intervals.push(interval);
         }

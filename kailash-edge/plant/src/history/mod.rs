@@ -25,6 +25,7 @@ mod summary;
 mod tests;
 mod tidier;
 mod tidy;
+mod writers;
 
 use std::{
     ops::Range,
@@ -85,7 +86,8 @@ pub struct Listing {
     pub series: Vec<ListedSeries>,
     /// The size of all blocks.
     pub bytes: u64,
-    /// A message for each block that is known to be damaged, and for a failure to merge or remove blocks.
+    /// A message for each block that is known to be damaged, for a failure to merge or remove blocks, and for a flow that
+    /// has not run again after a crash.
     pub damage: Vec<String>,
 }
 
@@ -129,12 +131,12 @@ impl History {
         }))
     }
 
-    /// Returns the recorder of a node, each of whose values holds for at most `hold`.
+    /// Returns the recorder of a node of `flow`, or of a run. Each of its values holds for at most `hold`.
     ///
     /// # Errors
     /// Code `log.locked` while another process uses the folder; `format.newer`; a storage failure.
-    pub fn recorder(&self, hold: Micros) -> Result<Recorder> {
-        Ok(Recorder::new(self.clone(), Arc::clone(self.open()?), hold))
+    pub fn recorder(&self, flow: Option<Text>, hold: Micros) -> Result<Recorder> {
+        Ok(Recorder::new(self.clone(), Arc::clone(self.open()?), flow, hold))
     }
 
     /// Returns how long the recent samples may still wait for their seal, if there are any.
@@ -183,6 +185,7 @@ impl History {
             bytes: contents.blocks().map(|block| block.bytes).sum(),
             damage: contents.damage(),
         };
+        listing.damage.extend(contents.writers.missing_in(&(self.now() - sample::DAY..Micros::MAX)));
         drop(contents);
         listing.damage.extend(self.0.tidier.failure());
 
@@ -248,6 +251,25 @@ impl History {
         values
     }
 
+    /// Returns the series that were stored as the fields of `name`, unless that is a series itself. Does not block.
+    #[must_use]
+    pub fn fields_of(&self, name: &str) -> Option<Vec<Text>> {
+        let table = &self.0.store.get()?.contents.locked().series;
+        if table.get(name).is_some() {
+            return None;
+        }
+
+        let start = format!("{name}.");
+        Some(
+            table
+                .all
+                .iter()
+                .filter(|series| series.name.starts_with(&start))
+                .map(|series| series.name.clone())
+                .collect(),
+        )
+    }
+
     /// Returns a receiver that is marked whenever samples were added.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<()> {
@@ -287,11 +309,14 @@ impl History {
         name: &str,
         range_for: impl FnOnce(Micros) -> Range<Micros>,
     ) -> Result<(SeriesView, Range<Micros>)> {
-        let unknown = || unknown_series(name);
+        let contents = self.open_existing()?.ok_or_else(|| unknown_series(name))?.contents.locked();
+        let Some(series) = contents.series.get(name) else {
+            let missing = contents.writers.missing_in(&range_for(0)).pop();
+            return Err(missing.into_iter().fold(unknown_series(name), Error::with_hint));
+        };
 
-        let contents = self.open_existing()?.ok_or_else(unknown)?.contents.locked();
-        let range = range_for(contents.series.get(name).ok_or_else(unknown)?.longest_hold);
-        Ok((contents.view(name, &range).ok_or_else(unknown)?, range))
+        let range = range_for(series.longest_hold);
+        Ok((contents.view(series, &range), range))
     }
 
     /// Opens the store, unless nothing was ever written to it.
@@ -308,7 +333,7 @@ impl History {
             return Ok(store);
         }
 
-        let store = Store::open(&self.0.folder)?;
+        let store = Store::open(&self.0.folder, self.now())?;
         Ok(self.0.store.get_or_init(|| Arc::new(store)))
     }
 }

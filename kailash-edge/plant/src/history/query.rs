@@ -52,7 +52,7 @@ pub struct Answer<P> {
     /// Whether some days have only hourly summaries left, which are too coarse for this query. Their samples are missing,
     /// and each hour counts in the interval in which it begins.
     pub has_summaries: bool,
-    /// The damage that has cost samples in this range.
+    /// A message for each damaged block and each crash that may have cost samples in this range.
     pub damage: Vec<String>,
 }
 

@@ -1,14 +1,14 @@
 //! Adds the samples of one node to the history, and keeps them in the node's state until they are sealed.
 //!
 //! The flow commits that state with the node's position, so recent samples are durable without a sync of their own.
-//! Adding a sample twice changes nothing, so a crash between a seal and the next commit does no harm.
+//! An item that comes again after a crash gives the same samples, which replace themselves.
 
 use std::{
     collections::{HashMap, VecDeque},
     sync::Arc,
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, Text, Value, locks::MutexExt, node::StageState};
+use kailash_core::{Error, ErrorKind, Result, Retry, RunId, Text, Value, locks::MutexExt, node::StageState};
 use kailash_insights::monitor::varint;
 
 use super::{
@@ -22,6 +22,9 @@ use super::{
 /// The start of the state entries with batches. The number of the batch follows.
 pub const BATCH_PREFIX: &str = "recent/";
 
+/// The state entry with the id under which the history knows the node.
+const WRITER_KEY: &str = "writer";
+
 /// The first byte of a stored batch, which a later encoding must change.
 const BATCH_FORMAT: u8 = 1;
 
@@ -29,6 +32,11 @@ const BATCH_FORMAT: u8 = 1;
 pub struct Recorder {
     history: History,
     store: Arc<Store>,
+    /// `None` in a run, which has no state.
+    flow: Option<Text>,
+    id: Text,
+    /// Whether the history has stored that this writer is open.
+    is_open: bool,
     hold: Micros,
     /// The stored batches, the oldest first: the number of each, and that of the seal which takes its samples.
     batches: VecDeque<(u64, u64)>,
@@ -39,15 +47,48 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    pub(super) fn new(history: History, store: Arc<Store>, hold: Micros) -> Self {
-        Self { history, store, hold, batches: VecDeque::new(), next_batch: 0, named: (0, Vec::new()) }
+    pub(super) fn new(history: History, store: Arc<Store>, flow: Option<Text>, hold: Micros) -> Self {
+        Self {
+            history,
+            store,
+            flow,
+            id: RunId::generate().to_string().into(),
+            is_open: false,
+            hold,
+            batches: VecDeque::new(),
+            next_batch: 0,
+            named: (0, Vec::new()),
+        }
     }
 
-    /// Adds the samples that a checkpoint has saved in `state`.
+    /// Returns whether [`Recorder::open`] must precede the next samples.
+    #[must_use]
+    pub fn needs_opening(&self) -> bool {
+        self.flow.is_some() && !self.is_open
+    }
+
+    /// Stores that the node may have recent samples, so that queries can say when a crash has left them out. Blocks.
+    ///
+    /// # Errors
+    /// A storage failure.
+    pub fn open(&mut self) -> Result<()> {
+        if let Some(flow) = &self.flow {
+            self.store.open_writer(&self.id, flow, self.history.now())?;
+            self.is_open = true;
+        }
+        Ok(())
+    }
+
+    /// Adds the samples that a checkpoint has saved in `state`, unless the history has them.
     ///
     /// # Errors
     /// Code `flow.state` for a state that is not that of a recorder.
-    pub fn resume(&mut self, state: &StageState) -> Result<()> {
+    pub fn resume(&mut self, state: &mut StageState) -> Result<()> {
+        match state.get(WRITER_KEY).and_then(Value::as_str) {
+            Some(id) => self.id = id.into(),
+            None => state.set(WRITER_KEY, self.id.clone()),
+        }
+
         let mut stored = Vec::new();
         for (key, batch) in state.iter() {
             if let Some(number) = key.strip_prefix(BATCH_PREFIX) {
@@ -60,8 +101,16 @@ impl Recorder {
         let contents = &mut *self.store.contents.locked();
         let table = &mut contents.series;
         table.batches += 1;
+        let writer = contents.writers.0.entry(self.id.clone()).or_default();
+        writer.missed_at = None;
+
         let mut names = HashMap::new();
         for (number, batch) in stored {
+            self.batches.push_back((number, contents.next_seal));
+            if number < writer.batches {
+                continue;
+            }
+
             let (hold, samples) = decode(batch, &mut names).ok_or_else(foreign_state)?;
             for (name, sample) in samples {
                 // These samples were accepted before, so a limit that was lowered since must not lose them.
@@ -69,9 +118,11 @@ impl Recorder {
                 table.add_sample(id, sample, hold, now, None);
             }
             table.recent_since.get_or_insert(self.history.steady());
-            self.batches.push_back((number, contents.next_seal));
-            self.next_batch = number + 1;
+            writer.batches = number + 1;
         }
+
+        // A crash may have taken a batch from the state that a block has already. Its number is not used again.
+        self.next_batch = writer.batches;
         self.history.announce_change();
         Ok(())
     }
@@ -108,10 +159,16 @@ impl Recorder {
             return refused;
         }
         table.recent_since.get_or_insert(steady);
+        if let Some(writer) = contents.writers.0.get_mut(&self.id) {
+            writer.batches = self.next_batch + 1;
+        }
         drop(contents);
         self.history.announce_change();
 
         if let Some(state) = state {
+            if state.get(WRITER_KEY).is_none() {
+                state.set(WRITER_KEY, self.id.clone());
+            }
             let batch = self.encode(seal, &ids, samples);
             state.set(format!("{BATCH_PREFIX}{}", self.next_batch), Value::bytes(batch));
             self.batches.push_back((self.next_batch, seal));
@@ -166,6 +223,15 @@ impl Recorder {
         }
         out.shrink_to_fit();
         out
+    }
+}
+
+impl Drop for Recorder {
+    /// All its samples are in memory, so the next seal leaves none only in the state.
+    fn drop(&mut self) {
+        if let Some(writer) = self.store.contents.locked().writers.0.get_mut(&self.id) {
+            writer.is_open = false;
+        }
     }
 }
 

@@ -70,17 +70,22 @@ fn trusted_time(days: &[DayFacts], now: Micros) -> Micros {
     let mut seals: Vec<Micros> = days.iter().map(|facts| facts.sealed_at).filter(|at| *at <= now).collect();
     seals.sort_unstable();
 
+    let mut trusted = now;
+    let mut running_time = 0;
     let mut later = now;
     for earlier in seals.into_iter().rev() {
-        if now - later > PROBATION {
+        if running_time > PROBATION {
             break;
         }
         if later - earlier > MAX_PLAUSIBLE_PAUSE {
-            return earlier;
+            trusted = earlier;
         }
+
+        // A pause counts as a day, so that a history which is rarely written to still ages.
+        running_time += (later - earlier).min(DAY);
         later = earlier;
     }
-    now
+    trusted
 }
 
 /// Returns how many of the newest blocks are worth merging. A large block is written again only when the newer ones
@@ -152,6 +157,14 @@ mod tests {
 
         days.extend(days_with_samples(9006..9009, 1));
         assert_eq!(next_chore(&days, &SETTINGS, 9009 * DAY), Some((97, Chore::Delete)));
+    }
+
+    #[test]
+    fn pause_after_a_leap_does_not_make_the_clock_trusted() {
+        let mut days = days_with_samples(97..100, 1);
+        days.extend(days_with_samples(9000..9001, 1));
+
+        assert_eq!(next_chore(&days, &SETTINGS, 9020 * DAY), None);
     }
 
     #[test]

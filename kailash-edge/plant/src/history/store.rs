@@ -9,7 +9,7 @@ use std::{
 };
 
 use kailash_core::{
-    Error, Result,
+    Error, Result, Text,
     folders::{list_paths, sync_parent},
     locks::MutexExt,
     log::Folder,
@@ -19,19 +19,22 @@ use super::{
     block::{Block, BlockKind, BlockName, BlockReader, BlockWriter, DAMAGED, UNFINISHED, set_aside},
     query::SeriesView,
     sample::{DAY, Micros, Sample, sort_and_replace},
-    series::{SealedSeries, SeriesTable},
+    series::{SealedSeries, Series, SeriesTable},
+    writers::Writers,
 };
 
 pub(super) struct Store {
     pub(super) folder: Folder,
     pub(super) contents: Mutex<Contents>,
-    /// Held for the whole of a seal, so that blocks appear in the order of their numbers.
-    seal_lock: Mutex<()>,
+    /// The writers as their file has them. A seal holds the lock throughout, so that blocks appear in the order of their
+    /// numbers.
+    stored_writers: Mutex<Writers>,
 }
 
 #[derive(Default)]
 pub(super) struct Contents {
     pub(super) series: SeriesTable,
+    pub(super) writers: Writers,
     /// The blocks of each day, the oldest first.
     pub(super) days: BTreeMap<i64, Vec<Arc<Block>>>,
     /// The damaged blocks that are no longer read.
@@ -45,10 +48,10 @@ pub(super) struct Contents {
 
 impl Store {
     /// Locks the folder, removes what a crash has left over, and reads the index of each block.
-    pub(super) fn open(path: &Path) -> Result<Self> {
+    pub(super) fn open(path: &Path, now: Micros) -> Result<Self> {
         let folder = Folder::open(path)?;
         sync_parent(path).map_err(|error| Error::io(path, error))?;
-        let mut contents = Contents::default();
+        let mut contents = Contents { writers: Writers::read(path, now)?, ..Contents::default() };
 
         let mut days: BTreeMap<i64, Vec<Block>> = BTreeMap::new();
         for path in list_paths(path).map_err(|error| Error::io(path, error))? {
@@ -74,23 +77,49 @@ impl Store {
         }
 
         contents.first_open_seal = contents.next_seal;
-        Ok(Self { folder, contents: Mutex::new(contents), seal_lock: Mutex::default() })
+        Ok(Self {
+            folder,
+            stored_writers: Mutex::new(contents.writers.clone()),
+            contents: Mutex::new(contents),
+        })
+    }
+
+    /// Records durably that the writer `id` of `flow` is about to have samples that only its state keeps.
+    pub(super) fn open_writer(&self, id: &Text, flow: &Text, now: Micros) -> Result<()> {
+        let open = |writers: &mut Writers| {
+            let writer = writers.0.entry(id.clone()).or_default();
+            if writer.batches == 0 || !writer.is_open && writer.missed_at.take().is_none() {
+                writer.complete_at = now;
+            }
+            writer.flow = flow.clone();
+            writer.is_open = true;
+        };
+
+        let mut stored = self.stored_writers.locked();
+        open(&mut self.contents.locked().writers);
+        open(&mut stored);
+        stored.write(self.folder.path())
     }
 
     /// Writes the recent samples to one new block for each of their days. After a failure they stay for the next seal.
     pub(super) fn seal(&self, now: Micros) -> Result<()> {
-        let _only_seal = self.seal_lock.locked();
+        let mut stored_writers = self.stored_writers.locked();
         let mut contents = self.contents.locked();
         let number = contents.next_seal;
         contents.next_seal += 1;
         let sealing = contents.series.begin_seal();
+        let writers = contents.writers.after_seal(now);
         drop(contents);
 
-        let written = self.write_blocks(number, &sealing, now);
+        let mut written = self.write_blocks(number, &sealing, now);
+        if written.is_ok() && writers != *stored_writers {
+            written = writers.write(self.folder.path());
+        }
 
         let mut contents = self.contents.locked();
         contents.has_seal_failed = written.is_err();
         written?;
+        *stored_writers = writers;
         contents.series.end_seal();
         contents.first_open_seal = number + 1;
         Ok(())
@@ -117,9 +146,8 @@ impl Store {
 }
 
 impl Contents {
-    /// Returns what there is of the series `name` in `range`, or `None` if there is no such series.
-    pub(super) fn view(&self, name: &str, range: &Range<Micros>) -> Option<SeriesView> {
-        let series = self.series.get(name)?;
+    /// Returns what there is of `series` in `range`.
+    pub(super) fn view(&self, series: &Series, range: &Range<Micros>) -> SeriesView {
         let days = range.start / DAY..=(range.end - 1).max(range.start) / DAY;
 
         let sealing = series.sealing.iter().flat_map(|samples| within(samples, range));
@@ -128,13 +156,13 @@ impl Contents {
         sort_and_replace(&mut recent);
 
         let lost = self.set_aside.iter().filter(|name| days.contains(&name.day));
-        Some(SeriesView {
+        SeriesView {
             name: series.name.clone(),
-            damage: lost.map(|name| set_aside_message(*name)).collect(),
+            damage: lost.map(|name| set_aside_message(*name)).chain(self.writers.missing_in(range)).collect(),
             blocks: self.days.range(days).flat_map(|(_, blocks)| blocks).cloned().collect(),
             recent,
             hold: series.hold,
-        })
+        }
     }
 
     pub(super) fn blocks(&self) -> impl Iterator<Item = &Arc<Block>> {

@@ -37,6 +37,10 @@ impl Fixture {
         &self.running.as_ref().unwrap().0
     }
 
+    fn stored_batches(&self) -> usize {
+        self.state.iter().filter(|(key, _)| key.starts_with(BATCH_PREFIX)).count()
+    }
+
     fn pass(&self, time: Micros) {
         self.clock.advance(Duration::from_micros(time.unsigned_abs()));
     }
@@ -45,8 +49,9 @@ impl Fixture {
     fn restart(&mut self) {
         self.running = None;
         let history = History::new(self.folder.path().to_owned(), self.settings, self.clock.clone());
-        let mut recorder = history.recorder(HOLD).unwrap();
-        recorder.resume(&self.state).unwrap();
+        let mut recorder = history.recorder(Some("ovens".into()), HOLD).unwrap();
+        recorder.resume(&mut self.state).unwrap();
+        recorder.open().unwrap();
         self.running = Some((history, recorder));
     }
 
@@ -76,7 +81,7 @@ impl Fixture {
 
     fn blocks(&self) -> Vec<PathBuf> {
         let mut paths = list_paths(self.folder.path()).unwrap();
-        paths.retain(|path| !path.ends_with("lock"));
+        paths.retain(|path| !path.ends_with("lock") && !path.ends_with("writers"));
         paths.sort();
         paths
     }
@@ -184,7 +189,42 @@ fn recent_samples_write_no_file_until_they_are_sealed() {
 
     fixture.seal();
     assert_eq!(fixture.blocks().len(), 1);
-    assert!(fixture.state.is_empty());
+    assert_eq!(fixture.stored_batches(), 0);
+}
+
+#[test]
+fn node_that_resumes_does_not_undo_a_later_correction() {
+    let mut fixture = Fixture::new(HistorySettings::default());
+    fixture.record("a", [(DAY, Some(1.0))]);
+    // A node that stops is sealed after its last checkpoint, so its state keeps the batch.
+    fixture.history().seal().unwrap();
+
+    let correction = Sample { time: DAY, value: SampleValue::Number(2.0), is_uncertain: false };
+    fixture.history().recorder(None, HOLD).unwrap().record(&[("a".into(), correction)], None);
+    fixture.history().seal().unwrap();
+
+    fixture.restart();
+    assert_eq!(fixture.values("a", 0..2 * DAY), [(DAY, Some(2.0))]);
+}
+
+#[test]
+fn queries_after_a_crash_say_which_flow_has_not_run_again() {
+    let mut fixture = Fixture::new(HistorySettings::default());
+    fixture.record("a", [(10 * DAY, Some(1.0))]);
+    fixture.seal();
+    fixture.record("a", [(10 * DAY + 1, Some(2.0))]);
+    fixture.pass(HOUR);
+    let damage = |fixture: &Fixture, range| fixture.history().samples("a", range, 9).unwrap().damage;
+
+    let mut state = std::mem::take(&mut fixture.state);
+    fixture.restart();
+    assert!(damage(&fixture, 0..11 * DAY)[0].contains("the flow `ovens`"));
+    assert_eq!(damage(&fixture, 0..9 * DAY).len(), 0);
+
+    let mut recorder = fixture.history().recorder(Some("ovens".into()), HOLD).unwrap();
+    recorder.resume(&mut state).unwrap();
+    assert_eq!(damage(&fixture, 0..11 * DAY).len(), 0);
+    assert_eq!(fixture.values("a", 0..11 * DAY).len(), 2);
 }
 
 #[test]
@@ -294,7 +334,7 @@ fn failed_seal_keeps_its_samples_for_the_next() {
 
     fixture.history().seal().unwrap_err();
     fixture.record("a", [(DAY + 1, Some(2.0))]);
-    assert_eq!(fixture.state.len(), 2);
+    assert_eq!(fixture.stored_batches(), 2);
     assert_eq!(fixture.history().time_until_seal(), Some(Duration::ZERO));
 
     fs::remove_dir(obstacle).unwrap();

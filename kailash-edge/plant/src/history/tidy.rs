@@ -1,8 +1,11 @@
 //! Carries out the chores that retention decides on.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use kailash_core::{Result, Text, locks::MutexExt};
@@ -29,34 +32,39 @@ impl Store {
     ) -> Result<()> {
         self.forget_deleted_damage();
 
+        // A day whose chore fails must not keep the others from making room.
+        let mut failures = BTreeMap::new();
         while !is_cancelled.load(Relaxed) {
             let contents = self.contents.locked();
-            let days: Vec<DayFacts> =
-                contents.days.iter().map(|(day, blocks)| facts_of(*day, blocks)).collect();
+            let days = contents.days.iter().filter(|(day, _)| !failures.contains_key(*day));
+            let days: Vec<DayFacts> = days.map(|(day, blocks)| facts_of(*day, blocks)).collect();
             let Some((day, chore)) = next_chore(&days, settings, now) else { break };
-            let mut blocks = contents.days[&day].clone();
+            let blocks = contents.days[&day].clone();
             drop(contents);
 
-            let kind = match chore {
-                // Hours are exact only if they are made from all samples at once.
-                Chore::Summarise | Chore::Merge(MAX_MERGED_BLOCKS..) if blocks.len() > MAX_MERGED_BLOCKS => {
-                    blocks.drain(..blocks.len() - MAX_MERGED_BLOCKS);
-                    BlockKind::Samples
-                }
-                Chore::Delete => {
-                    self.replace(&blocks, None);
-                    continue;
-                }
-                Chore::Summarise => BlockKind::Summaries,
-                Chore::Merge(count) => {
-                    blocks.drain(..blocks.len() - count);
-                    BlockKind::Samples
-                }
-            };
-
-            if let Some(merged) = self.merge(&blocks, kind, is_cancelled)? {
-                self.replace(&blocks, Some(merged));
+            if let Err(error) = self.carry_out(chore, &blocks, is_cancelled) {
+                failures.insert(day, error);
             }
+        }
+        failures.into_values().next().map_or(Ok(()), Err)
+    }
+
+    /// Carries out the `chore` of the day that has these `blocks`.
+    fn carry_out(&self, chore: Chore, blocks: &[Arc<Block>], is_cancelled: &AtomicBool) -> Result<()> {
+        let (count, kind) = match chore {
+            Chore::Delete => {
+                self.replace(blocks, None);
+                return Ok(());
+            }
+            Chore::Merge(count) => (count.min(MAX_MERGED_BLOCKS), BlockKind::Samples),
+            // Hours are exact only if they are made from all samples at once.
+            Chore::Summarise if blocks.len() > MAX_MERGED_BLOCKS => (MAX_MERGED_BLOCKS, BlockKind::Samples),
+            Chore::Summarise => (blocks.len(), BlockKind::Summaries),
+        };
+
+        let blocks = &blocks[blocks.len() - count..];
+        if let Some(merged) = self.merge(blocks, kind, is_cancelled)? {
+            self.replace(blocks, Some(merged));
         }
         Ok(())
     }
@@ -104,7 +112,7 @@ impl Store {
 
             match kind {
                 BlockKind::Samples => {
-                    writer.add_samples(&series, day.hold(), day.samples(&(0..Micros::MAX)))?
+                    writer.add_samples(&series, day.hold(), day.samples(&(0..Micros::MAX)))?;
                 }
                 BlockKind::Summaries => writer.add_hours(&series, day.hold(), &day.hours()?)?,
             }

@@ -91,7 +91,7 @@ impl Panel {
         let (press, series) = request.check(&self.spec.widgets, by)?;
 
         // What has changed since the first request must not turn a press that counts into a refusal.
-        if !self.presses.has_taken(&press.id) {
+        if !self.presses.has_taken(&press)? {
             check_age(request.seen, Timestamp::from_unix_micros(history.now()))?;
             check_machine(&press, &series, history)?;
         }
@@ -132,11 +132,11 @@ fn check_machine(press: &Press, series: &Text, history: &History) -> Result<()> 
 pub struct Panels(Arc<Mutex<BTreeMap<Text, Arc<Panel>>>>);
 
 impl Panels {
-    /// Opens a panel until the result is dropped. `taken_ids` are those of its last presses, the oldest first.
+    /// Opens a panel until the result is dropped. `taken` has the id and the content of its last presses, the oldest first.
     ///
     /// # Errors
     /// Code `panel.taken` if another node has a panel of that name.
-    pub fn open(&self, spec: PanelSpec, taken_ids: Vec<Text>) -> Result<OpenPanel> {
+    pub fn open(&self, spec: PanelSpec, taken: Vec<(Text, Text)>) -> Result<OpenPanel> {
         let mut panels = self.0.locked();
         if let Some(Panel { spec: other, .. }) = panels.get(&spec.name).map(Arc::as_ref)
             && (other.flow != spec.flow || other.node != spec.node)
@@ -150,11 +150,8 @@ impl Panels {
         }
 
         let name = spec.name.clone();
-        let panel = Arc::new(Panel {
-            spec,
-            presses: PressQueue::new(taken_ids),
-            is_closed: watch::Sender::new(false),
-        });
+        let panel =
+            Arc::new(Panel { spec, presses: PressQueue::new(taken), is_closed: watch::Sender::new(false) });
         panels.insert(name, Arc::clone(&panel));
         Ok(OpenPanel { panels: self.clone(), panel })
     }

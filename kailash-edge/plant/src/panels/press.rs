@@ -46,6 +46,14 @@ pub struct Press {
     pub by: Text,
 }
 
+impl Press {
+    /// Returns what a repetition must have in common with the press.
+    #[must_use]
+    pub fn content(&self) -> Text {
+        format!("{} = {}", self.name, self.value).into()
+    }
+}
+
 impl PressRequest {
     /// Returns the press, and the series in which the machine reports the state of its control.
     pub(super) fn check(&self, widgets: &[Widget], by: Text) -> Result<(Press, Text)> {

@@ -1,7 +1,7 @@
 //! Hands presses from their requests to the node, each at most once and only while it is fresh.
 
 use std::{
-    collections::{HashSet, VecDeque},
+    collections::{HashMap, VecDeque},
     sync::Mutex,
     time::Duration,
 };
@@ -56,20 +56,34 @@ pub(super) struct PressQueue {
 #[derive(Default)]
 struct State {
     waiting: Vec<(Press, oneshot::Sender<bool>)>,
-    /// The ids of the presses that the node has taken, as a set and the oldest first.
-    taken: HashSet<Text>,
+    /// The ids of the presses that the node has taken, each with its [content](Press::content), and the oldest first.
+    taken: HashMap<Text, Text>,
     order: VecDeque<Text>,
 }
 
 impl PressQueue {
-    /// Creates a queue that remembers these ids, the oldest first.
-    pub(super) fn new(ids: Vec<Text>) -> Self {
-        let state = State { waiting: Vec::new(), taken: ids.iter().cloned().collect(), order: ids.into() };
+    /// Creates a queue that remembers these ids with their contents, the oldest first.
+    pub(super) fn new(presses: Vec<(Text, Text)>) -> Self {
+        let order = presses.iter().map(|(id, _)| id.clone()).collect();
+        let state = State { waiting: Vec::new(), taken: presses.into_iter().collect(), order };
         Self { state: Mutex::new(state), has_waiting: Notify::new() }
     }
 
-    pub(super) fn has_taken(&self, id: &Text) -> bool {
-        self.state.locked().taken.contains(id)
+    /// Returns whether the node has taken `press` before.
+    ///
+    /// # Errors
+    /// Code `press.id` if another press has had its id.
+    pub(super) fn has_taken(&self, press: &Press) -> Result<bool> {
+        let state = self.state.locked();
+        let waiting =
+            state.waiting.iter().find(|(other, _)| other.id == press.id).map(|(other, _)| other.content());
+        let taken = state.taken.get(&press.id);
+
+        if taken.or(waiting.as_ref()).is_some_and(|content| *content != press.content()) {
+            let error = Error::new(ErrorKind::Conflict, "press.id", "another press has had this `id`");
+            return Err(error.with_retry(Retry::Never).with_hint("give each press a random `id` of its own"));
+        }
+        Ok(taken.is_some())
     }
 
     /// Waits until the node has stored `press`. Returns whether it had done so before.
@@ -88,7 +102,7 @@ impl PressQueue {
         }
         {
             let mut state = self.state.locked();
-            if !state.taken.contains(&id) {
+            if !state.taken.contains_key(&id) {
                 state.waiting.retain(|(press, _)| press.id != id);
                 return Err(expired("the flow has not taken it in time"));
             }
@@ -110,9 +124,10 @@ impl PressQueue {
 
         // A press whose sender has left must not act later, when that person no longer watches.
         for (press, reply) in state.waiting.drain(..).filter(|(_, reply)| !reply.is_closed()) {
-            let is_repeat = !state.taken.insert(press.id.clone());
+            let is_repeat = state.taken.contains_key(&press.id);
             taken.receipts.push(Receipt { reply, is_repeat });
             if !is_repeat {
+                state.taken.insert(press.id.clone(), press.content());
                 state.order.push_back(press.id.clone());
                 taken.new.push(press);
             }

@@ -48,7 +48,7 @@ impl Fixture {
         let sample = |value| Sample { time: 0, value, is_uncertain: false };
         let samples =
             [("a.set".into(), sample(SampleValue::Number(1.0))), ("b.set".into(), sample(SampleValue::Gap))];
-        history.recorder(1).unwrap().record(&samples, None);
+        history.recorder(None, 1).unwrap().record(&samples, None);
 
         let spec = PanelSpec {
             name: "ovens".into(),
@@ -92,6 +92,8 @@ async fn repeated_press_counts_once_even_if_it_is_late_by_then() {
     let (second, count) =
         tokio::join!(fixture.press(value!({"seen": "2001-01-01T00:00:00Z"})), fixture.take());
     assert_eq!((second.unwrap(), count), (true, 0));
+
+    assert_eq!(fixture.press(value!({"value": 200})).await.unwrap_err().code(), "press.id");
 }
 
 #[tokio::test(start_paused = true)]

@@ -38,7 +38,7 @@ impl<L: KeyedLogic> KeyedState for KeyedStage<L> {
         let key = Key::new(key.clone())?;
         let had_state = self.table.remove(&key);
         let had_clock = self.timeline.forget(&key);
-        self.table.list_all(&self.timeline, &self.emitted, cx);
+        self.list_alarms(cx);
         self.save(cx)?;
         Ok(had_state || had_clock)
     }

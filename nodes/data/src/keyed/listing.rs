@@ -8,23 +8,29 @@ use kailash_core::{
     data_warnings::{self, reporting},
     exec::Timestamp,
     expr::Template,
-    node::{BuildContext, Context, Item, Setup},
+    node::{BuildContext, Context, Item, Setup, StageState},
+    secrets::{MASK, is_sensitive_name, mask_data},
     validate::Issue,
 };
 use kailash_nodes_kit::{
-    alarm_list::{AlarmList, AlarmReporter, RaisedAlarm, SEVERITIES},
+    alarm_list::{AlarmList, AlarmReporter, RaisedAlarm, ReplicaNames, SEVERITIES},
     field::ITEM,
     item_time::read_time,
 };
+use serde::{Deserialize, Serialize};
 
-use super::{Emitted, Key, KeyedLogic, with_fields};
+use super::{Emitted, Key, KeyReader, KeyedLogic, KeyedSettings, decode, encode, with_fields};
+
+/// The state entry with the [`Publication`].
+const PUBLICATION_KEY: &str = "publication";
 
 /// The longest text of an alarm, in characters.
 const MAX_TEXT_CHARS: usize = 500;
 
 /// The parameters `text` and `severity` of a node.
 pub(crate) struct Wording {
-    source: Text,
+    /// The two templates as they are written.
+    sources: [Text; 2],
     text: Template,
     severity: Template,
 }
@@ -44,7 +50,7 @@ impl Wording {
             return Err(unknown_severity("config.invalid", severity).at("severity"));
         }
         Ok(Some(Self {
-            source: text.into(),
+            sources: [text.into(), severity.into()],
             text: Template::compile(text).map_err(|error| error.at("text"))?,
             severity: Template::compile(severity).map_err(|error| error.at("severity"))?,
         }))
@@ -71,7 +77,7 @@ impl Wording {
             Ok(text) => text.chars().take(MAX_TEXT_CHARS).collect::<String>().into(),
             Err(error) => {
                 warn(error);
-                self.source.clone()
+                self.sources[0].clone()
             }
         };
 
@@ -91,11 +97,19 @@ fn unknown_severity(code: &'static str, name: &str) -> Error {
     Error::invalid(code, format!("the severities are {}, not `{name}`", SEVERITIES.join(", ")))
 }
 
+/// How a node has last published its alarms, so that a new version finds them and can reword them.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Publication {
+    names: ReplicaNames,
+    templates: [Text; 2],
+}
+
 /// Publishes the alarms of a node. Each stage has its own clone.
 #[derive(Clone)]
 pub(crate) struct Listing {
     wording: Arc<Wording>,
-    node: Text,
+    /// Whether `key` reads a field that a tap would mask.
+    has_secret_key: bool,
     list: Option<AlarmList>,
     /// Set from the start of the stage, in a flow of a host.
     reporter: Option<Arc<dyn AlarmReporter>>,
@@ -105,10 +119,14 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    pub(crate) fn new(wording: Wording, cx: &BuildContext<'_>) -> Self {
+    pub(crate) fn new(wording: Wording, settings: &KeyedSettings, cx: &BuildContext<'_>) -> Self {
+        let mut names = settings.keys.iter().flat_map(KeyReader::expressions).flat_map(|expression| {
+            expression.source().split(|character: char| !character.is_alphanumeric() && character != '_')
+        });
+
         Self {
             wording: Arc::new(wording),
-            node: cx.node.clone(),
+            has_secret_key: names.any(is_sensitive_name),
             list: cx.services.get().cloned(),
             reporter: None,
             reported: HashMap::new(),
@@ -128,20 +146,20 @@ impl Listing {
         logic: &L,
         states: impl Iterator<Item = (&'s Key, &'s L::State)>,
         times_of: impl Fn(&Key) -> Emitted,
+        saved: &mut StageState,
         cx: &Context,
     ) {
-        if self.reporter.is_none() {
-            self.connect(cx);
-        }
+        let is_reworded = self.connect(saved, cx);
 
         self.reported.clear();
         reporting(cx, || {
             let mut raised = Vec::new();
             for (key, state) in states {
                 let rules = logic.raised_rules(state);
-                raised.extend(
-                    rules.iter().map(|rule| self.describe(logic, key, state, rule.as_ref(), &times_of(key))),
-                );
+                for rule in &rules {
+                    let alarm = self.describe(logic, key, state, rule.as_ref(), &times_of(key));
+                    raised.push(RaisedAlarm { is_reworded, ..alarm });
+                }
                 if !rules.is_empty() {
                     self.reported.insert(key.clone(), rules);
                 }
@@ -179,7 +197,7 @@ impl Listing {
     pub(super) async fn before_emitting(&mut self, raised: &mut [Item], cx: &Context) {
         reporting(cx, || {
             for item in raised.iter_mut() {
-                let (text, severity) = self.wording.render(&item.value);
+                let (text, severity) = self.render(&item.value);
                 item.value =
                     with_fields(item.value.clone(), [("text", text.into()), ("severity", severity.into())]);
             }
@@ -192,7 +210,7 @@ impl Listing {
                         "alarm.unlisted",
                         "an alarm is in no list, because its node does not run in a host",
                     )
-                    .with_hint("send the flow to a host with `kailash apply`, and do not isolate its nodes")
+                    .with_hint("send the flow to a host with `kailash apply`")
                 });
             }
             return;
@@ -203,10 +221,29 @@ impl Listing {
         }
     }
 
-    fn connect(&mut self, cx: &Context) {
-        let (Some(AlarmList(list)), Some(flow)) = (&self.list, cx.flow_name()) else { return };
+    /// Connects to the list under the present names of the node. Returns whether its templates have changed.
+    fn connect(&mut self, saved: &mut StageState, cx: &Context) -> bool {
+        let (Some(AlarmList(list)), Some(flow)) = (&self.list, cx.flow_name()) else { return false };
         let replica = cx.unit().path.pop().map(|step| step.node).unwrap_or_default();
-        self.reporter = Some(list.reporter(flow, self.node.clone(), replica).into());
+        let present =
+            Publication { names: ReplicaNames { flow, replica }, templates: self.wording.sources.clone() };
+        let former: Option<Publication> = saved.get(PUBLICATION_KEY).and_then(decode);
+
+        let former_names = former.as_ref().map(|former| former.names.clone());
+        self.reporter = Some(list.reporter(present.names.clone(), former_names).into());
+        if let Ok(stored) = encode(&present) {
+            saved.set(PUBLICATION_KEY, stored);
+        }
+        former.is_some_and(|former| former.templates != present.templates)
+    }
+
+    /// Returns the text and the severity of a raised `item`, which show no more of it than a tap would.
+    fn render(&self, item: &Value) -> (Text, &'static str) {
+        let mut shown = mask_data(item);
+        if self.has_secret_key {
+            shown = with_fields(shown, [("key", MASK.into())]);
+        }
+        self.wording.render(&shown)
     }
 
     fn describe<L: KeyedLogic>(
@@ -218,10 +255,13 @@ impl Listing {
         out: &Emitted,
     ) -> RaisedAlarm {
         let item = logic.raised_item(state, key, rule, out);
-        let (text, severity) = self.wording.render(&item);
+        let (text, severity) = self.render(&item);
         let since =
             Timestamp::from_unix_micros(read_time(&item["since"], &TimeZone::UTC).unwrap_or_default());
-        RaisedAlarm { key: key.to_value(), rule: rule.cloned(), text, severity, since }
+
+        let key = key.to_value();
+        let shown_key = if self.has_secret_key { MASK.into() } else { mask_data(&key) };
+        RaisedAlarm { key, shown_key, is_reworded: false, rule: rule.cloned(), text, severity, since }
     }
 
     fn report(&mut self, key: Option<&Value>, raised: Vec<RaisedAlarm>) {

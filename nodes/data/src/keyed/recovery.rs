@@ -112,6 +112,8 @@ impl<L: KeyedLogic> KeyedStage<L> {
 
         let now = self.read_clock(cx);
         self.timeline.start(&now);
+        // The flow or the node may have another name now.
+        self.list_alarms(cx);
         self.quiet_until = now.steady + RESTART_GRACE;
         self.save(cx)
     }

@@ -106,9 +106,13 @@ impl<L: KeyedLogic> KeyedStage<L> {
                 self.add_initial_keys(now.steady);
             }
             self.join_budget(cx);
-            self.table.list_all(&self.timeline, &self.emitted, cx);
+            self.list_alarms(cx);
         }
         now
+    }
+
+    pub(super) fn list_alarms(&mut self, cx: &Context) {
+        self.table.list_all(&self.timeline, &self.emitted, &mut self.state, cx);
     }
 
     /// Counts the states in the budget of `cx` from now on. Those that exist are kept, however large they are.

@@ -91,6 +91,7 @@ impl NodeType for Alarm {
         )
         .ports(In)
         .ports(Out)
+        .host_local()
         .state(keyed::state_spec([StateSetting::Mode("silent")]).shaped_by(
             ["when", "for", "until", "clear_after", "expect", "repeat"].map(StateSetting::Converted),
         ))
@@ -112,9 +113,9 @@ impl NodeType for Alarm {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let listing = self.wording()?.map(|wording| Listing::new(wording, cx));
-        let logic = AlarmLogic { listing, ..self.logic()? };
-        Ok(self.keyed_settings()?.with_idle(self.idle)?.body(logic, Out::LEN))
+        let settings = self.keyed_settings()?.with_idle(self.idle)?;
+        let listing = self.wording()?.map(|wording| Listing::new(wording, &settings, cx));
+        Ok(settings.body(AlarmLogic { listing, ..self.logic()? }, Out::LEN))
     }
 }
 

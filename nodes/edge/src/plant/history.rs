@@ -1,10 +1,10 @@
 //! `History`: stores the values of items in the history of the host.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, Kind, Result, Text, Value,
+    Error, ErrorKind, Kind, Result, Text, Value,
     data_warnings::reporting,
     expr::Expr,
     node::{
@@ -22,7 +22,7 @@ use kailash_nodes_kit::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::samples::{SampleReader, series_of};
+use super::samples::{SampleReader, Shape, series_of};
 
 const DEFAULT_HOLD: Micros = 300 * SECOND;
 /// A query reads as far back as a value can hold.
@@ -182,12 +182,22 @@ impl HistoryStage {
 
         let history = self.history.clone();
         let hold = self.hold;
-        cx.blocking(move || history.recorder(hold)).await
+        let flow = cx.flow_name();
+        cx.blocking(move || history.recorder(flow, hold)).await
     }
 
     async fn seal(&self, cx: &Context) -> Result<()> {
         let history = self.history.clone();
-        cx.blocking(move || history.seal()).await
+        cx.blocking(move || history.seal().map_err(held_back)).await
+    }
+
+    /// Returns the recorder, ready for samples.
+    async fn take_open_recorder(&mut self, cx: &Context) -> Result<Recorder> {
+        let mut recorder = self.take_recorder(cx).await?;
+        if !recorder.needs_opening() {
+            return Ok(recorder);
+        }
+        cx.blocking(move || recorder.open().map(|()| recorder).map_err(held_back)).await
     }
 
     async fn seal_if_due(&mut self, cx: &Context) -> Result<()> {
@@ -214,9 +224,12 @@ impl HistoryStage {
 
             let start = batch.samples.len();
             let elements = item.value.as_list().unwrap_or(std::slice::from_ref(&item.value));
-            let read = elements
-                .iter()
-                .try_for_each(|value| self.reader.read(value, &mut arrival, &mut batch.samples));
+            let read: Result<()> = elements.iter().try_for_each(|value| {
+                if self.reader.read(value, &mut arrival, &mut batch.samples)? == Shape::BadReading {
+                    spread_gap(&self.history, &mut batch.samples);
+                }
+                Ok(())
+            });
             if let Err(error) = read {
                 batch.samples.truncate(start);
                 batch.failed.push((position, error));
@@ -235,6 +248,30 @@ impl HistoryStage {
     }
 }
 
+/// Makes the flow try again, because a history that cannot be written is no fault of the items.
+fn held_back(error: Error) -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "history.unwritable",
+        format!("cannot write the history: {}", error.message()),
+    )
+    .with_source(error)
+}
+
+/// Gives the gap of a bad reading to the series of its fields, if its good readings are maps.
+fn spread_gap(history: &History, samples: &mut Vec<(Text, Sample)>) {
+    let Some((name, gap)) = samples.last().cloned() else { return };
+    let Some(stored) = history.fields_of(&name) else { return };
+
+    let start = format!("{name}.");
+    let in_batch = samples.iter().map(|(series, _)| series).filter(|series| series.starts_with(&start));
+    let fields: BTreeSet<Text> = in_batch.cloned().chain(stored).collect();
+    if !fields.is_empty() {
+        samples.pop();
+        samples.extend(fields.into_iter().map(|series| (series, gap.clone())));
+    }
+}
+
 /// Returns a time for an item that was `created` in the same millisecond as earlier ones, so that it replaces none of them.
 /// The item gets the same time when it comes again after a crash, because `last` is a part of the state.
 fn distinct_arrival(created: Micros, last: Micros) -> Micros {
@@ -245,7 +282,7 @@ fn distinct_arrival(created: Micros, last: Micros) -> Micros {
 impl Stage for HistoryStage {
     async fn resume(&mut self, cx: &Context) -> Result<()> {
         let mut recorder = self.take_recorder(cx).await?;
-        recorder.resume(&self.state)?;
+        recorder.resume(&mut self.state)?;
         self.recorder = Some(recorder);
         Ok(())
     }
@@ -253,10 +290,11 @@ impl Stage for HistoryStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         // A seal that fails holds the items back, so the memory stays bounded.
         self.seal_if_due(cx).await?;
+        let mut recorder = self.take_open_recorder(cx).await?;
+
         self.unseen.observe(&items, cx);
         let ReadBatch { samples, ends, mut failed } = reporting(cx, || self.read(&items, cx));
 
-        let mut recorder = self.take_recorder(cx).await?;
         let is_in_flow = cx.flow_start().is_some();
         let refused = recorder.record(&samples, is_in_flow.then_some(&mut self.state));
         self.state.set(COUNT_KEY, self.count() + (samples.len() - refused.len()) as u64);
@@ -296,15 +334,13 @@ impl Stage for HistoryStage {
 
     /// The flow may not start again with this node, so the samples must not stay only in its state.
     async fn pause(&mut self, cx: &Context) -> Result<()> {
+        self.recorder = None;
         self.seal(cx).await
     }
 
     async fn finish(&mut self, cx: &Context, _: &mut dyn Emit) -> Result<Outputs> {
         self.unseen.report(cx);
-        self.seal(cx).await?;
-        if let Some(recorder) = &mut self.recorder {
-            recorder.forget_sealed(&mut self.state);
-        }
+        self.pause(cx).await?;
 
         // The program may end with this node, and would then never merge its blocks.
         let history = self.history.clone();

@@ -23,7 +23,7 @@ const MAX_WIDGETS: usize = 100;
 const MAX_NAME_BYTES: usize = 100;
 const DEFAULT_EXPIRE: Seconds = Seconds(5 * SECOND);
 
-/// The start of the state entries with the number of each recent press. Its id follows.
+/// The start of the state entries with the number and the content of each recent press. Its id follows.
 const PRESS_PREFIX: &str = "press/";
 const COUNT_KEY: &str = "presses";
 
@@ -147,21 +147,23 @@ struct PanelSource {
 }
 
 impl PanelSource {
-    /// Returns the ids of the recent presses, the oldest first.
-    fn stored_ids(&self) -> Vec<Text> {
-        let mut ids: Vec<(Option<u64>, &str)> = Vec::new();
-        for (key, number) in self.state.iter() {
-            ids.extend(key.strip_prefix(PRESS_PREFIX).map(|id| (number.as_u64(), id)));
+    /// Returns the id and the content of each recent press, the oldest first.
+    fn stored_presses(&self) -> Vec<(Text, Text)> {
+        let mut presses = Vec::new();
+        for (key, stored) in self.state.iter() {
+            if let Some(id) = key.strip_prefix(PRESS_PREFIX) {
+                presses.push((stored[0].as_u64(), id, stored[1].as_str().unwrap_or_default()));
+            }
         }
 
-        ids.sort_unstable();
-        ids.into_iter().map(|(_, id)| id.into()).collect()
+        presses.sort_unstable();
+        presses.into_iter().map(|(_, id, content)| (id.into(), content.into())).collect()
     }
 
     fn record(&mut self, press: Press, cx: &Context) -> Item {
         let number = self.state.get(COUNT_KEY).and_then(Value::as_u64).unwrap_or(0) + 1;
         self.state.set(COUNT_KEY, number);
-        self.state.set(format!("{PRESS_PREFIX}{}", press.id), number);
+        self.state.set(format!("{PRESS_PREFIX}{}", press.id), value!([number, (press.content())]));
 
         let Press { name, key, value, by, .. } = press;
         let time = cx.clock().now().to_string();
@@ -181,7 +183,7 @@ impl Source for PanelSource {
         }
 
         if let (Some(panels), None) = (&self.panels, &self.open) {
-            self.open = Some(panels.open(self.spec.clone(), self.stored_ids())?);
+            self.open = Some(panels.open(self.spec.clone(), self.stored_presses())?);
             return Ok(Progress::More);
         }
         let Some(open) = &self.open else {

@@ -1,6 +1,6 @@
 //! Reads the samples of an item.
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 use jiff::tz::TimeZone;
 use kailash_core::{
@@ -8,6 +8,7 @@ use kailash_core::{
     comparison::{as_number, display_value},
     data_warnings,
     expr::Expr,
+    secrets::{is_sensitive_name, mask_data, mask_known},
 };
 use kailash_edge::plant::history::{MAX_TEXT_BYTES, Micros, Quality, Sample, SampleValue};
 use kailash_nodes_kit::{
@@ -34,6 +35,14 @@ pub(super) struct SampleReader {
     pub(super) zone: TimeZone,
 }
 
+/// What an item has turned out to be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Shape {
+    /// It has the quality `bad`, and does not show whether its value would have been a map.
+    BadReading,
+    Other,
+}
+
 impl SampleReader {
     /// Appends the samples of `item`. Those without a time of their own get that of `arrival`.
     pub(super) fn read(
@@ -41,7 +50,7 @@ impl SampleReader {
         item: &Value,
         arrival: &mut dyn FnMut() -> Micros,
         samples: &mut Vec<(Text, Sample)>,
-    ) -> Result<()> {
+    ) -> Result<Shape> {
         let name = self.read_name(item)?;
         let time = self.read_time(item)?.unwrap_or_else(arrival);
         let quality = read_quality(item);
@@ -53,14 +62,23 @@ impl SampleReader {
         };
 
         if !self.fields.is_empty() {
-            return add_entries(name.as_ref(), &self.listed_fields(item)?, &mut add);
+            add_entries(name.as_ref(), &self.listed_fields(item, quality)?, &mut add);
+            return Ok(Shape::Other);
         }
         match (self.read_value(item, quality)?, name) {
             (Value::Map(entries), name) => add_entries(name.as_ref(), &entries, &mut add),
-            (value, Some(name)) => add(name, &value),
-            (_, None) => Err(Error::invalid("history.name", "the item has no field `name`")
-                .with_hint("set `name` to an expression, such as `topic` or `\"'oven.celsius'\"`")),
+            (value, Some(name)) => {
+                add(name, &value)?;
+                if quality == Quality::Bad {
+                    return Ok(Shape::BadReading);
+                }
+            }
+            (_, None) => {
+                return Err(Error::invalid("history.name", "the item has no field `name`")
+                    .with_hint("set `name` to an expression, such as `topic` or `\"'oven.celsius'\"`"));
+            }
         }
+        Ok(Shape::Other)
     }
 
     fn read_name(&self, item: &Value) -> Result<Option<Text>> {
@@ -71,7 +89,7 @@ impl SampleReader {
         };
 
         match name {
-            Value::Str(name) => Ok(Some(name)),
+            Value::Str(name) => Ok(Some(masked(name))),
             Value::Int(number) => Ok(Some(number.to_string().into())),
             other => Err(Error::invalid(
                 "history.name",
@@ -110,12 +128,14 @@ impl SampleReader {
         }
     }
 
-    /// Returns those of the `fields` that the item has, under their last names.
-    fn listed_fields(&self, item: &Value) -> Result<Map> {
+    /// Returns those of the `fields` that the item has, under their last names. A bad reading leaves a gap in each.
+    fn listed_fields(&self, item: &Value, quality: Quality) -> Result<Map> {
         let mut entries = Map::with_capacity(self.fields.len());
         for field in &self.fields {
             if let Some(value) = field.get(item) {
                 entries.insert(series_of(field), value);
+            } else if quality == Quality::Bad {
+                entries.insert(series_of(field), Value::Null);
             }
         }
 
@@ -132,11 +152,7 @@ pub(super) fn series_of(field: &Field) -> &str {
 }
 
 /// Adds each entry as a series below `name`. One that cannot be stored costs only itself, with a warning.
-fn add_entries(
-    name: Option<&Text>,
-    entries: &Map,
-    add: &mut dyn FnMut(Text, &Value) -> Result<()>,
-) -> Result<()> {
+fn add_entries(name: Option<&Text>, entries: &Map, add: &mut dyn FnMut(Text, &Value) -> Result<()>) {
     for (key, value) in entries {
         if [NAME, TIME, QUALITY].contains(&key.as_str()) {
             continue;
@@ -146,7 +162,13 @@ fn add_entries(
             Some(name) => [name, ".", key].concat().into(),
             None => key.clone(),
         };
-        if let Err(error) = add(series, value) {
+        let added = match value {
+            Value::Str(_) if is_sensitive_name(key) => {
+                Err(Error::invalid("history.value", "it may be a secret"))
+            }
+            _ => add(series, value),
+        };
+        if let Err(error) = added {
             data_warnings::record("history.skipped", || {
                 Error::invalid(
                     "history.skipped",
@@ -156,7 +178,6 @@ fn add_entries(
             });
         }
     }
-    Ok(())
 }
 
 fn read_quality(item: &Value) -> Quality {
@@ -192,6 +213,14 @@ fn sample_value(value: &Value) -> Result<SampleValue> {
     };
     match as_number(value) {
         Some(number) if !is_code => SampleValue::of(&number),
-        _ => SampleValue::of(value),
+        _ => SampleValue::of(&mask_data(value)),
+    }
+}
+
+/// Masks the secrets that the process has read.
+fn masked(name: Text) -> Text {
+    match mask_known(&name) {
+        Cow::Borrowed(_) => name,
+        Cow::Owned(masked) => masked.into(),
     }
 }

@@ -12,6 +12,7 @@ const RESULTS: &str = include_str!("results.tsv");
 /// The types whose examples have tests of their own, here, in `clients`, `servers` or in `host/api/src/tests/serve`, instead of a
 /// row in `results.tsv`.
 const TESTED_SEPARATELY: &[&str] = &[
+    "AlarmEvents",
     "CropImage",
     "DrawBoxes",
     "EdgeMigration",
@@ -23,6 +24,7 @@ const TESTED_SEPARATELY: &[&str] = &[
     "MJPEGCamera",
     "MotionFilter",
     "ONNXModel",
+    "Panel",
     "ResizeImage",
     "SendEmail",
     "SerialReader",

@@ -76,7 +76,8 @@ function control(widget, item, source, signal, isUsable) {
   return { element, isEnabled, press, say, update };
 }
 
-const isGood = (state) => state === "good";
+/** A setting that only the flow has gets its first value from a press. */
+const isCurrentOrUnset = (state) => state === "good" || state === "missing";
 
 export function button(widget, item, source, signal) {
   // Most buttons have no reading of their own.
@@ -89,7 +90,7 @@ export function button(widget, item, source, signal) {
 }
 
 export function toggle(widget, item, source, signal) {
-  const outcome = control(widget, item, source, signal, isGood);
+  const outcome = control(widget, item, source, signal, isCurrentOrUnset);
   const present = figure(widget, item, source);
   const name = nameOfControl(widget, item);
 
@@ -117,7 +118,7 @@ function rangeText({ min, max }) {
 
 export function numberField(widget, item, source, signal) {
   const { min, max, unit } = widget;
-  const outcome = control(widget, item, source, signal, isGood);
+  const outcome = control(widget, item, source, signal, isCurrentOrUnset);
   const present = figure(widget, item, source);
   const name = nameOfControl(widget, item);
   const reported = () => source.readingOf(item.series, widget).value;

@@ -39,7 +39,7 @@ export class PanelSource {
     this.historyPath = `${this.path}/history`;
   }
 
-  /** The steady clock stands still while some tablets sleep, so a jump of the wall clock is silence, too. */
+  /** The steady clock stops while some tablets sleep, so a jump of the wall clock is silence, too. */
   get isLive() {
     if (!this.#heard) return false;
     return Math.max(performance.now() - this.#heard.steady, Date.now() - this.#heard.wall) < SILENCE_MS;

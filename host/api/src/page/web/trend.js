@@ -103,7 +103,7 @@ export function trend({ widget, title, source, series, draw, describe }, signal)
   }
 
   function findNotes() {
-    const found = [...new Set(series.flatMap(({ damage }) => damage))].map((text) => `Damaged history: ${text}.`);
+    const found = [...new Set(series.flatMap(({ damage }) => damage))].map((text) => `Incomplete: ${text}.`);
     if (range.end !== null) found.unshift(`Not live: the chart ends at ${moment(range.end)}.`);
     if (failure) found.push(`The history cannot be loaded: ${failure.message}.`);
     if (widget.items.length > MAX_ITEMS) found.push(`Only ${MAX_ITEMS} of ${widget.items.length} series are drawn.`);

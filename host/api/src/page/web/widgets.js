@@ -19,6 +19,7 @@ export function widgetList(into, source) {
   function create(widget, signal) {
     const part = (WHOLES[widget.kind] ?? cells)(widget, source, signal);
     part.element.dataset.kind = widget.kind;
+    if (widget.more > 0) part.element.append(h("p.quiet", `${widget.more} further values are not shown.`));
     return part;
   }
 

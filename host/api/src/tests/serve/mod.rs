@@ -27,6 +27,7 @@ mod load;
 mod metrics;
 mod monitor;
 mod pipelines;
+mod plant;
 mod retention;
 mod rollouts;
 mod runs;

@@ -31,7 +31,7 @@ pub(super) use self::{
 };
 use super::sample::Micros;
 
-const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+pub(super) const FORMAT: FormatVersion = FormatVersion::new(1, 0);
 
 /// The last bytes of a block.
 const MAGIC: [u8; 4] = *b"KHIS";

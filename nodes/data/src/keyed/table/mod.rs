@@ -5,7 +5,7 @@ mod saved;
 use indexmap::IndexMap;
 use kailash_core::{
     Error, ErrorKind, Result, Retry,
-    node::{Context, Timers},
+    node::{Context, StageState, Timers},
 };
 
 pub(super) use self::saved::{KEY_PREFIX, SNAPSHOT_PREFIX};
@@ -287,11 +287,23 @@ impl<L: KeyedLogic> KeyTable<L> {
     }
 
     /// Makes the alarms in the host's list those that the states have.
-    pub(super) fn list_all(&mut self, timeline: &Timeline, out: &Emitted, cx: &Context) {
+    pub(super) fn list_all(
+        &mut self,
+        timeline: &Timeline,
+        out: &Emitted,
+        saved: &mut StageState,
+        cx: &Context,
+    ) {
         let Some(listing) = &mut self.listing else { return };
 
         let states = self.entries.iter().filter_map(|(key, entry)| Some((key, entry.state.as_ref()?)));
-        listing.report_all(&self.logic, states, |key| out.for_times(timeline.offset_of(key).shift), cx);
+        listing.report_all(
+            &self.logic,
+            states,
+            |key| out.for_times(timeline.offset_of(key).shift),
+            saved,
+            cx,
+        );
     }
 
     /// Removes all keys, and returns them with their states in the order in which they must end.

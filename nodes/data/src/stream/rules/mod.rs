@@ -98,6 +98,7 @@ impl NodeType for Rules {
         )
         .ports(In)
         .ports(Out)
+        .host_local()
         .state(keyed::state_spec(["table", "value", "match", "columns"].map(StateSetting::Converted)))
     }
 
@@ -130,7 +131,7 @@ impl NodeType for Rules {
             table: LiveTable::new(self.source.as_ref(), self.refresh, self.settle, cx)?,
             value: self.value.as_deref().map(PartialExpr::value).transpose()?.map(Arc::new),
             layout,
-            listing: self.wording()?.map(|wording| Listing::new(wording, cx)),
+            listing: self.wording()?.map(|wording| Listing::new(wording, &settings, cx)),
         };
         Ok(settings.body(logic, Out::LEN))
     }

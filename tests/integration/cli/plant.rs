@@ -1,0 +1,124 @@
+//! The history and a panel through the command line: exports, backups, and a press that cannot be delivered.
+
+use std::fs;
+
+use kailash_test_support::{free_address, host::HostProcess};
+use serde_json::json;
+
+use super::support::Folder;
+
+const STORE: &str = r#"
+format: "2.0"
+name: store
+nodes:
+  read: {type: JSONLinesReader, config: {file_path: in.jsonl}}
+  history: {type: History, from: read}
+"#;
+
+/// Nothing listens at the address of the machine.
+const PRESS: &str = r#"
+format: "2.0"
+name: press
+nodes:
+  panel: {type: Panel, config: {expire: 100ms, show: [{button: start}]}}
+  write:
+    type: ModbusWrite
+    from: panel
+    config: {address: MACHINE, max_age: 1h, registers: [{name: start, address: 0, table: coil}]}
+"#;
+
+fn serve(folder: &Folder, data: &str) -> HostProcess {
+    HostProcess::serve(folder, &folder.command(&["serve", "--listen", "127.0.0.1:0", "--data", data]))
+}
+
+/// Stores `readings` without a host.
+fn stored(readings: impl IntoIterator<Item = serde_json::Value>) -> Folder {
+    let folder = Folder::with("store.yaml", STORE);
+    folder.write("in.jsonl", readings.into_iter().map(|reading| format!("{reading}\n")).collect::<String>());
+
+    let output = folder.kailash(&["run", "store.yaml"]);
+    assert_eq!(output.code, 0, "{output:?}");
+    folder
+}
+
+fn history(folder: &Folder, arguments: &[&str]) -> String {
+    let range = ["history", "--folder", "kailash-history", "--from", "2026-01-01", "--to", "2026-01-09"];
+    let output = folder.kailash(&[&range, arguments].concat());
+    assert_eq!(output.code, 0, "{output:?}");
+    output.out
+}
+
+#[test]
+fn csv_has_all_series_in_the_order_of_time_and_no_formula() {
+    let folder = stored([
+        json!({"name": "b", "value": "=1+1, \"x\"", "time": "2026-01-01T00:00:01Z"}),
+        json!({"name": "a", "value": -2, "time": "2026-01-02T00:00:00Z"}),
+        json!({"name": "a", "value": 1.5, "time": "2026-01-01T00:00:00Z"}),
+    ]);
+
+    assert_eq!(
+        history(&folder, &["*", "--csv"]).lines().collect::<Vec<_>>(),
+        [
+            "time,name,value,quality",
+            "2026-01-01T00:00:00Z,a,1.5,good",
+            "2026-01-01T00:00:01Z,b,\"'=1+1, \"\"x\"\"\",good",
+            "2026-01-02T00:00:00Z,a,-2,good",
+        ]
+    );
+}
+
+#[test]
+fn export_feeds_detect_and_forecast_and_a_plot_leaves_its_gap_open() {
+    let reading = |n: u64| json!({"name": "power", "value": 50 + n % 12, "time": 1_767_225_600 + 300 * n});
+    let folder = stored((0..900).chain(1000..1400).map(reading));
+
+    let csv = history(&folder, &["power", "--csv"]);
+    for command in ["detect", "forecast"] {
+        let output = folder.kailash_with_stdin(&[command, "-"], csv.as_bytes());
+        assert_eq!(output.code, 0, "{output:?}");
+    }
+
+    let plot = history(&folder, &["power", "--plot", "-"]);
+    assert_eq!(plot.matches("<circle").count(), 2);
+}
+
+#[test]
+fn backup_has_the_samples_that_are_not_sealed_yet() {
+    let folder = Folder::with("store.yaml", STORE.replace("in.jsonl", "in.jsonl, follow: true"));
+    folder.write("in.jsonl", "{\"name\": \"a\", \"value\": 4711}\n");
+    let mut host = serve(&folder, "data");
+    host.ok("flow deploy store.yaml");
+    host.wait_for("history", "4711");
+
+    let backup = folder.kailash(&["backup", "--data", "data", "copy"]);
+    assert_eq!(backup.code, 0, "{backup:?}");
+    host.kill_and_wait();
+    fs::write(folder.path("in.jsonl"), "").unwrap();
+
+    let restored = folder.kailash(&["restore", "copy", "--data", "restored"]);
+    assert_eq!(restored.code, 0, "{restored:?}");
+    serve(&folder, "restored").wait_for("history", "4711");
+}
+
+#[test]
+fn press_expires_before_the_limit_of_its_writer() {
+    let folder = Folder::with("press.yaml", PRESS.replace("MACHINE", &free_address()));
+    let host = serve(&folder, "data");
+    host.ok("flow deploy press.yaml");
+
+    host.send_blocking("POST /panels/press/presses", "", r#"{"id": "1", "name": "start"}"#);
+    host.wait_for("dlq list --flow press", "write.stale");
+}
+
+#[test]
+fn bad_reading_ends_each_field_of_its_map() {
+    let folder = stored([
+        json!({"name": "hall", "value": {"celsius": 20}, "time": "2026-01-01T00:00:00Z"}),
+        json!({"name": "hall", "value": null, "quality": "bad", "time": "2026-01-01T00:00:01Z"}),
+    ]);
+
+    assert_eq!(
+        history(&folder, &["*", "--csv"]).lines().last(),
+        Some("2026-01-01T00:00:01Z,hall.celsius,,bad")
+    );
+}
