@@ -5,7 +5,7 @@ import re
 
 import rust
 
-FOLDERS = ("host/base/src/config", "nodes/kit/src/policy")
+FOLDERS = ("kailash-edge/plant/src/history", "host/base/src/config", "nodes/kit/src/policy")
 # Stands for the name that the user gives to a table, as in `[schedules.NAME]`.
 PLACEHOLDER = "NAME"
 # The fields of `Config` that are no tables with fixed keys.

@@ -33,18 +33,19 @@ PUBLIC_TEST_SUPPORT = ("kailash-core/src/testing/node.rs", "testing/src/")
 NOT_CODES = {
     "hosts": "hooks.slack.com",
     "domains of ONNX": "ai.onnx.ml",
+    "series": "oven1.setpoint",
     "labels": "kailash.mounts kailash.set",
     "files": """*.css *.jpg *.js *.svg *.xml addresses.json audit.jsonl catalog.json clock.json credentials.json cursor.json
         app.py function.toml function.wasm function.wat hub.db unfinished.tmp formats.json index.html keys.json
         kailash.toml models.sqlite tokenizer.json sensors.csv source.yaml today.jsonl workflow.test.yaml workflow.yaml cpu.cfs_* memory.current memory.max memory.stat
-        compose.*yaml downloads.json host.toml kubernetes.yaml own.der own.key requirements.txt upgrades.json version.json""",
+        compose.*yaml downloads.json host.toml kubernetes.yaml own.der own.key panel.html requirements.txt upgrades.json version.json""",
     "settings": """*.tls.* audit.max_bytes columns.clear columns.f* columns.limit columns.rule columns.when
         devices.ke*_days devices.max_* flows.max_memory_bytes host.data host.drain_s host.folder http.*_timeout_s identity.second_cluster_token
         http.listen http.max_body_bytes http.max_connections http.max_requests http.max_streams_per_client http.rate_per_s
         journal.cluster_bytes journal.keep_runs nodes.machine_writes nodes.python runs.max_* runs.slow_start_s runs.timeout_s
         devices.database distributed.redis edge.cloud_url workflows.folder cluster.founders cluster.join cluster.stop_wait_s
         poll.every poll.id poll.next http.public_url
-        host.linger_s identity.capa* identity.gpu_type identity.id identity.labels identity.region identity.tls identity.zones""",
+        history.max_* history.s*_days host.linger_s identity.capa* identity.gpu_type identity.id identity.labels identity.region identity.tls identity.zones""",
     "renamed settings": """flows.node_command flows.part http.allowed_hosts http.names journal.place journal.storage
         monitor.deep monitor.detailed monitor.every_s monitor.interval_s""",
     "paths in documents": """file.file_path messages.topic

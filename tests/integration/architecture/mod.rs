@@ -33,7 +33,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("kailash-sync", &["kailash-core"]),
     ("kailash-cluster", &["base2histogram", "kailash-core", "kailash-sync"]),
     ("kailash-insights", &["kailash-core"]),
-    ("kailash-plant", &["kailash-insights"]),
+    ("kailash-plant", &["kailash-core", "kailash-insights"]),
     ("kailash-edge", &["kailash-cluster", "kailash-functions", "kailash-insights", "kailash-plant"]),
     ("kailash-nodes-kit", &["kailash-core"]),
     ("kailash-nodes-data", &["kailash-insights", "kailash-nodes-kit"]),

@@ -107,7 +107,7 @@ fn press_expires_before_the_limit_of_its_writer() {
     host.ok("flow deploy press.yaml");
 
     host.send_blocking("POST /panels/press/presses", "", r#"{"id": "1", "name": "start"}"#);
-    host.wait_for("dlq list --flow press", "write.stale");
+    host.wait_for("dlq list --flow press", "`max_age` is 0.1 s");
 }
 
 #[test]

@@ -128,8 +128,8 @@ async fn log_drops_old_events_but_no_listed_alarm() {
     let clock = Arc::default();
     let (alarms, reporter) = open(&folder, &clock);
     raise(&reporter, "lasting");
-    for _ in 0..5 {
-        for _ in 0..MAX_EVENTS / 4 {
+    for _ in 0..4 {
+        for _ in 0..MAX_EVENTS / 2 {
             raise(&reporter, "chattering");
             clear(&reporter, "chattering");
         }

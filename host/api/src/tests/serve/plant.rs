@@ -1,6 +1,6 @@
 //! The history, the alarm list and panels of a host: presses, escalations, and what a key for panels reaches.
 
-use std::{fs, io::Write};
+use std::{fs, io::Write, path::Path};
 
 use kailash_core::format::{self, Syntax};
 use kailash_host_base::keys::Restrictions;
@@ -18,7 +18,7 @@ struct Site {
 }
 
 fn ovens() -> Json {
-    let rules = json!([{"rule": "hot", "when": ">", "limit": 240, "priority": "Critical"}]);
+    let rules = json!([{"name": "*", "rule": "hot", "when": ">", "limit": 240, "priority": "Critical"}]);
     json!({"format": "2.0", "name": "ovens", "nodes": {
         "line": {"type": "JSONLinesReader", "config": {"file_path": "readings.jsonl", "follow": true}},
         "history": {"type": "History", "from": "line"},
@@ -36,26 +36,26 @@ impl Site {
     async fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("readings.jsonl"), "").unwrap();
-        let site = Self { server: TestServer::with(&[&Self::folder_setting(&folder)]).await, folder };
+        let site = Self { server: TestServer::with(&[]).await, folder };
 
         site.deploy(&ovens()).await;
         site
     }
 
-    fn folder_setting(folder: &TempDir) -> String {
-        format!("host.folder={}", folder.path().display())
-    }
-
     async fn restarted(self) -> Self {
-        let server = self.server.restarted(&[&Self::folder_setting(&self.folder)]).await;
+        let server = self.server.restarted(&[]).await;
         let site = Self { server, folder: self.folder };
 
         site.wait_for("/panels", |list| list["panels"][0].is_object()).await;
         site
     }
 
+    /// Starts or updates the flow of `document`, with its files in the folder of this site.
     async fn deploy(&self, document: &Json) {
-        self.server.succeed(Method::POST, "/workflows", document).await;
+        let mut document = document.clone();
+        move_files_to(self.folder.path(), &mut document);
+
+        self.server.succeed(Method::POST, "/workflows", &document).await;
         self.server
             .succeed(Method::PUT, &format!("/flows/{}", document["name"].as_str().unwrap()), &json!({}))
             .await;
@@ -87,6 +87,21 @@ impl Site {
         let (_, token) =
             self.server.host.keys.add_restricted("tablet", scopes.parse().unwrap(), restrictions).unwrap();
         ApiClient::at(self.server.url("")).with_key(&token)
+    }
+}
+
+fn move_files_to(folder: &Path, part: &mut Json) {
+    match part {
+        Json::Array(parts) => parts.iter_mut().for_each(|part| move_files_to(folder, part)),
+        Json::Object(entries) => {
+            for (name, value) in entries {
+                if name == "file_path" || name == "folder" {
+                    *value = json!(folder.join(value.as_str().unwrap()));
+                }
+                move_files_to(folder, value);
+            }
+        }
+        _ => {}
     }
 }
 
