@@ -14,10 +14,12 @@ use serde_json::{Value as Json, json};
 
 /// The types that the test leaves out, with the reason.
 const EXCEPTIONS: &[(&str, &str)] = &[
+    ("AlarmEvents", "only a source"),
     ("FaceDetector", "within the rule, but each check would load its model"),
     ("HTTPRequests", "only a source"),
     ("MJPEGCamera", "only a source"),
     ("ONNXModel", "within the rule, but each check would load its model"),
+    ("Panel", "only a source"),
     ("RedisReader", "only a source"),
     ("Timer", "only a source"),
     ("VideoReader", "only a source"),
@@ -33,6 +35,8 @@ fn behind_source(spec: &Spec, qos: Qos, registry: &Registry) -> Result<Workflow,
     let mut node = nodes.into_iter().find(|node| node.type_name == spec.name).expect("a node of the type");
     let connections = std::mem::take(&mut document.connections).into_iter();
     let mut inputs: Vec<_> = connections.filter(|link| link.to == node.id).map(|link| link.input).collect();
+    // `after` only orders two nodes, and carries no items.
+    inputs.retain(|input| input != "after");
     if inputs.is_empty() {
         // Without a streaming input, the link leaves its input out.
         let streaming = spec.ports.inputs.iter().find(|input| input.streams);

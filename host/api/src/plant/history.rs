@@ -35,7 +35,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::get("/history", list).access(Read, Entries).describe(|api| {
             api.named("listSeries", "List the series of the history, each with its newest sample")
-                .query::<ListQuery>()
+                .query::<SeriesListQuery>()
                 .returns::<Listing>(200, "The series.")
         }),
         Route::get("/history/points", points).access(Read, Entries).describe(|api| {
@@ -60,7 +60,7 @@ pub(super) fn returns_points(mut api: Operation) -> Operation {
 /// The query parameters of `GET /history`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct ListQuery {
+struct SeriesListQuery {
     /// Only the series with this name, in which one `*` stands for any text.
     name: Option<String>,
 }
@@ -85,7 +85,7 @@ pub(super) struct PointsQuery {
 async fn list(
     caller: Caller,
     State(app): State<App>,
-    query: Result<Query<ListQuery>, QueryRejection>,
+    query: Result<Query<SeriesListQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     caller.check_may_see_values(false)?;
     let pattern = NamePattern::parse(parse_query(query)?.name.as_deref().unwrap_or("*"))?;

@@ -23,7 +23,7 @@ export function widgetList(into, source) {
     return part;
   }
 
-  // A new key adds a cell, and leaves the cell alone in which somebody is typing.
+  // A new key adds a cell, and leaves the cell alone in which the operator is typing.
   const show = keyedList(into, create, (widget) => (WHOLES[widget.kind] ? widget : { ...widget, items: null }));
   return (layout) => {
     const parts = show(layout.widgets.map((widget, index) => ({ ...widget, index })));

@@ -18,7 +18,7 @@ struct Site {
 }
 
 fn ovens() -> Json {
-    let rules = json!([{"name": "*", "rule": "hot", "when": ">", "limit": 240, "priority": "Critical"}]);
+    let rules = json!([{"name": "", "rule": "hot", "when": ">", "limit": 240, "priority": "Critical"}]);
     json!({"format": "2.0", "name": "ovens", "nodes": {
         "line": {"type": "JSONLinesReader", "config": {"file_path": "readings.jsonl", "follow": true}},
         "history": {"type": "History", "from": "line"},
