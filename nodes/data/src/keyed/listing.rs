@@ -98,7 +98,7 @@ fn unknown_severity(code: &'static str, name: &str) -> Error {
 }
 
 /// How a node has last published its alarms, so that a new version finds them and can reword them.
-#[derive(PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Publication {
     names: ReplicaNames,
     templates: [Text; 2],
@@ -116,6 +116,9 @@ pub(crate) struct Listing {
     /// The raised rules of each key, as they were last reported.
     reported: HashMap<Key, Vec<Option<Text>>>,
     has_unflushed: bool,
+    /// New names or templates. The state gets them only after the list has stored them, or else a crash would leave
+    /// the list with old ones that the node no longer knows.
+    unsaved: Option<Publication>,
 }
 
 impl Listing {
@@ -131,6 +134,7 @@ impl Listing {
             reporter: None,
             reported: HashMap::new(),
             has_unflushed: false,
+            unsaved: None,
         }
     }
 
@@ -146,7 +150,7 @@ impl Listing {
         logic: &L,
         states: impl Iterator<Item = (&'s Key, &'s L::State)>,
         times_of: impl Fn(&Key) -> Emitted,
-        saved: &mut StageState,
+        saved: &StageState,
         cx: &Context,
     ) {
         let is_reworded = self.connect(saved, cx);
@@ -193,8 +197,8 @@ impl Listing {
         }
     }
 
-    /// Adds `text` and `severity` to the `raised` items, and waits until the list has stored what the next checkpoint will.
-    pub(super) async fn before_emitting(&mut self, raised: &mut [Item], cx: &Context) {
+    /// Adds `text` and `severity` to the `raised` items.
+    pub(super) fn add_wording(&self, raised: &mut [Item], cx: &Context) {
         reporting(cx, || {
             for item in raised.iter_mut() {
                 let (text, severity) = self.render(&item.value);
@@ -203,38 +207,52 @@ impl Listing {
             }
         });
 
-        let Some(reporter) = &self.reporter else {
-            if cx.flow_start().is_some() {
-                cx.warn("alarm.unlisted", raised.len() as u64, || {
-                    Error::invalid(
-                        "alarm.unlisted",
-                        "an alarm is in no list, because its node does not run in a host",
-                    )
-                    .with_hint("send the flow to a host with `kailash apply`")
-                });
-            }
-            return;
-        };
-        if std::mem::take(&mut self.has_unflushed) {
+        if self.reporter.is_none() && cx.flow_start().is_some() {
+            cx.warn("alarm.unlisted", raised.len() as u64, || {
+                Error::invalid(
+                    "alarm.unlisted",
+                    "an alarm is in no list, because its node does not run in a host",
+                )
+                .with_hint("send the flow to a host with `kailash apply`")
+            });
+        }
+    }
+
+    /// Returns whether [`Listing::flush`] is due even if no item comes.
+    pub(super) fn is_flush_due(&self) -> bool {
+        self.unsaved.is_some()
+    }
+
+    /// Waits until the list has stored what the next checkpoint of `saved` will.
+    pub(super) async fn flush(&mut self, saved: &mut StageState) {
+        let Some(reporter) = &self.reporter else { return };
+        if self.has_unflushed {
             // The host reports a list that cannot be stored. The alarms must reach people even then.
             reporter.flush().await.ok();
+            self.has_unflushed = false;
+        }
+
+        if let Some(Ok(publication)) = self.unsaved.take().as_ref().map(encode) {
+            saved.set(PUBLICATION_KEY, publication);
         }
     }
 
     /// Connects to the list under the present names of the node. Returns whether its templates have changed.
-    fn connect(&mut self, saved: &mut StageState, cx: &Context) -> bool {
+    fn connect(&mut self, saved: &StageState, cx: &Context) -> bool {
         let (Some(AlarmList(list)), Some(flow)) = (&self.list, cx.flow_name()) else { return false };
         let replica = cx.unit().path.pop().map(|step| step.node).unwrap_or_default();
         let present =
             Publication { names: ReplicaNames { flow, replica }, templates: self.wording.sources.clone() };
-        let former: Option<Publication> = saved.get(PUBLICATION_KEY).and_then(decode);
+        let former = self.unsaved.clone().or_else(|| saved.get(PUBLICATION_KEY).and_then(decode));
 
         let former_names = former.as_ref().map(|former| former.names.clone());
         self.reporter = Some(list.reporter(present.names.clone(), former_names).into());
-        if let Ok(stored) = encode(&present) {
-            saved.set(PUBLICATION_KEY, stored);
+
+        let is_reworded = former.as_ref().is_some_and(|former| former.templates != present.templates);
+        if former.as_ref() != Some(&present) {
+            self.unsaved = Some(present);
         }
-        former.is_some_and(|former| former.templates != present.templates)
+        is_reworded
     }
 
     /// Returns the text and the severity of a raised `item`, which show no more of it than a tap would.

@@ -12,7 +12,7 @@ use kailash_core::{
 use kailash_nodes_kit::field::UnseenFields;
 
 use super::{
-    Emitted, Event, Key, KeyReader, KeyedLogic, KeyedSettings, Micros, an_item_of,
+    Emitted, Event, Key, KeyReader, KeyedLogic, KeyedSettings, Listing, Micros, an_item_of,
     table::KeyTable,
     timeline::{Moment, Placement, Timeline, TimerWait},
     wakes::{RESTART_GRACE, Wakes},
@@ -112,7 +112,7 @@ impl<L: KeyedLogic> KeyedStage<L> {
     }
 
     pub(super) fn list_alarms(&mut self, cx: &Context) {
-        self.table.list_all(&self.timeline, &self.emitted, &mut self.state, cx);
+        self.table.list_all(&self.timeline, &self.emitted, &self.state, cx);
     }
 
     /// Counts the states in the budget of `cx` from now on. Those that exist are kept, however large they are.
@@ -218,7 +218,8 @@ impl<L: KeyedLogic> KeyedStage<L> {
 
         if let Some(listing) = &mut self.table.listing {
             let raised = self.emitted.ports.first_mut().map(Vec::as_mut_slice);
-            listing.before_emitting(raised.unwrap_or_default(), cx).await;
+            listing.add_wording(raised.unwrap_or_default(), cx);
+            listing.flush(&mut self.state).await;
         }
 
         let late_cause = self.late_cause.take();
@@ -300,6 +301,9 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
 
     fn next_wake(&mut self, cx: &Context) -> Option<Duration> {
         let now = self.read_clock(cx);
+        if self.table.listing.as_ref().is_some_and(Listing::is_flush_due) {
+            return Some(Duration::ZERO);
+        }
         self.table.timers.next_due()?;
 
         let wait = self.advance(&now, cx);
@@ -310,6 +314,10 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
     }
 
     async fn wake(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        if let Some(listing) = &mut self.table.listing {
+            listing.flush(&mut self.state).await;
+        }
+
         let now = self.read_clock(cx);
         // A look upstream that fires nothing must not write a checkpoint.
         if self.advance(&now, cx) != TimerWait::Due {

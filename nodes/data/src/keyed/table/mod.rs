@@ -287,13 +287,7 @@ impl<L: KeyedLogic> KeyTable<L> {
     }
 
     /// Makes the alarms in the host's list those that the states have.
-    pub(super) fn list_all(
-        &mut self,
-        timeline: &Timeline,
-        out: &Emitted,
-        saved: &mut StageState,
-        cx: &Context,
-    ) {
+    pub(super) fn list_all(&mut self, timeline: &Timeline, out: &Emitted, saved: &StageState, cx: &Context) {
         let Some(listing) = &mut self.listing else { return };
 
         let states = self.entries.iter().filter_map(|(key, entry)| Some((key, entry.state.as_ref()?)));
