@@ -37,9 +37,10 @@ def floor(readings: Readings) -> Usage:
     return usage
 
 
-def in_kailash(readings: Readings) -> Usage:
+def in_kailash(readings: Readings, **link: object) -> Usage:
+    sink: dict[str, object] = {"type": "History", "stream": {"qos": "durable", **link}, "config": {"value": "item"}}
     with folder_with(readings.json_lines()) as folder:
-        usage = run_on_file(folder, {"type": "History", "config": {"value": "item"}}, "durable", *ONE_CORE)
+        usage = run_on_file(folder, sink, "durable", *ONE_CORE)
     expect_samples(usage, readings.count * VALUES)
     return usage
 
@@ -77,6 +78,7 @@ def measure(table: Table, scale: Scale) -> None:
     for _ in range(table.rounds):
         add("floor: the flow with a `Filter` that drops all", readings.count, floor(readings))
         add("Kailash", readings.count, in_kailash(readings))
+        add("Kailash, a link with `capacity: 16`", readings.count, in_kailash(readings, capacity=16))
         if victoria.is_installed(table):
             add("VictoriaMetrics", readings.count, in_victoria(readings))
         for order, key in sqlite.KEYS.items():
