@@ -1,6 +1,6 @@
 //! The history and a panel through the command line: exports, backups, and a press that cannot be delivered.
 
-use std::fs;
+use std::{fs, io::Write};
 
 use kailash_test_support::{free_address, host::HostProcess};
 use serde_json::json;
@@ -13,6 +13,14 @@ name: store
 nodes:
   read: {type: JSONLinesReader, config: {file_path: in.jsonl}}
   history: {type: History, from: read}
+"#;
+
+const ALARM: &str = r#"
+format: "2.0"
+name: first
+nodes:
+  read: {type: JSONLinesReader, config: {file_path: in.jsonl, follow: true}}
+  hot: {type: Alarm, from: read, config: {when: value > 240, text: old text}}
 "#;
 
 /// Nothing listens at the address of the machine.
@@ -121,4 +129,62 @@ fn bad_reading_ends_each_field_of_its_map() {
         history(&folder, &["*", "--csv"]).lines().last(),
         Some("2026-01-01T00:00:01Z,hall.celsius,,bad")
     );
+}
+
+#[test]
+fn later_sample_of_either_flow_stays_after_a_kill() {
+    let flow = |name: &str| {
+        STORE
+            .replace("name: store", &format!("name: {name}"))
+            .replace("in.jsonl", &format!("{name}.jsonl, follow: true"))
+    };
+    let folder = Folder::with("a.yaml", flow("a"));
+    folder.write("b.yaml", flow("b"));
+    let mut host = serve(&folder, "data");
+    let report = |host: &HostProcess, flow: &str, name: &str, value: &str| {
+        let mut file = fs::File::options().append(true).open(folder.path(&format!("{flow}.jsonl"))).unwrap();
+        let reading = json!({"name": name, "value": value, "time": "2026-01-01T00:00:00Z"});
+        file.write_all(format!("{reading}\n").as_bytes()).unwrap();
+        host.wait_for("history", value);
+    };
+    for name in ["a", "b"] {
+        folder.write(&format!("{name}.jsonl"), "");
+        host.ok(&format!("flow deploy {name}.yaml"));
+    }
+
+    // Each flow is the later one for one series, so no order of their starts is right for both.
+    report(&host, "a", "x", "old-x");
+    report(&host, "b", "y", "old-y");
+    report(&host, "b", "x", "new-x");
+    report(&host, "a", "y", "new-y");
+    host.kill_and_wait();
+
+    let host = serve(&folder, "data");
+    report(&host, "a", "p", "a-runs");
+    report(&host, "b", "q", "b-runs");
+    let listed = host.kailash("history").out;
+    assert!(!listed.contains("old-"), "{listed}");
+}
+
+#[test]
+fn alarm_keeps_its_acknowledgement_if_a_kill_follows_a_renaming() {
+    let folder = Folder::with("flow.yaml", ALARM);
+    folder.write("in.jsonl", "{\"value\": 251}\n");
+    let mut host = serve(&folder, "data");
+    host.ok("flow deploy flow.yaml");
+    host.wait_for("alarm list", "old text");
+    host.ok("alarm ack 1");
+
+    folder.write(
+        "flow.yaml",
+        ALARM.replace("name: first", "name: second\nformer_name: first").replace("old", "new"),
+    );
+    host.ok("flow deploy flow.yaml");
+    host.kill_and_wait();
+
+    let host = serve(&folder, "data");
+    host.wait_for("alarm list", "new text");
+    let listed = host.kailash("alarm list").out;
+    assert_eq!(listed.lines().count(), 2, "{listed}");
+    assert!(listed.contains("acknowledged"), "{listed}");
 }

@@ -9,6 +9,7 @@
 //!
 //! The monitor's store is of no use here: it is in memory, has only numbers, and coarsens them to fit a budget.
 
+mod authors;
 mod block;
 mod chunk;
 mod day;
@@ -198,11 +199,12 @@ impl History {
     /// # Errors
     /// Code `history.unknown` if there is none; those of [`History::recorder`].
     pub fn names(&self, pattern: &NamePattern) -> Result<Vec<Text>> {
-        let names: Vec<Text> = self.list(pattern)?.series.into_iter().map(|series| series.name).collect();
-        if names.is_empty() {
-            return Err(unknown_series(&pattern.to_string()));
+        let Listing { series, mut damage, .. } = self.list(pattern)?;
+        if series.is_empty() {
+            let error = unknown_series(&pattern.to_string());
+            return Err(damage.pop().into_iter().fold(error, Error::with_hint));
         }
-        Ok(names)
+        Ok(series.into_iter().map(|series| series.name).collect())
     }
 
     /// Returns the first `limit` samples of the series `name` in `range`, but no more than [`MAX_POINTS`].

@@ -13,6 +13,7 @@ use kailash_insights::monitor::varint;
 
 use super::{
     History,
+    authors::Author,
     plain::{PlainCodec, read_text},
     sample::{Micros, Sample},
     series::SeriesId,
@@ -35,6 +36,7 @@ pub struct Recorder {
     /// `None` in a run, which has no state.
     flow: Option<Text>,
     id: Text,
+    author: Author,
     /// Whether the history has stored that this writer is open.
     is_open: bool,
     hold: Micros,
@@ -48,11 +50,17 @@ pub struct Recorder {
 
 impl Recorder {
     pub(super) fn new(history: History, store: Arc<Store>, flow: Option<Text>, hold: Micros) -> Self {
+        let mut contents = store.contents.locked();
+        contents.last_author += 1;
+        let author = contents.last_author;
+        drop(contents);
+
         Self {
             history,
             store,
             flow,
             id: RunId::generate().to_string().into(),
+            author,
             is_open: false,
             hold,
             batches: VecDeque::new(),
@@ -115,7 +123,7 @@ impl Recorder {
             for (name, sample) in samples {
                 // These samples were accepted before, so a limit that was lowered since must not lose them.
                 let id = table.find(&name, 0).unwrap_or_else(|| table.insert(&name, sample.clone(), hold));
-                table.add_sample(id, sample, hold, now, None);
+                table.add_sample(id, self.author, sample, hold, now, None);
             }
             table.recent_since.get_or_insert(self.history.steady());
             writer.batches = number + 1;
@@ -125,6 +133,23 @@ impl Recorder {
         self.next_batch = writer.batches;
         self.history.announce_change();
         Ok(())
+    }
+
+    /// Returns whether [`History::seal`] must precede `samples`, because one of them replaces an unsealed sample of
+    /// another node, which a crash could bring back.
+    #[must_use]
+    pub fn needs_seal_before(&self, samples: &[(Text, Sample)]) -> bool {
+        let table = &mut self.store.contents.locked().series;
+
+        let mut expected = 0;
+        for (name, sample) in samples {
+            let Some(id) = table.find(name, expected) else { continue };
+            if table.all[id].is_contradicted(self.author, sample) {
+                return true;
+            }
+            expected = id + 1;
+        }
+        false
     }
 
     /// Adds `samples`, and stores them in `state` if there is one. Returns the positions of those that were refused,
@@ -151,7 +176,7 @@ impl Recorder {
                     continue;
                 }
             };
-            table.add_sample(id, sample.clone(), self.hold, now, Some(steady));
+            table.add_sample(id, self.author, sample.clone(), self.hold, now, Some(steady));
             ids.push((id, position));
             expected = id + 1;
         }

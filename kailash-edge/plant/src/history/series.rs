@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{
+    authors::{Author, Authors},
     block::Entry,
     query::Point,
     sample::{Micros, Quality, SECOND, Sample, sort_and_replace},
@@ -41,6 +42,7 @@ pub(super) struct Series {
     pub(super) recent: Vec<Sample>,
     /// The samples that are being sealed, sorted.
     pub(super) sealing: Option<Arc<Vec<Sample>>>,
+    authors: Authors,
 }
 
 /// The newest value of a series.
@@ -73,6 +75,17 @@ pub(super) struct SeriesTable {
 impl Series {
     pub(super) fn newest(&self) -> Point {
         Point::from(&self.newest)
+    }
+
+    /// Returns whether `author` must have the history sealed before it adds `sample`.
+    pub(super) fn is_contradicted(&mut self, author: Author, sample: &Sample) -> bool {
+        self.admit(author);
+        self.authors.contradicts(author, sample)
+    }
+
+    fn admit(&mut self, author: Author) {
+        let sealing = self.sealing.iter().flat_map(|samples| samples.iter());
+        self.authors.admit(author, sealing.chain(&self.recent));
     }
 
     pub(super) fn has_changed_since(&self, batch: u64) -> bool {
@@ -121,6 +134,7 @@ impl SeriesTable {
             batch: self.batches,
             recent: Vec::new(),
             sealing: None,
+            authors: Authors::None,
         });
         self.all.len() - 1
     }
@@ -144,6 +158,7 @@ impl SeriesTable {
     pub(super) fn add_sample(
         &mut self,
         id: SeriesId,
+        author: Author,
         sample: Sample,
         hold: Micros,
         now: Micros,
@@ -164,6 +179,8 @@ impl SeriesTable {
             series.batch = self.batches;
         }
 
+        series.admit(author);
+        series.authors.add(author, &sample);
         self.recent_bytes += sample.bytes();
         series.recent.push(sample);
     }
@@ -195,6 +212,7 @@ impl SeriesTable {
     pub(super) fn end_seal(&mut self) {
         for series in &mut self.all {
             series.sealing = None;
+            series.authors.keep_only(&series.recent);
         }
     }
 }

@@ -16,6 +16,7 @@ use kailash_core::{
 };
 
 use super::{
+    authors::Author,
     block::{Block, BlockKind, BlockName, BlockReader, BlockWriter, DAMAGED, UNFINISHED, set_aside},
     query::SeriesView,
     sample::{DAY, Micros, Sample, sort_and_replace},
@@ -44,6 +45,7 @@ pub(super) struct Contents {
     /// All seals before this one are on disk.
     pub(super) first_open_seal: u64,
     pub(super) has_seal_failed: bool,
+    pub(super) last_author: Author,
 }
 
 impl Store {

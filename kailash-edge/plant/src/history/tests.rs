@@ -208,6 +208,29 @@ fn node_that_resumes_does_not_undo_a_later_correction() {
 }
 
 #[test]
+fn only_replacing_an_unsealed_sample_of_another_node_needs_a_seal() {
+    let mut fixture = Fixture::new(HistorySettings::default());
+    let sample = |time, number| {
+        [(Text::from("a"), Sample { time, value: SampleValue::Number(number), is_uncertain: false })]
+    };
+    let mut other = fixture.history().recorder(None, HOLD).unwrap();
+    fixture.record("a", [(DAY, Some(1.0))]);
+
+    assert!(other.needs_seal_before(&sample(DAY, 2.0)));
+    assert!(!other.needs_seal_before(&sample(DAY, 1.0)));
+
+    other.record(&sample(DAY + 1, 1.0), None);
+    assert!(!other.needs_seal_before(&sample(DAY + 1, 2.0)));
+
+    // The first node still has the sample that the other one repeats.
+    other.record(&sample(DAY, 1.0), None);
+    assert!(other.needs_seal_before(&sample(DAY, 2.0)));
+
+    fixture.seal();
+    assert!(!other.needs_seal_before(&sample(DAY, 2.0)));
+}
+
+#[test]
 fn queries_after_a_crash_say_which_flow_has_not_run_again() {
     let mut fixture = Fixture::new(HistorySettings::default());
     fixture.record("a", [(10 * DAY, Some(1.0))]);
@@ -220,6 +243,9 @@ fn queries_after_a_crash_say_which_flow_has_not_run_again() {
     fixture.restart();
     assert!(damage(&fixture, 0..11 * DAY)[0].contains("the flow `ovens`"));
     assert_eq!(damage(&fixture, 0..9 * DAY).len(), 0);
+
+    let unknown = fixture.history().names(&NamePattern::parse("b").unwrap()).unwrap_err();
+    assert!(unknown.hint().unwrap().contains("the flow `ovens`"));
 
     let mut recorder = fixture.history().recorder(Some("ovens".into()), HOLD).unwrap();
     recorder.resume(&mut state).unwrap();

@@ -172,6 +172,8 @@ struct ReadBatch {
     ends: Vec<usize>,
     /// The items that cannot be stored, by position.
     failed: Vec<(usize, Error)>,
+    /// The last time that was given to one of its items without a time.
+    last_arrival: Option<Micros>,
 }
 
 impl HistoryStage {
@@ -210,7 +212,7 @@ impl HistoryStage {
         Ok(())
     }
 
-    fn read(&mut self, items: &[Item], cx: &Context) -> ReadBatch {
+    fn read(&self, items: &[Item], cx: &Context) -> ReadBatch {
         let stored_arrival = self.state.get(ARRIVAL_KEY).and_then(Value::as_i64).unwrap_or(0);
         let mut last_arrival = stored_arrival;
         let mut batch = ReadBatch::default();
@@ -238,7 +240,7 @@ impl HistoryStage {
         }
 
         if last_arrival != stored_arrival {
-            self.state.set(ARRIVAL_KEY, last_arrival);
+            batch.last_arrival = Some(last_arrival);
         }
         batch
     }
@@ -293,8 +295,17 @@ impl Stage for HistoryStage {
         let mut recorder = self.take_open_recorder(cx).await?;
 
         self.unseen.observe(&items, cx);
-        let ReadBatch { samples, ends, mut failed } = reporting(cx, || self.read(&items, cx));
+        let ReadBatch { samples, ends, mut failed, last_arrival } = reporting(cx, || self.read(&items, cx));
+        if recorder.needs_seal_before(&samples)
+            && let Err(error) = self.seal(cx).await
+        {
+            self.recorder = Some(recorder);
+            return Err(error);
+        }
 
+        if let Some(arrival) = last_arrival {
+            self.state.set(ARRIVAL_KEY, arrival);
+        }
         let is_in_flow = cx.flow_start().is_some();
         let refused = recorder.record(&samples, is_in_flow.then_some(&mut self.state));
         self.state.set(COUNT_KEY, self.count() + (samples.len() - refused.len()) as u64);

@@ -85,7 +85,8 @@ def make_plant(program: str, root: Path) -> dict[str, Any]:
 def check_plant(program: str, root: Path, wanted: dict[str, Any]) -> str:
     with start_host(program, root, key=wanted["keys"]["engineer"]) as host:
         until("the alarm is confirmed by its node", lambda: host.get("/alarms")["alarms"] == [wanted["alarm"]])
-        until("the recent samples are back", lambda: host.get("/history?name=oven.celsius")["series"][0]["value"] == 251)
+        listing = "/history?name=oven.celsius"
+        until("the recent samples are back", lambda: host.get(listing)["series"][0]["value"] == 251)
         for query, answer in wanted["answers"].items():
             same(host.get(query), answer, query)
 
