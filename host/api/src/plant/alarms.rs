@@ -7,6 +7,7 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
+use kailash_core::Error;
 use kailash_edge::plant::alarms::{Alarm, AlarmEvent, MAX_EVENTS, unknown_alarm};
 use kailash_host_base::keys::Scope::{Execute, Read};
 use schemars::JsonSchema;
@@ -89,8 +90,8 @@ struct EventsQuery {
 #[serde(deny_unknown_fields)]
 struct ShelveRequest {
     /// For how long, up to a week. 0 ends the shelving.
-    #[schemars(range(max = 604_800))]
-    seconds: u64,
+    #[schemars(range(min = 0, max = 604_800))]
+    seconds: f64,
 }
 
 /// Changes an alarm for a caller, who sees only the alarms of some flows.
@@ -108,7 +109,10 @@ impl<F: Fn(&str) -> bool> AlarmAccess<'_, F> {
     }
 
     pub(super) async fn shelve(self, id: u64, body: &RequestBody) -> Result<Response, Problem> {
-        let duration = Duration::from_secs(body.json::<ShelveRequest>()?.seconds);
+        let Ok(duration) = Duration::try_from_secs_f64(body.json::<ShelveRequest>()?.seconds) else {
+            return Err(Error::invalid("alarm.shelving", "`seconds` must be from 0 to 604800").into());
+        };
+
         self.check(id)?;
         let alarm = self.app.0.host.plant.alarms.shelve(id, duration, &person(self.caller)).await?;
         json_response(StatusCode::OK, &alarm)
