@@ -48,8 +48,14 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
+/// The id of an alarm in a path. The schema of a plain `u64` would have no upper limit.
+#[derive(JsonSchema)]
+#[schemars(inline)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct AlarmId(#[schemars(range(max = 9_007_199_254_740_991_u64))] u64);
+
 pub(super) fn changes_alarm(api: Operation) -> Operation {
-    api.path::<u64>("id", "The id of the alarm.")
+    api.path::<AlarmId>("id", "The id of the alarm.")
         .returns::<Alarm>(200, "The alarm, after the change is on disk.")
         .error(404, "The list has no such alarm.")
 }
