@@ -51,6 +51,14 @@ pub trait Disk: Send + Sync {
     /// The file cannot be removed.
     fn remove(&self, name: &str) -> io::Result<()>;
 
+    /// Renames a file durably. Open handles of it stay valid. A log on a disk that cannot do this reuses no files.
+    ///
+    /// # Errors
+    /// Kind `Unsupported` by default.
+    fn rename(&self, _from: &str, _to: &str) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
     /// Returns the runner that executes the writes of logs on this disk. With `None`, the default, each log spawns a
     /// writer thread.
     fn runner(&self) -> Option<Runner> {
@@ -73,6 +81,10 @@ impl<D: Disk + ?Sized> Disk for Arc<D> {
 
     fn remove(&self, name: &str) -> io::Result<()> {
         (**self).remove(name)
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        (**self).rename(from, to)
     }
 
     fn runner(&self) -> Option<Runner> {
@@ -185,6 +197,11 @@ impl Disk for Folder {
             Err(error) => Err(error),
             Ok(()) => sync_folder(&self.path),
         }
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        fs::rename(self.path.join(from), self.path.join(to))?;
+        sync_folder(&self.path)
     }
 }
 

@@ -11,6 +11,7 @@
 
 mod blobs;
 mod disk;
+mod preallocation;
 mod queue;
 mod read_only;
 mod record;
@@ -28,6 +29,8 @@ mod tests;
 
 pub use blobs::FolderBlobStore;
 pub use disk::{Disk, DiskFile, Folder, RESTORED_MARK, create_private_folder, disk_error};
+#[doc(hidden)]
+pub use preallocation::Preallocation;
 pub use read_only::ReadOnlyFolder;
 pub use run_log::SegmentRunLog;
 pub use runner::{Runner, Work};

@@ -5,7 +5,7 @@
 //! 0      4       6       8       16            24    28  32
 //! ```
 //! The checksum of the header seeds the checksums of the records, so bytes from another segment are never valid here.
-//! The last segment may end with preallocated zeros.
+//! The last segment may end with preallocated space: zeros, or what a purged segment had there.
 
 use std::{io, ops::Range, sync::Arc};
 
@@ -29,14 +29,16 @@ pub(super) struct Segment {
     pub(super) file: Arc<dyn DiskFile>,
     /// The end offset of each record.
     ends: Vec<u32>,
-    /// The length of the file, including the preallocated zeros after the last record.
+    /// The length of the file, including the preallocated space after the last record.
     file_len: u64,
+    /// Whether Linux may cache a large part of the file as one unit, which each small write would make dirty.
+    pub(super) has_large_write: bool,
 }
 
 impl Segment {
     /// Creates a segment whose file ends with its last record.
     pub(super) fn new(first: u64, salt: u32, file: Arc<dyn DiskFile>, ends: Vec<u32>) -> Self {
-        let mut segment = Self { first, salt, file, ends, file_len: 0 };
+        let mut segment = Self { first, salt, file, ends, file_len: 0, has_large_write: false };
         segment.file_len = segment.size();
         segment
     }

@@ -16,6 +16,7 @@ use futures_channel::oneshot;
 
 use super::{
     disk::{Disk, disk_error},
+    preallocation::Preallocation,
     queue::{JobCallback, JobQueue, PurgeRange, WriterJob},
     record,
     recovery::recover,
@@ -76,6 +77,7 @@ pub(super) struct LogState {
     pub(super) broken: Option<Error>,
     /// Whether the writer is waiting for free disk space.
     pub(super) is_blocked: bool,
+    pub(super) preallocation: Preallocation,
 }
 
 pub(super) struct SharedLog {
@@ -125,6 +127,7 @@ impl SegmentLog {
             base: recovered.base,
             broken: None,
             is_blocked: false,
+            preallocation: Preallocation::default(),
         });
         let runner = disk.runner();
         let shared = Arc::new(SharedLog {
@@ -144,6 +147,14 @@ impl SegmentLog {
         let thread = thread::Builder::new().name("kailash-log".into()).spawn(move || writer.run());
         let handle = thread.map_err(|error| disk_error(&error, "spawning the log's writer thread"))?;
         Ok(Self { shared, writer: WriterHandle::Thread(Some(handle)) })
+    }
+
+    /// Chooses what later records overwrite. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_preallocation(self, preallocation: Preallocation) -> Self {
+        self.shared.lock().preallocation = preallocation;
+        self
     }
 
     /// Returns the count of what the disk writes for this log. Not a stable interface.

@@ -1,9 +1,7 @@
 //! The log's writer: batches queued appends into one write and one sync, then acknowledges them (group commit).
 //!
 //! It waits as long as the last sync took, at most 2 ms, for as many appends as it acknowledged together. A
-//! single caller never waits. Neither does the Raft log, which gives it more throughput. Segments are
-//! zero-filled in advance, so that a sync writes no file metadata. `fallocate` gains little, because the
-//! first write still changes the extent map.
+//! single caller never waits. Neither does the Raft log, which gives it more throughput.
 
 use std::{
     collections::VecDeque,
@@ -15,6 +13,7 @@ use bytes::Bytes;
 
 use super::{
     disk::{DiskFile, disk_error},
+    preallocation::{LARGE_WRITE_BYTES, Preallocation, SpareSegments, append_zeros},
     queue::{JobCallback, PurgeRange, WriterJob, take_purges},
     record,
     segment::{self, Segment, segment_name},
@@ -25,15 +24,6 @@ use crate::{Error, ErrorKind, Result, Retry};
 /// The maximum number of bytes written between two syncs.
 const MAX_BATCH_BYTES: usize = 4 << 20;
 
-/// The bounds of the space that a segment preallocates. Within them, it preallocates as much as its records use.
-const PREALLOCATION_RANGE: (u64, u64) = (16 << 10, 1 << 20);
-
-/// Among writes of this size, zeros would double the bytes written, and save little.
-const LARGE_WRITE_BYTES: usize = 256 << 10;
-
-/// The bytes that fill preallocated space. Linux caches a larger write as one unit, all of which the next record makes dirty.
-static ZEROS: [u8; 4 << 10] = [0; 4 << 10];
-
 /// The state of the writer.
 pub(super) struct LogWriter {
     shared: Arc<SharedLog>,
@@ -43,6 +33,7 @@ pub(super) struct LogWriter {
     last_batch: (usize, Duration),
     /// The jobs that wait for free disk space, if the writer has no thread.
     blocked: VecDeque<WriterJob>,
+    spares: SpareSegments,
 }
 
 /// The delay before a write to a full disk is retried.
@@ -53,7 +44,13 @@ type PendingAppend = (Vec<Bytes>, JobCallback);
 
 impl LogWriter {
     pub(super) fn new(shared: Arc<SharedLog>) -> Self {
-        Self { shared, buffer: Vec::new(), last_batch: (0, Duration::ZERO), blocked: VecDeque::new() }
+        Self {
+            shared,
+            buffer: Vec::new(),
+            last_batch: (0, Duration::ZERO),
+            blocked: VecDeque::new(),
+            spares: SpareSegments::default(),
+        }
     }
 
     /// Processes jobs until the queue is closed, then releases the unused preallocated space.
@@ -213,7 +210,7 @@ impl LogWriter {
     }
 
     /// Returns the file for the write that starts at index `write`: the last segment, or a new one if that is full.
-    fn target(&self, write: u64) -> Result<WriteTarget> {
+    fn target(&mut self, write: u64) -> Result<WriteTarget> {
         if let Some(last) = self.shared.lock().segments.back()
             && last.size() < self.shared.settings.segment_bytes
         {
@@ -225,13 +222,22 @@ impl LogWriter {
                 is_new: false,
             });
         }
+
         let name = segment_name(write);
-        let disk = &self.shared.disk;
+        let disk = &*self.shared.disk;
         let io_error = |error| disk_error(&error, &format!("segment {name}"));
         // An earlier failed write may have left an empty file with this name.
         disk.remove(&name).map_err(io_error)?;
-        let file = disk.create(&name).map_err(io_error)?.into();
-        Ok(WriteTarget { file, salt: segment::encode_header(write).1, size: 0, file_len: 0, is_new: true })
+
+        let segment_bytes = self.shared.settings.segment_bytes;
+        let (file, file_len) = match self.spares.take(disk, write, segment_bytes).map_err(io_error)? {
+            Some(file) => {
+                self.shared.meter.count_metadata();
+                (file, segment_bytes)
+            }
+            None => (disk.create(&name).map_err(io_error)?.into(), 0),
+        };
+        Ok(WriteTarget { file, salt: segment::encode_header(write).1, size: 0, file_len, is_new: true })
     }
 
     /// Writes and syncs the buffer, which contains records of the given `sizes`. A failed write is rolled back
@@ -265,32 +271,22 @@ impl LogWriter {
         }
         if let Some(last) = state.segments.back_mut() {
             last.grow(sizes, file_len);
+            last.has_large_write |= self.buffer.len() >= LARGE_WRITE_BYTES;
         }
         Ok(())
     }
 
-    /// Extends the segment with zeros that later records overwrite. That halves the time of a sync, because the length
-    /// and the extents of the file do not change.
-    ///
-    /// `end` is the end offset of the records. Returns the length of the file. Failing to write the zeros is not an
-    /// error, because the disk may still have space for records.
+    /// Adds zeros if the records, which `end` there, have used up the preallocated space. Returns the length of the file.
     fn preallocate(&self, target: &WriteTarget, end: u64) -> std::io::Result<u64> {
-        if end <= target.file_len || self.buffer.len() >= LARGE_WRITE_BYTES {
-            return Ok(target.file_len.max(end));
+        if end <= target.file_len {
+            return Ok(target.file_len);
         }
-        let (min, max) = PREALLOCATION_RANGE;
-        let target_len = (end + end.clamp(min, max)).min(self.shared.settings.segment_bytes);
-        let mut file_len = end;
-        while file_len < target_len {
-            let zeros =
-                &ZEROS[..ZEROS.len().min(usize::try_from(target_len - file_len).unwrap_or(usize::MAX))];
-            if target.file.write(file_len, zeros).is_err() {
-                target.file.cut(end)?;
-                return Ok(end);
-            }
-            file_len += zeros.len() as u64;
+        if self.buffer.len() >= LARGE_WRITE_BYTES
+            || self.shared.lock().preallocation == Preallocation::Nothing
+        {
+            return Ok(end);
         }
-        Ok(file_len)
+        append_zeros(&*target.file, end, self.shared.settings.segment_bytes)
     }
 
     /// Rolls back a failed write. A full disk is recoverable. Any other failure leaves the disk in an unknown state, so
@@ -327,6 +323,10 @@ impl LogWriter {
     /// Removes all segments and creates an empty one that starts at `next`.
     fn restart(&mut self, next: u64) -> Result<u64> {
         self.check_writable()?;
+
+        // The log may use indices again, and the old records of a spare would then be valid.
+        self.spares = SpareSegments::default();
+
         let mut state = self.shared.lock();
         let io_error = |error| disk_error(&error, "restarting the log");
         while let Some(last) = state.segments.back() {
@@ -350,8 +350,12 @@ impl LogWriter {
         while state.segments.len() > 1
             && let Some(first) = state.segments.front().filter(|segment| segment.next() <= to)
         {
-            let io_error = |error| disk_error(&error, "purging the log");
-            self.shared.disk.remove(&segment_name(first.first)).map_err(io_error)?;
+            let disk = &*self.shared.disk;
+            let is_kept = state.preallocation == Preallocation::Reuse && self.spares.keep(disk, first);
+            if !is_kept {
+                disk.remove(&segment_name(first.first))
+                    .map_err(|error| disk_error(&error, "purging the log"))?;
+            }
             state.segments.pop_front();
         }
         let first = state.segments.front().map_or(state.base, |first| first.first);

@@ -184,6 +184,13 @@ impl Disk for SimulatedDisk {
         Ok(())
     }
 
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        let files = &mut self.0.locked().files;
+        let content = files.remove(from).ok_or(io::ErrorKind::NotFound)?;
+        files.insert(to.to_owned(), content);
+        Ok(())
+    }
+
     fn runner(&self) -> Option<Runner> {
         self.0.locked().runner.clone()
     }

@@ -16,7 +16,7 @@ use std::{
 use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId,
-    log::{Folder, SegmentLog, WriteMeter},
+    log::{Folder, Preallocation, SegmentLog, WriteMeter},
 };
 use tokio::sync::Notify;
 
@@ -86,7 +86,9 @@ impl Ledger {
         commits: Option<&Arc<FlowCommits>>,
     ) -> Result<(Arc<Self>, RecoveredCheckpoint)> {
         let log = match commits {
-            Some(_) => open_without_thread(folder, LEDGER_SEGMENT_BYTES)?,
+            Some(_) => {
+                open_without_thread(folder, LEDGER_SEGMENT_BYTES)?.with_preallocation(Preallocation::Nothing)
+            }
             None => open_log(Folder::open(folder)?)?,
         };
         recovered.advance(&log)?;

@@ -80,6 +80,10 @@ impl<D: Disk> Disk for ThreadlessDisk<D> {
         self.0.remove(name)
     }
 
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.0.rename(from, to)
+    }
+
     /// Only a log that waits for room asks for a delay.
     fn runner(&self) -> Option<Runner> {
         Some(Arc::new(|_, work| work()))

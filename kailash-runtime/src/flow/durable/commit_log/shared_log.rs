@@ -18,7 +18,7 @@ use kailash_core::{
     Error, ErrorKind, Result, RunId,
     folders::{readable_paths, rename_durably, sync_folder, sync_parent},
     locks::MutexExt,
-    log::{SegmentLog, create_private_folder},
+    log::{Preallocation, SegmentLog, create_private_folder},
 };
 
 use super::{
@@ -153,7 +153,8 @@ impl OpenCommitLog {
         let created = create_private_folder(&folder).and_then(|()| sync_parent(&folder));
         created.and_then(|()| sync_folder(&tree.root)).map_err(|error| folder_error(&error, &folder))?;
 
-        let log = Arc::new(open_without_thread(&folder, SEGMENT_BYTES)?);
+        let log =
+            Arc::new(open_without_thread(&folder, SEGMENT_BYTES)?.with_preallocation(Preallocation::Reuse));
         pollster::block_on(log.restart(0)?)?;
 
         let spill = SpillProgress { interval_bytes: SPILL_INTERVAL_BYTES, ..SpillProgress::default() };

@@ -85,7 +85,7 @@ impl TestMachine {
         self.folder.path()
     }
 
-    /// Calls `hook` with what a power loss would leave after each later write, sync and removal. None proceeds meanwhile.
+    /// Calls `hook` with what a power loss would leave after each later write, sync, renaming and removal. None proceeds meanwhile.
     pub(super) fn lose_power_at_every_step(&self, hook: impl Fn(DiskImage) + Send + Sync + 'static) {
         self.state.locked().on_power_loss = Some(Box::new(hook));
     }
@@ -202,6 +202,10 @@ impl Disk for ObservedDisk {
 
     fn remove(&self, name: &str) -> io::Result<()> {
         self.machine.perform(|_| self.disk.remove(name))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.machine.perform(|_| self.disk.rename(from, to))
     }
 }
 
