@@ -1,8 +1,8 @@
 //! Adapters that run blocking file readers and writers as stream sources and stages, one batch per blocking task.
 //!
 //! ```text
-//! pull:    BlockingHandle ──take──> cx.blocking(read ≤ 1024 rows, ≤ 1 MiB) ──put back──> BlockingHandle, emit
-//! process: BlockingHandle ──take──> cx.blocking(write the batch)           ──put back──> BlockingHandle
+//! pull:    BlockingHandle ──take──> cx.blocking(read ≤ 1024 rows, ≤ 256 KiB) ──put back──> BlockingHandle, emit
+//! process: BlockingHandle ──take──> cx.blocking(write the batch)             ──put back──> BlockingHandle
 //! ```
 //! A failure or cancellation drops the reader or writer. A dropped writer removes its temporary file.
 
@@ -20,8 +20,8 @@ pub(crate) const BATCH_ROWS: usize = 1024;
 /// Smaller batches are cheaper as values than as columns.
 pub(crate) const MIN_COLUMN_ROWS: usize = 8;
 
-/// A batch is complete once it reaches this size.
-const BATCH_BYTES: u64 = 1 << 20;
+/// A batch is complete once it reaches this size. Its values take about six times as much memory.
+const BATCH_BYTES: u64 = 256 << 10;
 
 /// A blocking reader of rows.
 pub(crate) trait RowReader: Send + Sized + 'static {

@@ -72,6 +72,10 @@ impl BatchCache {
         self.batches.get(position.ok_or(CacheMiss)?).cloned().ok_or(CacheMiss)
     }
 
+    pub(super) fn starts_after(&self, index: u64) -> bool {
+        self.batches.front().is_some_and(|first| first.index > index)
+    }
+
     /// Removes the batches before `index`.
     pub(super) fn remove_before(&mut self, index: u64) {
         while let Some(batch) = self.batches.pop_front_if(|batch| batch.index < index) {

@@ -11,8 +11,8 @@ use super::{
     record::{EncodedRecord, LedgerOffset},
 };
 
-/// The number of bytes not yet on disk at which the node must wait.
-const MAX_UNFLUSHED_BYTES: usize = 8 << 20;
+/// The number of bytes not yet on disk at which the node must wait. Their items take about five times as much memory.
+const MAX_UNFLUSHED_BYTES: usize = 4 << 20;
 
 /// When a reader gets the items of a ledger that uses a commit log. Those of any other it gets once they are on disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -218,8 +218,7 @@ impl LedgerIndex {
                 state.snapshot_record = append.snapshot_record;
                 state.ended = append.ended;
                 state.next_record += append.records;
-                let newest = state.next_record - 1;
-                state.cache.shrink_before(newest);
+                state.shrink_cache();
             }
         }
 
@@ -342,6 +341,17 @@ impl IndexState {
     fn in_flight(&self, reader: &LedgerReader) -> u64 {
         // A remote reader may report a wrong offset.
         self.emitted[reader.output].saturating_sub(reader.committed.consumed)
+    }
+
+    /// Removes old batches that are on disk. While all readers are behind the cache, later batches would replace them
+    /// before any is read, so it keeps none of them.
+    fn shrink_cache(&mut self) {
+        let newest = self.next_record - 1;
+        self.cache.shrink_before(newest);
+
+        if self.readers.iter().all(|reader| self.cache.starts_after(reader.committed.record)) {
+            self.cache.remove_before(newest);
+        }
     }
 
     /// Returns the first record that must stay: for a reader, for the state, or because it is the last one.
