@@ -1,21 +1,23 @@
 //! Opens the history, the alarm list and the panels of a host, and turns their faults into alerts.
 
-use std::{sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use kailash_core::{Result, exec::SystemClock};
+use kailash_core::{Result, exec::SystemClock, folders::readable_paths};
 use kailash_edge::{
     monitor::{FaultKind, Monitoring},
     plant::{alarms::Alarms, history::History, panels::Panels},
 };
 use kailash_host_base::{
     config::Config,
-    service::{HostService, Startup},
+    service::{HostPurpose, HostService, Startup},
     supervisor::FailurePolicy,
     unusable_files::UnusableFiles,
 };
-use kailash_nodes::plant::Plant;
-use kailash_runtime::task;
+use kailash_host_fleet::placement::COPIES_FOLDER;
+use kailash_host_runs::flows;
+use kailash_nodes::plant::{HISTORY_TYPE, Plant};
+use kailash_runtime::{standby::PartCopy, task};
 use tokio_util::sync::CancellationToken;
 
 use crate::faults::{Faults, set_faults};
@@ -47,6 +49,24 @@ pub(crate) fn open(config: &Config, unusable: &UnusableFiles) -> Plant {
     Plant { history, alarms, panels: Panels::default() }
 }
 
+/// Seals the samples that a crash has left in the states of nodes, because their flows may never run here again. Blocks.
+fn rescue_samples(history: &History, data: &Path) -> Result<()> {
+    let is_deployed = flows::deployed_version(data);
+
+    history.rescue(|names| {
+        // The folders of placed flows do not have their names.
+        let mut copies = Vec::new();
+        if names.iter().any(|name| is_deployed(name).is_none()) {
+            copies.extend(readable_paths(&data.join(COPIES_FOLDER)));
+        }
+
+        // A flow whose ledgers cannot be read reports that at its start.
+        let own = names.into_iter().map(|name| flows::saved_states(data, &name, HISTORY_TYPE));
+        let placed = copies.into_iter().map(|copy| PartCopy::saved_states(&copy, HISTORY_TYPE));
+        own.chain(placed).flat_map(Result::unwrap_or_default)
+    })
+}
+
 /// Stores what time has changed in the alarm list, and keeps an alert active while a store has a fault.
 #[derive(Clone)]
 pub(crate) struct PlantService {
@@ -57,6 +77,14 @@ pub(crate) struct PlantService {
 #[async_trait]
 impl HostService for PlantService {
     async fn start(&self, startup: &mut Startup<'_>) {
+        if startup.purpose == HostPurpose::Serve {
+            let history = self.plant.history.clone();
+            let data = startup.config.host.data.clone();
+            if let Err(error) = task::blocking(move || rescue_samples(&history, &data)).await {
+                tracing::warn!(target: "kailash::host::plant", %error, "cannot seal the samples from before a crash");
+            }
+        }
+
         let service = self.clone();
         startup.tasks.start("plant", FailurePolicy::Restart, move |stop| service.clone().watch_until(stop));
     }

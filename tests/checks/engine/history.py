@@ -179,8 +179,10 @@ class Trial:
         self.rng = rng
         self.totals = totals
         self.hold = rng.choice([SECOND, 5 * MINUTE, 47 * MINUTE, 3 * HOUR, 30 * HOUR])
-        # The days are recent enough for retention to keep their samples, and no hold reaches the present.
-        self.first_day = (int(time.time()) * SECOND // DAY - DAYS - 5) * DAY
+        # Retention keeps these samples, and no hold reaches the present. The last day is alone in its month, and the
+        # others are joined to theirs.
+        month = (datetime.now(timezone.utc) - timedelta(days=40)).replace(day=1)
+        self.first_day = ((month - EPOCH).days - (DAYS - 1)) * DAY
 
         self.database = sqlite3.connect(":memory:")
         self.database.execute(TABLE)
@@ -279,8 +281,9 @@ class Trial:
         self.check_samples("mixed", start, end, use_command=True)
         self.check_intervals("mixed", start, end, 97 * MINUTE, use_command=True)
 
-        # A block is named DAY.FIRST-LAST.samples after the seals that it holds.
-        blocks = (self.host.folder / "data/history").glob("*.samples")
+        # A block is named PERIOD.FIRST-LAST.samples after its day or month, and the seals that it holds.
+        blocks = list((self.host.folder / "data/history").glob("*.samples"))
+        self.totals["blocks of a month"] += sum(block.name.split(".")[0].count("-") == 1 for block in blocks)
         self.totals["merged blocks"] += sum(len(set(block.name.split(".")[1].split("-"))) > 1 for block in blocks)
 
     def make_range(self) -> tuple[int, int]:
@@ -300,7 +303,7 @@ class Trial:
 
     def check_untimed(self) -> None:
         # The range reaches into the future, because items of one millisecond get later times to keep them apart.
-        query = {"from": to_text(self.first_day), "to": to_text(self.first_day + 30 * DAY), "limit": "1000"}
+        query = {"from": to_text(self.first_day), "to": to_text(self.first_day + 100 * DAY), "limit": "1000"}
         values = [point["value"] for point in self.host.points(name=UNTIMED, **query)]
 
         counts = Counter(values)
@@ -384,6 +387,7 @@ def main() -> None:
         check(program, seed, min(ROUNDS_OF_A_HOST, rounds - played), totals)
 
     assert rounds < ROUNDS_OF_A_HOST or totals["merged blocks"], "no blocks were merged"
+    assert rounds < ROUNDS_OF_A_HOST or totals["blocks of a month"], "no month was joined"
     counts = ", ".join(f"{count} {what}" for what, count in sorted(totals.items()))
     print(f"the history equals SQLite in {rounds} rounds: {counts}")
 

@@ -2,7 +2,8 @@
 
 use std::{fs, io::Write};
 
-use kailash_test_support::{free_address, host::HostProcess};
+use kailash_core::folders::readable_paths;
+use kailash_test_support::{free_address, host::HostProcess, wait::block_until};
 use serde_json::json;
 
 use super::support::Folder;
@@ -13,6 +14,16 @@ name: store
 nodes:
   read: {type: JSONLinesReader, config: {file_path: in.jsonl}}
   history: {type: History, from: read}
+"#;
+
+/// The log gets a reading only after the commit in which `History` has taken the one before.
+const PACED: &str = r#"
+format: "2.0"
+name: store
+nodes:
+  read: {type: JSONLinesReader, config: {file_path: in.jsonl, follow: true}}
+  log: {type: JSONLinesLog, from: read, config: {folder: log}}
+  history: {type: History, from: read, stream: {qos: durable, capacity: 1}}
 "#;
 
 const ALARM: &str = r#"
@@ -47,6 +58,21 @@ fn stored(readings: impl IntoIterator<Item = serde_json::Value>) -> Folder {
     let output = folder.kailash(&["run", "store.yaml"]);
     assert_eq!(output.code, 0, "{output:?}");
     folder
+}
+
+/// Returns a folder with the flow [`PACED`] and its input.
+fn paced() -> Folder {
+    let folder = Folder::with("store.yaml", PACED);
+    let readings =
+        [4711, 4712].map(|value| json!({"name": value.to_string(), "value": value, "time": "2026-01-02"}));
+    folder.write("in.jsonl", format!("{}\n{}\n", readings[0], readings[1]));
+    folder
+}
+
+/// Waits until the state of the `History` node in [`PACED`] has the first reading.
+fn wait_for_saved_sample(folder: &Folder) {
+    let has_second = |file| fs::read_to_string(file).is_ok_and(|lines| lines.contains("4712"));
+    block_until("the second reading is logged", || readable_paths(&folder.path("log")).any(has_second));
 }
 
 fn history(folder: &Folder, arguments: &[&str]) -> String {
@@ -106,6 +132,41 @@ fn backup_has_the_samples_that_are_not_sealed_yet() {
     let restored = folder.kailash(&["restore", "copy", "--data", "restored"]);
     assert_eq!(restored.code, 0, "{restored:?}");
     serve(&folder, "restored").wait_for("history", "4711");
+}
+
+#[test]
+fn samples_outlive_a_flow_that_cannot_start_after_a_kill_and_is_removed() {
+    let folder = paced();
+    let mut host = serve(&folder, "data");
+    host.ok("flow deploy store.yaml");
+    wait_for_saved_sample(&folder);
+    host.kill_and_wait();
+    fs::remove_dir_all(folder.path("data/workflows/store")).unwrap();
+
+    let mut host = serve(&folder, "data");
+    host.ok("flow remove store");
+    host.kill_and_wait();
+
+    let listed = serve(&folder, "data").kailash("history");
+    assert!(listed.out.contains("4711"), "{listed:?}");
+    assert!(!listed.err.contains("missing"), "{listed:?}");
+}
+
+#[test]
+fn samples_outlive_a_node_that_is_removed_after_a_kill() {
+    let folder = paced();
+    let run = ["flow", "run", "store.yaml", "--keep", "links", "--quiet"];
+    let mut killed = folder.command(&run).spawn().unwrap();
+    wait_for_saved_sample(&folder);
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+
+    let (without_history, _) = PACED.split_once("  history:").unwrap();
+    folder.write("store.yaml", without_history.replace(", follow: true", ""));
+    let output = folder.kailash(&run);
+    assert_eq!(output.code, 0, "{output:?}");
+
+    assert!(history(&folder, &["4711"]).contains("good"));
 }
 
 #[test]

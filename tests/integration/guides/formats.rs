@@ -11,7 +11,7 @@ use serde_json::Value;
 
 /// Format versions that are plain integers instead of a `FormatVersion`; `N` counts as `N.0`.
 const INTEGER_VERSIONS: [&str; 3] = [
-    "kailash-edge/plant/src/history/recorder.rs#BATCH_FORMAT",
+    "kailash-edge/plant/src/history/batch.rs#BATCH_FORMAT",
     "kailash-edge/insights/src/monitor/journal/entry.rs#VERSION",
     "kailash-edge/insights/src/warming/snapshot.rs#FORMAT",
 ];

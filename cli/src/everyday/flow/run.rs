@@ -20,8 +20,9 @@ use kailash_core::{
     validate::Issues,
     workflow::{Document, Params},
 };
+use kailash_edge::plant::history::History;
 use kailash_host_api::flows::FlowPlan;
-use kailash_nodes::{code::WatchCode, policy::NodePolicy};
+use kailash_nodes::{code::WatchCode, plant::HISTORY_TYPE, policy::NodePolicy};
 use kailash_runtime::{FlowCompletion, FlowRuntime, NodeHealth, NodeStats};
 use serde_json::json;
 
@@ -235,6 +236,11 @@ fn plan_start(
 
     if args.keep.is_none() && !args.dry_run {
         renaming::take_over(workflow.document(), former_dir.as_deref(), state_dir)?;
+    }
+
+    // This start may remove or reset the node that has the newest samples of a crash. It also reports unreadable ledgers.
+    if let Some(history) = services.get::<History>().filter(|_| !args.dry_run) {
+        history.rescue(|_| runtime_in(state_dir).saved_states(HISTORY_TYPE).unwrap_or_default())?;
     }
     Ok((runtime_in(state_dir).syncing_every(args.sync_interval.unwrap_or_default()), FlowPlan::from(&change)))
 }

@@ -63,7 +63,7 @@ impl Agent {
         let parts = Arc::new(LocalParts {
             cluster: Arc::clone(&cluster),
             builder: Arc::new(FlowBuilder::new(host.workflows, host.services, data.join("placed-letters"))),
-            folder: data.join("placed"),
+            folder: data.join(super::COPIES_FOLDER),
             transfers: Arc::clone(&transfers),
             lease: lease.held.subscribe(),
             phase,

@@ -63,6 +63,10 @@ pub use self::{
 };
 use crate::directory::{Discovery, LoadProbe};
 
+/// The folder in a host's data with a folder for each copy of a part.
+#[doc(hidden)]
+pub const COPIES_FOLDER: &str = "placed";
+
 /// A handle to the placed flows and the migrations of a host's cluster.
 #[derive(Clone)]
 pub struct Placement(Arc<PlacementService>);

@@ -36,13 +36,13 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, Result, Services, SyncBox, Text, locks::MutexExt, nearest};
+use kailash_core::{Error, Result, Services, SyncBox, Text, locks::MutexExt, nearest, node::StageState};
 use kailash_host_base::{
     config::{Config, DiskSection, DistributedSection},
     disk_wear::WearingDisk,
     unusable_files::UnusableFiles,
 };
-use kailash_runtime::{DeadLetters, FlowChange, FlowControl, NodeHealth, task};
+use kailash_runtime::{DeadLetters, FlowChange, FlowControl, FlowRuntime, NodeHealth, task};
 
 pub(crate) use self::stats::{MAX_NODES, WeakFlows};
 use self::{
@@ -290,4 +290,13 @@ pub fn deployed_version(data: &Path) -> DeployedVersion {
 /// Reports the flows in the data folder that cannot be read. Blocks.
 pub fn check(data: &Path, unusable: &UnusableFiles) {
     FlowStore::new(data).read_all(unusable);
+}
+
+/// Returns the saved states of the nodes of a type in the flow `name`, which must not run. Blocks.
+///
+/// # Errors
+/// Those of [`FlowRuntime::saved_states`].
+#[doc(hidden)]
+pub fn saved_states(data: &Path, name: &str, type_name: &str) -> Result<Vec<StageState>> {
+    FlowRuntime::new(Services::default()).in_folder(FlowStore::new(data).links(name)).saved_states(type_name)
 }

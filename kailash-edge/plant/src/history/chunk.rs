@@ -16,7 +16,7 @@ use pco::{
 };
 
 use super::{
-    plain::{PlainCodec, read_text},
+    plain::{LastNumber, PlainCodec, read_text},
     sample::{MAX_PLACES, Micros, Sample, SampleValue, from_decimal, to_decimal},
 };
 
@@ -47,8 +47,9 @@ pub(super) fn encode(samples: &[Sample]) -> Result<Vec<u8>> {
 
     if form == PLAIN_FORM {
         let mut codec = PlainCodec::starting_at(samples[0].time);
+        let mut last = LastNumber::default();
         for sample in samples {
-            codec.write(&mut out, sample);
+            codec.write(&mut out, sample, &mut last);
         }
     } else {
         Columns::of(samples).write(&mut out)?;
@@ -64,7 +65,8 @@ pub(super) fn decode(mut bytes: &[u8], first_time: Micros) -> Option<Vec<Sample>
     match form {
         PLAIN_FORM => {
             let mut codec = PlainCodec::starting_at(first_time);
-            (0..count).map(|_| codec.read(&mut bytes)).collect()
+            let mut last = LastNumber::default();
+            (0..count).map(|_| codec.read(&mut bytes, &mut last)).collect()
         }
         COLUMN_FORM => Columns::read(&mut bytes, count)?.into_samples(first_time),
         _ => None,

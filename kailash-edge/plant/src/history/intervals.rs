@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    day::Part,
+    reading::Part,
     sample::{Micros, SampleValue, number_value},
     summary::{Summary, Totals},
 };

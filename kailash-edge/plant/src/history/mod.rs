@@ -1,22 +1,25 @@
 //! The history: the samples of named series, on disk for years.
 //!
 //! ```text
-//! Recorder ──> recent samples ──seal──> blocks of a day ──merge──> one block ──retention──> its hours ──> deleted
+//! Recorder ──> recent samples ──seal──> blocks of a day ──merge──> one for the day or the month ──retention──> its hours ──> deleted
 //!    └──> the node's state, which the flow commits
 //! ```
 //! A series has one sample for each time, and the one that was written last counts. Late and repeated samples are
-//! therefore written like any other, and `day.rs` sorts them out when it reads.
+//! therefore written like any other, and `reading.rs` sorts them out when it reads.
 //!
 //! The monitor's store is of no use here: it is in memory, has only numbers, and coarsens them to fit a budget.
 
 mod authors;
+mod batch;
 mod block;
 mod chunk;
-mod day;
 mod intervals;
+mod period;
 mod plain;
 mod query;
+mod reading;
 mod recorder;
+mod rescue;
 mod retention;
 mod sample;
 mod series;

@@ -1,7 +1,7 @@
 //! Queries of one series: its samples, or statistics by interval.
 
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     ops::{ControlFlow, Range},
     sync::Arc,
 };
@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     block::{Block, BlockReader},
-    day::SeriesDay,
     intervals::{Interval, Intervals},
-    sample::{DAY, HOUR, Micros, Quality, Sample},
+    period::Period,
+    reading::SeriesPeriod,
+    sample::{HOUR, Micros, Quality, Sample, within},
 };
 
 /// The most samples or intervals in one answer.
@@ -74,8 +75,8 @@ impl<P> Answer<P> {
 /// All that a query needs of one series, so that it holds no lock while it reads.
 pub(super) struct SeriesView {
     pub(super) name: Text,
-    /// The blocks of the days in question, by day and then the oldest first.
-    pub(super) blocks: Vec<Arc<Block>>,
+    /// The periods that have blocks or recent samples, each with its oldest block first.
+    pub(super) periods: BTreeMap<Period, Vec<Arc<Block>>>,
     /// The samples that are not sealed yet, sorted, and their hold.
     pub(super) recent: Vec<Sample>,
     pub(super) hold: Micros,
@@ -89,9 +90,9 @@ impl SeriesView {
         let mut next = None;
         let mut has_summaries = false;
 
-        self.for_each_day(|_, day| {
-            has_summaries |= day.is_summarised();
-            for samples in day.samples(range) {
+        self.for_each_period(|_, series| {
+            has_summaries |= series.is_summarised();
+            for samples in series.samples(range) {
                 for sample in samples?.iter().filter(|sample| range.contains(&sample.time)) {
                     if points.len() == limit {
                         next = Some(Timestamp::from_unix_micros(sample.time));
@@ -114,16 +115,14 @@ impl SeriesView {
         now: Micros,
     ) -> Result<Answer<Interval>> {
         let has_whole_hours = range.start % HOUR == 0 && every % HOUR == 0;
-        // An hour that the range cuts would bring in samples from beyond its end.
-        let cut_day = (range.end % HOUR != 0).then_some(range.end / DAY);
-        let first_day = range.start / DAY;
-        let mut intervals = Intervals::new(range, every);
+        let cuts_an_hour = range.end % HOUR != 0;
+        let mut intervals = Intervals::new(range.clone(), every);
         let mut has_summaries = false;
 
-        self.for_each_day(|number, day| {
-            let hours_suffice = has_whole_hours && cut_day != Some(number);
-            has_summaries |= day.is_summarised() && !hours_suffice && number >= first_day;
-            day.visit(read, hours_suffice, |part| intervals.add(part, day.hold()))?;
+        self.for_each_period(|period, series| {
+            let needs_samples = !has_whole_hours || cuts_an_hour && period.times().contains(&range.end);
+            has_summaries |= series.is_summarised() && needs_samples && period.overlaps(&range);
+            series.visit(read, has_whole_hours, |part| intervals.add(part, series.hold()))?;
             Ok(ControlFlow::Continue(()))
         })?;
 
@@ -131,35 +130,24 @@ impl SeriesView {
         Ok(Answer { name: self.name, points, next: None, has_summaries, damage: self.damage })
     }
 
-    /// Visits the days in the order of time. Only the files of one day are open at once.
-    fn for_each_day(
+    /// Visits the periods in the order of time. Only the files of one are open at once.
+    fn for_each_period(
         &mut self,
-        mut visit: impl FnMut(i64, &SeriesDay<'_>) -> Result<ControlFlow<()>>,
+        mut visit: impl FnMut(Period, &SeriesPeriod<'_>) -> Result<ControlFlow<()>>,
     ) -> Result<()> {
-        let mut numbers: BTreeSet<i64> = self.blocks.iter().map(|block| block.name.day).collect();
-        numbers
-            .extend(self.recent.chunk_by(|a, b| a.time / DAY == b.time / DAY).map(|day| day[0].time / DAY));
+        for (period, blocks) in &self.periods {
+            let readers = blocks.iter().map(|block| BlockReader::open(block)).collect::<Result<Vec<_>>>()?;
 
-        let mut blocks = self.blocks.iter().peekable();
-        let mut recent = &self.recent[..];
-        for number in numbers {
-            let mut readers = Vec::new();
-            while let Some(block) = blocks.next_if(|block| block.name.day == number) {
-                readers.push(BlockReader::open(block)?);
-            }
-            let (of_the_day, later) =
-                recent.split_at(recent.partition_point(|sample| sample.time / DAY == number));
-            recent = later;
-
-            let mut day = SeriesDay { stored: Vec::new(), recent: None };
+            let mut series = SeriesPeriod { stored: Vec::new(), recent: None };
             for reader in &readers {
-                day.stored.extend(reader.entry(&self.name)?.map(|entry| (reader, entry)));
+                series.stored.extend(reader.entry(&self.name)?.map(|entry| (reader, entry)));
             }
-            if !of_the_day.is_empty() {
-                day.recent = Some((of_the_day, self.hold));
+            let recent = within(&self.recent, &period.times());
+            if !recent.is_empty() {
+                series.recent = Some((recent, self.hold));
             }
 
-            let flow = visit(number, &day)?;
+            let flow = visit(*period, &series)?;
             self.damage.extend(readers.iter().filter_map(BlockReader::take_damage));
             if flow.is_break() {
                 break;

@@ -3,20 +3,15 @@
 //! The flow commits that state with the node's position, so recent samples are durable without a sync of their own.
 //! An item that comes again after a crash gives the same samples, which replace themselves.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    sync::Arc,
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use kailash_core::{Error, ErrorKind, Result, Retry, RunId, Text, Value, locks::MutexExt, node::StageState};
-use kailash_insights::monitor::varint;
 
 use super::{
     History,
     authors::Author,
-    plain::{PlainCodec, read_text},
+    batch::{BatchDecoder, BatchEncoder},
     sample::{Micros, Sample},
-    series::SeriesId,
     store::Store,
 };
 
@@ -24,10 +19,7 @@ use super::{
 pub const BATCH_PREFIX: &str = "recent/";
 
 /// The state entry with the id under which the history knows the node.
-const WRITER_KEY: &str = "writer";
-
-/// The first byte of a stored batch, which a later encoding must change.
-const BATCH_FORMAT: u8 = 1;
+pub(super) const WRITER_KEY: &str = "writer";
 
 /// Records the samples of one node.
 pub struct Recorder {
@@ -43,9 +35,8 @@ pub struct Recorder {
     /// The stored batches, the oldest first: the number of each, and that of the seal which takes its samples.
     batches: VecDeque<(u64, u64)>,
     next_batch: u64,
-    /// The seal of the last batch, and by id whether one of its batches has the name of a series. Later batches have only
-    /// the id, and are removed together with that one.
-    named: (u64, Vec<bool>),
+    /// The seal of the last batch, and the encoder of its batches. They are removed together.
+    encoder: (u64, BatchEncoder),
 }
 
 impl Recorder {
@@ -65,7 +56,7 @@ impl Recorder {
             hold,
             batches: VecDeque::new(),
             next_batch: 0,
-            named: (0, Vec::new()),
+            encoder: Default::default(),
         }
     }
 
@@ -112,14 +103,15 @@ impl Recorder {
         let writer = contents.writers.0.entry(self.id.clone()).or_default();
         writer.missed_at = None;
 
-        let mut names = HashMap::new();
+        let mut decoder = BatchDecoder::default();
         for (number, batch) in stored {
             self.batches.push_back((number, contents.next_seal));
             if number < writer.batches {
                 continue;
             }
 
-            let (hold, samples) = decode(batch, &mut names).ok_or_else(foreign_state)?;
+            let (hold, samples) =
+                batch.as_bytes().and_then(|bytes| decoder.decode(bytes)).ok_or_else(foreign_state)?;
             for (name, sample) in samples {
                 // These samples were accepted before, so a limit that was lowered since must not lose them.
                 let id = table.find(&name, 0).unwrap_or_else(|| table.insert(&name, sample.clone(), hold));
@@ -194,7 +186,11 @@ impl Recorder {
             if state.get(WRITER_KEY).is_none() {
                 state.set(WRITER_KEY, self.id.clone());
             }
-            let batch = self.encode(seal, &ids, samples);
+            if self.encoder.0 != seal {
+                self.encoder = (seal, BatchEncoder::default());
+            }
+
+            let batch = self.encoder.1.encode(self.hold, &ids, samples);
             state.set(format!("{BATCH_PREFIX}{}", self.next_batch), Value::bytes(batch));
             self.batches.push_back((self.next_batch, seal));
             self.next_batch += 1;
@@ -219,36 +215,6 @@ impl Recorder {
             state.remove(&format!("{BATCH_PREFIX}{number}"));
         }
     }
-
-    /// Encodes the `samples` at the positions in `ids`. Each has the distance of its id from the one before, with a bit
-    /// that announces its name.
-    fn encode(&mut self, seal: u64, ids: &[(SeriesId, usize)], samples: &[(Text, Sample)]) -> Vec<u8> {
-        if self.named.0 != seal {
-            self.named = (seal, Vec::new());
-        }
-        let is_named = &mut self.named.1;
-
-        let mut out = vec![BATCH_FORMAT];
-        varint::put_signed(&mut out, self.hold);
-        let mut codec = PlainCodec::default();
-        let mut previous = 0;
-        for &(id, position) in ids {
-            if is_named.len() <= id {
-                is_named.resize(id + 1, false);
-            }
-            let needs_name = !std::mem::replace(&mut is_named[id], true);
-            varint::put_signed(&mut out, (id as i64 - previous) << 1 | i64::from(needs_name));
-            previous = id as i64;
-
-            let (name, sample) = &samples[position];
-            if needs_name {
-                varint::put_bytes(&mut out, name.as_bytes());
-            }
-            codec.write(&mut out, sample);
-        }
-        out.shrink_to_fit();
-        out
-    }
 }
 
 impl Drop for Recorder {
@@ -258,25 +224,6 @@ impl Drop for Recorder {
             writer.is_open = false;
         }
     }
-}
-
-/// Returns the hold and the samples of a batch. `names` has those that earlier batches have announced.
-fn decode(batch: &Value, names: &mut HashMap<i64, Text>) -> Option<(Micros, Vec<(Text, Sample)>)> {
-    let bytes = &mut batch.as_bytes()?.strip_prefix(&[BATCH_FORMAT])?;
-    let hold = varint::read_signed(bytes)?;
-
-    let mut samples = Vec::new();
-    let mut codec = PlainCodec::default();
-    let mut id: i64 = 0;
-    while !bytes.is_empty() {
-        let head = varint::read_signed(bytes)?;
-        id = id.checked_add(head >> 1)?;
-        if head & 1 == 1 {
-            names.insert(id, read_text(bytes)?);
-        }
-        samples.push((names.get(&id)?.clone(), codec.read(bytes)?));
-    }
-    Some((hold, samples))
 }
 
 fn foreign_state() -> Error {

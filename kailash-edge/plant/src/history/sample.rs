@@ -1,6 +1,6 @@
 //! A value of a series at one time.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use kailash_core::{Error, Result, Text, Value, comparison::display_value};
 use schemars::JsonSchema;
@@ -180,4 +180,11 @@ pub(crate) fn sort_and_replace(samples: &mut Vec<Sample>) {
     samples.reverse();
     samples.sort_by_key(|sample| sample.time);
     samples.dedup_by_key(|sample| sample.time);
+}
+
+/// Returns those of the sorted `samples` that lie in `range`.
+pub(crate) fn within<'s>(samples: &'s [Sample], range: &Range<Micros>) -> &'s [Sample] {
+    let start = samples.partition_point(|sample| sample.time < range.start);
+    let end = samples.partition_point(|sample| sample.time < range.end);
+    &samples[start..end]
 }

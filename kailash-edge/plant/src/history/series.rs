@@ -29,7 +29,7 @@ pub(super) type SealedSeries = (Text, Micros, Arc<Vec<Sample>>);
 pub(super) struct Series {
     pub(super) name: Text,
     pub(super) hold: Micros,
-    /// The longest hold that any of its days has.
+    /// The longest hold that any of its periods has.
     pub(super) longest_hold: Micros,
     newest: Sample,
     /// When the newest sample came. Unknown for one from before the start.
@@ -139,7 +139,7 @@ impl SeriesTable {
         self.all.len() - 1
     }
 
-    /// Takes note of a stored entry. The blocks come in the order of their days and seals.
+    /// Takes note of a stored entry. The blocks come in the order of their periods and seals.
     pub(super) fn add_stored(&mut self, entry: Entry) {
         let Some(id) = self.ids.get(&entry.name) else {
             self.insert(&entry.name, entry.newest, entry.hold);

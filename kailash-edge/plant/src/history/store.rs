@@ -18,8 +18,9 @@ use kailash_core::{
 use super::{
     authors::Author,
     block::{Block, BlockKind, BlockName, BlockReader, BlockWriter, DAMAGED, UNFINISHED, set_aside},
+    period::Period,
     query::SeriesView,
-    sample::{DAY, Micros, Sample, sort_and_replace},
+    sample::{DAY, Micros, Sample, sort_and_replace, within},
     series::{SealedSeries, Series, SeriesTable},
     writers::Writers,
 };
@@ -36,8 +37,10 @@ pub(super) struct Store {
 pub(super) struct Contents {
     pub(super) series: SeriesTable,
     pub(super) writers: Writers,
-    /// The blocks of each day, the oldest first.
-    pub(super) days: BTreeMap<i64, Vec<Arc<Block>>>,
+    /// The blocks of each period, the oldest first. No two periods overlap, so a month also has the later blocks of its days.
+    pub(super) periods: BTreeMap<Period, Vec<Arc<Block>>>,
+    /// The months in which the hold of a series has changed. One block could keep only one of the holds.
+    pub(super) unjoinable: BTreeSet<Period>,
     /// The damaged blocks that are no longer read.
     pub(super) set_aside: Vec<BlockName>,
     /// The number of the seal that will take the recent samples.
@@ -55,27 +58,29 @@ impl Store {
         sync_parent(path).map_err(|error| Error::io(path, error))?;
         let mut contents = Contents { writers: Writers::read(path, now)?, ..Contents::default() };
 
-        let mut days: BTreeMap<i64, Vec<Block>> = BTreeMap::new();
+        let mut months: BTreeMap<Period, Vec<Block>> = BTreeMap::new();
         for path in list_paths(path).map_err(|error| Error::io(path, error))? {
             if let Some(block) = contents.open_file(&path)? {
-                days.entry(block.name.day).or_default().push(block);
+                months.entry(block.name.period.month()).or_default().push(block);
             }
         }
 
-        for (day, mut blocks) in days {
+        for mut blocks in months.into_values() {
             let names: Vec<BlockName> = blocks.iter().map(|block| block.name).collect();
             for left_over in blocks.extract_if(.., |block| names.iter().any(|name| name.replaces(block.name)))
             {
                 left_over.retire();
             }
 
-            blocks.sort_by_key(|block| block.name.last_seal);
-            for block in &blocks {
-                for entry in BlockReader::open(block)?.entries() {
-                    contents.series.add_stored(entry?);
-                }
+            for block in blocks {
+                contents.add_block(Arc::new(block));
             }
-            contents.days.insert(day, blocks.into_iter().map(Arc::new).collect());
+        }
+
+        for block in contents.periods.values().flatten() {
+            for entry in BlockReader::open(block)?.entries() {
+                contents.series.add_stored(entry?);
+            }
         }
 
         contents.first_open_seal = contents.next_seal;
@@ -113,12 +118,18 @@ impl Store {
         let writers = contents.writers.after_seal(now);
         drop(contents);
 
-        let mut written = self.write_blocks(number, &sealing, now);
+        let mut blocks = Vec::new();
+        let mut written = self.write_blocks(number, &sealing, now, &mut blocks);
         if written.is_ok() && writers != *stored_writers {
             written = writers.write(self.folder.path());
         }
 
+        // The blocks appear together, because the name of a merged block claims all that its seals have in its period.
         let mut contents = self.contents.locked();
+        for block in blocks {
+            contents.add_block(Arc::new(block));
+        }
+
         contents.has_seal_failed = written.is_err();
         written?;
         *stored_writers = writers;
@@ -127,21 +138,24 @@ impl Store {
         Ok(())
     }
 
-    fn write_blocks(&self, number: u64, sealing: &[SealedSeries], now: Micros) -> Result<()> {
-        let mut days = BTreeSet::new();
-        for (_, _, samples) in sealing {
-            days.extend(samples.chunk_by(|a, b| a.time / DAY == b.time / DAY).map(|day| day[0].time / DAY));
-        }
+    /// Adds each block to `blocks` once it is on disk.
+    fn write_blocks(
+        &self,
+        number: u64,
+        sealing: &[SealedSeries],
+        now: Micros,
+        blocks: &mut Vec<Block>,
+    ) -> Result<()> {
+        let days: BTreeSet<Period> = sealing.iter().flat_map(|(_, _, samples)| days_of(samples)).collect();
 
-        for day in days {
-            let name = BlockName { day, first_seal: number, last_seal: number, kind: BlockKind::Samples };
+        for period in days {
+            let name = BlockName { period, first_seal: number, last_seal: number, kind: BlockKind::Samples };
             let mut writer = BlockWriter::create(self.folder.path(), name)?;
             for (series, hold, samples) in sealing {
-                let slices = within(samples, &(day * DAY..(day + 1) * DAY)).chunks(super::chunk::MAX_SAMPLES);
+                let slices = within(samples, &period.times()).chunks(super::chunk::MAX_SAMPLES);
                 writer.add_samples(series, *hold, slices.map(|slice| Ok(slice.to_vec())))?;
             }
-            let block = writer.finish(now)?;
-            self.contents.locked().days.entry(day).or_default().push(Arc::new(block));
+            blocks.push(writer.finish(now)?);
         }
         Ok(())
     }
@@ -150,25 +164,53 @@ impl Store {
 impl Contents {
     /// Returns what there is of `series` in `range`.
     pub(super) fn view(&self, series: &Series, range: &Range<Micros>) -> SeriesView {
-        let days = range.start / DAY..=(range.end - 1).max(range.start) / DAY;
-
         let sealing = series.sealing.iter().flat_map(|samples| within(samples, range));
         let recent = series.recent.iter().filter(|sample| range.contains(&sample.time));
-        let mut recent = sealing.chain(recent).cloned().collect();
+        let mut recent: Vec<Sample> = sealing.chain(recent).cloned().collect();
         sort_and_replace(&mut recent);
 
-        let lost = self.set_aside.iter().filter(|name| days.contains(&name.day));
+        let mut periods = BTreeMap::new();
+        for (period, blocks) in self.periods.iter().filter(|(period, _)| period.overlaps(range)) {
+            periods.insert(*period, blocks.clone());
+        }
+        for day in days_of(&recent) {
+            periods.entry(self.period_around(day)).or_default();
+        }
+
+        let lost = self.set_aside.iter().filter(|name| name.period.overlaps(range));
         SeriesView {
             name: series.name.clone(),
             damage: lost.map(|name| set_aside_message(*name)).chain(self.writers.missing_in(range)).collect(),
-            blocks: self.days.range(days).flat_map(|(_, blocks)| blocks).cloned().collect(),
+            periods,
             recent,
             hold: series.hold,
         }
     }
 
     pub(super) fn blocks(&self) -> impl Iterator<Item = &Arc<Block>> {
-        self.days.values().flatten()
+        self.periods.values().flatten()
+    }
+
+    /// Adds `block` to its period. The first block of a month turns its days into one period.
+    pub(super) fn add_block(&mut self, block: Arc<Block>) {
+        let period = self.period_around(block.name.period);
+
+        let mut blocks = vec![block];
+        for (_, of_a_part) in self
+            .periods
+            .extract_if(Period::day(period.first_day)..Period::day(period.last_day + 1), |_, _| true)
+        {
+            blocks.extend(of_a_part);
+        }
+
+        blocks.sort_by_key(|block| (block.name.last_seal, block.name.period));
+        self.periods.insert(period, blocks);
+    }
+
+    /// Returns the month of `period` if that is joined, and otherwise `period` itself.
+    fn period_around(&self, period: Period) -> Period {
+        let month = period.month();
+        if self.periods.contains_key(&month) { month } else { period }
     }
 
     /// Returns a message for each block that is known to be damaged.
@@ -203,13 +245,11 @@ impl Contents {
     }
 }
 
-fn set_aside_message(name: BlockName) -> String {
-    format!("samples of one day may be missing, because the block {name}.{DAMAGED} is damaged")
+/// Yields the days of the sorted `samples`.
+fn days_of(samples: &[Sample]) -> impl Iterator<Item = Period> {
+    samples.chunk_by(|a, b| a.time / DAY == b.time / DAY).map(|day| Period::day(day[0].time / DAY))
 }
 
-/// Returns those of the sorted `samples` that lie in `range`.
-fn within<'s>(samples: &'s [Sample], range: &Range<Micros>) -> &'s [Sample] {
-    let start = samples.partition_point(|sample| sample.time < range.start);
-    let end = samples.partition_point(|sample| sample.time < range.end);
-    &samples[start..end]
+fn set_aside_message(name: BlockName) -> String {
+    format!("samples may be missing, because the block {name}.{DAMAGED} is damaged")
 }

@@ -99,7 +99,7 @@ impl Summary {
     }
 }
 
-/// The summaries of the hours of one series on one day, in the order of time.
+/// The summaries of the hours of one series in one period, in the order of time.
 #[derive(Default)]
 pub(super) struct Hours(pub(super) Vec<Summary>);
 
@@ -121,9 +121,9 @@ impl Hours {
         }
     }
 
-    pub(super) fn encode(&self, day_start: Micros) -> Vec<u8> {
+    pub(super) fn encode(&self, start: Micros) -> Vec<u8> {
         let mut out = Vec::new();
-        let mut time = day_start;
+        let mut time = start;
 
         for Summary { first, last, last_value, totals } in &self.0 {
             for duration in [first - time, last - first, last - first - totals.held] {
@@ -145,10 +145,10 @@ impl Hours {
     }
 
     /// Returns `None` for bytes that [`Hours::encode`] has not written.
-    pub(super) fn decode(mut bytes: &[u8], day_start: Micros) -> Option<Self> {
+    pub(super) fn decode(mut bytes: &[u8], start: Micros) -> Option<Self> {
         let bytes = &mut bytes;
         let mut hours = Vec::new();
-        let mut time = day_start;
+        let mut time = start;
 
         while !bytes.is_empty() {
             let first = time.checked_add(varint::read_signed(bytes)?)?;

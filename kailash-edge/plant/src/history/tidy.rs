@@ -13,14 +13,12 @@ use kailash_core::{Result, Text, locks::MutexExt};
 use super::{
     HistorySettings,
     block::{Block, BlockKind, BlockName, BlockReader, BlockWriter, DAMAGED},
-    day::SeriesDay,
-    retention::{Chore, DayFacts, next_chore},
+    period::Period,
+    reading::SeriesPeriod,
+    retention::{Chore, MAX_MERGED_BLOCKS, PeriodFacts, next_chore},
     sample::Micros,
     store::Store,
 };
-
-/// The most blocks that are open at once for a merge.
-const MAX_MERGED_BLOCKS: usize = 64;
 
 impl Store {
     /// Does all chores that are due, unless `is_cancelled` is set meanwhile. Only one call may run at a time.
@@ -32,39 +30,68 @@ impl Store {
     ) -> Result<()> {
         self.forget_deleted_damage();
 
-        // A day whose chore fails must not keep the others from making room.
+        // A period whose chore fails must not keep the others from making room.
         let mut failures = BTreeMap::new();
         while !is_cancelled.load(Relaxed) {
             let contents = self.contents.locked();
-            let days = contents.days.iter().filter(|(day, _)| !failures.contains_key(*day));
-            let days: Vec<DayFacts> = days.map(|(day, blocks)| facts_of(*day, blocks)).collect();
-            let Some((day, chore)) = next_chore(&days, settings, now) else { break };
-            let blocks = contents.days[&day].clone();
+            let mut periods = Vec::new();
+            for (period, blocks) in
+                contents.periods.iter().filter(|(period, _)| !failures.contains_key(*period))
+            {
+                let month = period.month();
+                let has_failure = failures.keys().any(|failed| month.contains(*failed));
+                periods.push(facts_of(
+                    *period,
+                    blocks,
+                    !has_failure && !contents.unjoinable.contains(&month),
+                ));
+            }
+
+            let Some((period, chore)) = next_chore(&periods, settings, now) else { break };
+            let mut blocks: Vec<Arc<Block>> =
+                contents.blocks().filter(|block| period.contains(block.name.period)).cloned().collect();
             drop(contents);
 
-            if let Err(error) = self.carry_out(chore, &blocks, is_cancelled) {
-                failures.insert(day, error);
+            blocks.sort_by_key(|block| (block.name.last_seal, block.name.period));
+            if let Err(error) = self.carry_out(chore, period, &blocks, is_cancelled) {
+                failures.insert(period, error);
             }
         }
         failures.into_values().next().map_or(Ok(()), Err)
     }
 
-    /// Carries out the `chore` of the day that has these `blocks`.
-    fn carry_out(&self, chore: Chore, blocks: &[Arc<Block>], is_cancelled: &AtomicBool) -> Result<()> {
-        let (count, kind) = match chore {
+    /// Carries out the `chore` of a `period`, which has these `blocks`.
+    fn carry_out(
+        &self,
+        chore: Chore,
+        period: Period,
+        blocks: &[Arc<Block>],
+        is_cancelled: &AtomicBool,
+    ) -> Result<()> {
+        let (blocks, kind) = match chore {
             Chore::Delete => {
                 self.replace(blocks, None);
                 return Ok(());
             }
-            Chore::Merge(count) => (count.min(MAX_MERGED_BLOCKS), BlockKind::Samples),
+            Chore::Join => (blocks, BlockKind::Samples),
+            Chore::Merge(count) => (newest(blocks, count), BlockKind::Samples),
             // Hours are exact only if they are made from all samples at once.
-            Chore::Summarise if blocks.len() > MAX_MERGED_BLOCKS => (MAX_MERGED_BLOCKS, BlockKind::Samples),
-            Chore::Summarise => (blocks.len(), BlockKind::Summaries),
+            Chore::Summarise if blocks.len() > MAX_MERGED_BLOCKS => {
+                (newest(blocks, usize::MAX), BlockKind::Samples)
+            }
+            Chore::Summarise => (blocks, BlockKind::Summaries),
         };
 
-        let blocks = &blocks[blocks.len() - count..];
-        if let Some(merged) = self.merge(blocks, kind, is_cancelled)? {
-            self.replace(blocks, Some(merged));
+        let first_seal = blocks.iter().map(|block| block.name.first_seal).fold(u64::MAX, u64::min);
+        let name = BlockName { period, first_seal, last_seal: blocks[blocks.len() - 1].name.last_seal, kind };
+        let gives_up = |series: &SeriesPeriod<'_>| {
+            is_cancelled.load(Relaxed) || chore == Chore::Join && !series.has_one_hold()
+        };
+
+        match self.merge(blocks, name, gives_up)? {
+            Some(merged) => self.replace(blocks, Some(merged)),
+            None if chore == Chore::Join => drop(self.contents.locked().unjoinable.insert(period)),
+            None => {}
         }
         Ok(())
     }
@@ -77,15 +104,13 @@ impl Store {
         });
     }
 
-    /// Writes one block with all that the consecutive `blocks` of a day have. Returns `None` if it is cancelled.
+    /// Writes one block with all that `blocks` have. Returns `None` if it `gives_up` at a series.
     fn merge(
         &self,
         blocks: &[Arc<Block>],
-        kind: BlockKind,
-        is_cancelled: &AtomicBool,
+        name: BlockName,
+        gives_up: impl Fn(&SeriesPeriod<'_>) -> bool,
     ) -> Result<Option<Block>> {
-        let newest = &blocks[blocks.len() - 1];
-        let name = BlockName { first_seal: blocks[0].name.first_seal, kind, ..newest.name };
         let mut writer = BlockWriter::create(self.folder.path(), name)?;
 
         let readers = blocks.iter().map(|block| BlockReader::open(block)).collect::<Result<Vec<_>>>()?;
@@ -97,55 +122,74 @@ impl Store {
 
         loop {
             let names = cursors.iter().filter_map(|(entry, _)| Some(entry.as_ref()?.name.as_str()));
-            let Some(series) = names.min().map(Text::from) else { break };
-            if is_cancelled.load(Relaxed) {
-                return Ok(None);
-            }
+            let Some(first) = names.min().map(Text::from) else { break };
 
-            let mut day = SeriesDay { stored: Vec::new(), recent: None };
+            let mut series = SeriesPeriod { stored: Vec::new(), recent: None };
             for (reader, (next, entries)) in readers.iter().zip(&mut cursors) {
-                if let Some(entry) = next.take_if(|entry| entry.name == series) {
-                    day.stored.push((reader, entry));
+                if let Some(entry) = next.take_if(|entry| entry.name == first) {
+                    series.stored.push((reader, entry));
                     *next = entries.next().transpose()?;
                 }
             }
+            if gives_up(&series) {
+                return Ok(None);
+            }
 
-            match kind {
+            match name.kind {
                 BlockKind::Samples => {
-                    writer.add_samples(&series, day.hold(), day.samples(&(0..Micros::MAX)))?;
+                    writer.add_samples(&first, series.hold(), series.samples(&(0..Micros::MAX)))?;
                 }
-                BlockKind::Summaries => writer.add_hours(&series, day.hold(), &day.hours()?)?,
+                BlockKind::Summaries => writer.add_hours(&first, series.hold(), &series.hours()?)?,
             }
         }
-        writer.finish(newest.sealed_at).map(Some)
+        writer.finish(blocks[blocks.len() - 1].sealed_at).map(Some)
     }
 
-    /// Puts `merged` in the place of the consecutive `blocks` of a day. A seal may have added newer ones meanwhile.
+    /// Puts `merged` in the place of `blocks`. A seal may have added newer ones meanwhile.
     fn replace(&self, blocks: &[Arc<Block>], merged: Option<Block>) {
         let contents = &mut *self.contents.locked();
-        let day = blocks[0].name.day;
-        let Some(of_the_day) = contents.days.get_mut(&day) else { return };
-
-        let start = of_the_day.partition_point(|block| block.name.last_seal < blocks[0].name.last_seal);
-        for block in of_the_day.splice(start..start + blocks.len(), merged.map(Arc::new)) {
+        for block in blocks {
             block.retire();
             if block.damage().is_some() {
                 contents.set_aside.push(block.name);
             }
         }
-        if of_the_day.is_empty() {
-            contents.days.remove(&day);
+
+        if let Some(merged) = merged {
+            contents.add_block(Arc::new(merged));
         }
+        contents.periods.retain(|_, kept| {
+            kept.retain(|block| !block.is_retired());
+            !kept.is_empty()
+        });
     }
 }
 
-fn facts_of(day: i64, blocks: &[Arc<Block>]) -> DayFacts {
-    let mut facts = DayFacts { day, ..DayFacts::default() };
-    for block in blocks {
-        facts.sealed_at = block.sealed_at;
-        match block.name.kind {
-            BlockKind::Samples => facts.sample_bytes.push(block.bytes),
-            BlockKind::Summaries => facts.summary_bytes = Some(block.bytes),
+/// Returns the blocks of the last `count` seals, or of as many as one merge can take.
+fn newest(blocks: &[Arc<Block>], count: usize) -> &[Arc<Block>] {
+    let mut length = 0;
+    for of_a_seal in by_seal(blocks).rev().take(count) {
+        if length + of_a_seal.len() > MAX_MERGED_BLOCKS {
+            break;
+        }
+        length += of_a_seal.len();
+    }
+    &blocks[blocks.len() - length..]
+}
+
+/// A seal can add a block for each day of a month. Only all of them together can be merged; see [`BlockName`].
+fn by_seal(blocks: &[Arc<Block>]) -> impl DoubleEndedIterator<Item = &[Arc<Block>]> {
+    blocks.chunk_by(|block, next| block.name.last_seal == next.name.last_seal)
+}
+
+fn facts_of(period: Period, blocks: &[Arc<Block>], may_join: bool) -> PeriodFacts {
+    let mut facts = PeriodFacts { period, may_join, ..PeriodFacts::default() };
+    for of_a_seal in by_seal(blocks) {
+        let bytes = of_a_seal.iter().map(|block| block.bytes).sum();
+        facts.sealed_at = of_a_seal[0].sealed_at;
+        match of_a_seal[0].name.kind {
+            BlockKind::Samples => facts.sample_bytes.push(bytes),
+            BlockKind::Summaries => facts.summary_bytes = Some(bytes),
         }
     }
     facts

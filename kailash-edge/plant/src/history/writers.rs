@@ -1,7 +1,7 @@
 //! The file `writers`: how far the batches of each node are sealed, and which nodes a crash has interrupted.
 //!
 //! A node that resumes skips its sealed batches, which could otherwise undo a later correction by another node. Until it
-//! does resume, queries say that its newest samples are missing. Without the file, no sample is lost.
+//! resumes or its samples are rescued, queries say that they are missing. Without the file, a node that resumes loses none.
 
 use std::{collections::BTreeMap, ops::Range, path::Path};
 
@@ -80,7 +80,7 @@ impl Writers {
             {
                 let flow = &writer.flow;
                 messages.push(format!(
-                    "the last samples of the flow `{flow}` before a crash are missing, unless its `History` node runs again"
+                    "the last samples of the flow `{flow}` before a crash are missing, unless its `History` node has saved them and runs again"
                 ));
             }
         }

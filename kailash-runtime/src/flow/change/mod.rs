@@ -19,6 +19,7 @@ mod leftovers;
 mod migration;
 mod redistribution;
 mod report;
+mod saved_states;
 mod shape;
 mod source_scope;
 mod transition;

@@ -47,7 +47,7 @@ pub(in crate::flow) struct ClosedLedger {
 }
 
 impl ClosedLedger {
-    pub(super) fn new(log: SegmentLog, flow: RunId) -> Result<Self> {
+    pub(in crate::flow) fn new(log: SegmentLog, flow: RunId) -> Result<Self> {
         let next_record = last_checkpoint_end(&log)?;
         let mut this = Self {
             flow,

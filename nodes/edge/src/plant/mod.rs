@@ -4,6 +4,7 @@ mod alarm_events;
 mod alarm_publisher;
 mod history;
 mod history_query;
+mod history_stage;
 mod panel;
 mod query_range;
 mod samples;
@@ -21,6 +22,9 @@ use kailash_edge::plant::{
 };
 use kailash_nodes_kit::alarm_list::AlarmList;
 pub use query_range::QueryRange;
+
+/// The name of the node type whose states hold the samples that are not sealed yet.
+pub const HISTORY_TYPE: &str = "History";
 
 /// The folder of the history outside a host, beside the other files of the nodes.
 pub const LOCAL_HISTORY: &str = "kailash-history";

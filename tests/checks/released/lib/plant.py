@@ -1,4 +1,4 @@
-"""The data set `plant-0.2`: a history in each of its forms, an acknowledged alarm, a press, and a key for a panel."""
+"""The data sets `plant-0.2` and `months-0.2`: histories in each of their forms, an alarm, a press, and a panel's key."""
 
 import json
 from pathlib import Path
@@ -12,6 +12,11 @@ QUERIES = [
     "/history/points?name=oven.celsius&from=2026-01-01&to=2026-01-04&every=1h",
     "/history/points?name=oven.celsius&from=2026-01-02T23:00:00Z&to=2026-01-04",
     "/history/points?name=oven.other&from=2026-01-01&to=2026-01-04",
+]
+MONTH_QUERIES = [
+    "/history/points?name=oven.celsius&from=2026-01-01&to=2026-02-03&every=1d",
+    "/history/points?name=oven.celsius&from=2026-01-01&to=2026-02-03",
+    "/history/points?name=oven.other&from=2026-01-01&to=2026-02-03",
 ]
 OTHER_VALUES = [True, "baking", 2**60 + 1, None, 0.1 + 0.2, -7]
 PRESS = {"id": "first", "name": "reset"}
@@ -95,3 +100,38 @@ def check_plant(program: str, root: Path, wanted: dict[str, Any]) -> str:
         same(host.do("POST", "/panels/ovens/presses", PRESS, headers=tablet)["is_repeat"], True, "a repeated press")
         same(host.ask("GET", "/alarms", headers=tablet)[0], 403, "the status of another route for the panel's key")
     return "samples, summaries and recent samples, an acknowledged alarm, a press, and a key for a panel"
+
+
+def make_months(program: str, root: Path) -> dict[str, Any]:
+    (root / "work/readings.jsonl").touch()
+    nodes = {name: NODES[name] for name in ("line", "history")}
+
+    with start_host(program, root) as host:
+        host.do("PUT", "/workflows/ovens", {"format": "2.0", "name": "ovens", "nodes": nodes})
+        host.do("PUT", "/flows/ovens", {})
+        for day in (0, 1, 30, 31):
+            report(host, root, day, count=40, last=201 + day)
+        kailash(program, "flow", "stop", "ovens", "--url", f"http://127.0.0.1:{host.port}", cwd=root)
+        until("January is joined", lambda: list((root / "data/history").glob("2026-01.*.samples")))
+
+        # A clean stop adds the block of a late day to that month.
+        host.do("PUT", "/flows/ovens", {})
+        report(host, root, day=31, count=41, last=241)
+        report(host, root, day=5, count=12, last=241)
+        until("the late day is stored", lambda: len(host.get(MONTH_QUERIES[1])["points"]) == 173)
+        host.stop()
+
+    # The second batch has only steps from the first. The third shows that both are committed.
+    with start_host(program, root) as host:
+        for count in (12, 13):
+            report(host, root, day=32, count=count, last=240 + count)
+        answers = {query: host.get(query) for query in MONTH_QUERIES}
+        report(host, root, day=40, count=1, last=260)
+    return {"kind": "months", "answers": answers}
+
+
+def check_months(program: str, root: Path, wanted: dict[str, Any]) -> str:
+    with start_host(program, root) as host:
+        for query, answer in wanted["answers"].items():
+            same(host.get(query), answer, query)
+    return "a joined month with a late day, a single day, and recent samples as steps"

@@ -23,7 +23,7 @@ from control import make_control  # noqa: E402
 from devices import make_devices  # noqa: E402
 from functions import make_functions  # noqa: E402
 from kx import Host, clean_environment, kailash, logged, until  # noqa: E402
-from plant import make_plant  # noqa: E402
+from plant import make_months, make_plant  # noqa: E402
 from recovery import make_recovery, make_restored  # noqa: E402
 
 PROGRAM = os.path.abspath(sys.argv[1])
@@ -246,6 +246,11 @@ def plant(root):
     return make_plant(PROGRAM, root)
 
 
+def months(root):
+    """A history with a joined month, a late day of it, and recent samples."""
+    return make_months(PROGRAM, root)
+
+
 def keyed(root):
     """A short document whose nodes hold state by key, timers and half-written files, and a dead letter."""
     work, ticks = root / "work", 300
@@ -415,7 +420,7 @@ def formats_of(name):
 
 
 SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "keyed-0.2": keyed, "python-0.2": python_state, "signature-0.2": signature, "retry-0.2": retry, "set-0.2": applied, "placed-0.2": placed, "data-0.2": edge_data,
-        "devices-0.2": devices, "functions-0.2": functions, "recovery-0.2": recovery, "restored-0.2": restored, "control-0.2": control, "plant-0.2": plant}
+        "devices-0.2": devices, "functions-0.2": functions, "recovery-0.2": recovery, "restored-0.2": restored, "control-0.2": control, "plant-0.2": plant, "months-0.2": months}
 for name in sys.argv[2:] or SETS:
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder) / name

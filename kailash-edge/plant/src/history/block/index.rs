@@ -4,7 +4,7 @@ use kailash_core::Text;
 use kailash_insights::monitor::varint;
 
 use crate::history::{
-    plain::PlainCodec,
+    plain::{LastNumber, PlainCodec},
     sample::{Micros, Sample},
 };
 
@@ -54,14 +54,14 @@ impl Piece {
 
 impl Entry {
     /// Appends the entry to a page. Its body has a length, so that a search can skip it.
-    pub(super) fn write(&self, page: &mut Vec<u8>, day_start: Micros) {
+    pub(super) fn write(&self, page: &mut Vec<u8>, start: Micros) {
         let mut body = Vec::new();
         varint::put_signed(&mut body, self.hold);
-        PlainCodec::starting_at(day_start).write(&mut body, &self.newest);
+        PlainCodec::starting_at(start).write(&mut body, &self.newest, &mut LastNumber::default());
 
         varint::put(&mut body, self.chunks.len() as u64);
         for chunk in &self.chunks {
-            varint::put_signed(&mut body, chunk.first - day_start);
+            varint::put_signed(&mut body, chunk.first - start);
             varint::put_signed(&mut body, self.newest.time - chunk.last);
             chunk.piece.write(&mut body);
         }
@@ -78,14 +78,14 @@ impl Entry {
         Some((varint::read_bytes(page)?, varint::read_bytes(page)?))
     }
 
-    pub(super) fn read((name, mut body): (&[u8], &[u8]), day_start: Micros) -> Option<Self> {
+    pub(super) fn read((name, mut body): (&[u8], &[u8]), start: Micros) -> Option<Self> {
         let body = &mut body;
         let hold = varint::read_signed(body)?;
-        let newest = PlainCodec::starting_at(day_start).read(body)?;
+        let newest = PlainCodec::starting_at(start).read(body, &mut LastNumber::default())?;
 
         let mut chunks = Vec::new();
         for _ in 0..varint::read(body)? {
-            let first = day_start.checked_add(varint::read_signed(body)?)?;
+            let first = start.checked_add(varint::read_signed(body)?)?;
             let last = newest.time.checked_sub(varint::read_signed(body)?)?;
             chunks.push(ChunkPlace { first, last, piece: Piece::read(body)? });
         }

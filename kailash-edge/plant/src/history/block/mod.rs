@@ -1,4 +1,4 @@
-//! A block: a file that never changes, with samples or summaries of one day.
+//! A block: a file that never changes, with samples or summaries of one day or one month.
 //!
 //! ```text
 //! chunks and hours of 128 series │ their index page │ ... │ directory of the pages │ footer
@@ -31,7 +31,8 @@ pub(super) use self::{
 };
 use super::sample::Micros;
 
-pub(super) const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+/// 2.0 adds the blocks of a month, and numbers that are stored as steps.
+pub(super) const FORMAT: FormatVersion = FormatVersion::new(2, 0);
 
 /// The last bytes of a block.
 const MAGIC: [u8; 4] = *b"KHIS";
@@ -70,6 +71,10 @@ impl Block {
         self.is_retired.store(true, Relaxed);
     }
 
+    pub(super) fn is_retired(&self) -> bool {
+        self.is_retired.load(Relaxed)
+    }
+
     /// Records that `part` of the block is lost, and returns the message for that.
     fn report_damage(&self, part: &str) -> String {
         let message = format!("the block {} is damaged, and lacks {part}", self.name);
@@ -82,7 +87,7 @@ impl Block {
 
 impl Drop for Block {
     fn drop(&mut self) {
-        if !self.is_retired.load(Relaxed) {
+        if !self.is_retired() {
             return;
         }
 

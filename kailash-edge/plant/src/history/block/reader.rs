@@ -78,7 +78,7 @@ impl<'b> BlockReader<'b> {
         let mut rest = &page[..];
         while let Some(entry) = Entry::split(&mut rest) {
             if entry.0 == name.as_bytes() {
-                return Ok(self.or_damage(Entry::read(entry, self.block.name.day_start()), name));
+                return Ok(self.or_damage(Entry::read(entry, self.block.name.start()), name));
             }
         }
         Ok(None)
@@ -95,7 +95,7 @@ impl<'b> BlockReader<'b> {
             let mut entries = Vec::new();
             let mut rest = &page[..];
             while let Some(entry) = Entry::split(&mut rest) {
-                let entry = Entry::read(entry, self.block.name.day_start());
+                let entry = Entry::read(entry, self.block.name.start());
                 entries.extend(self.or_damage(entry, &self.block.pages[number].0).map(Ok));
             }
             entries
@@ -110,7 +110,7 @@ impl<'b> BlockReader<'b> {
     /// Returns the stored hours of `entry`, if it has any and they are whole.
     pub(in crate::history) fn hours(&self, entry: &Entry) -> Result<Option<Hours>> {
         let Some(piece) = entry.hours else { return Ok(None) };
-        let hours = self.read(piece)?.and_then(|bytes| Hours::decode(&bytes, self.block.name.day_start()));
+        let hours = self.read(piece)?.and_then(|bytes| Hours::decode(&bytes, self.block.name.start()));
         Ok(self.or_damage(hours, &entry.name))
     }
 

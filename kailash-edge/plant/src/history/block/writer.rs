@@ -19,7 +19,7 @@ use crate::history::{
 
 const SERIES_ON_A_PAGE: usize = 128;
 
-/// With fewer samples, a query summarises them about as quickly as it reads stored hours.
+/// With fewer samples a day, a query summarises them about as quickly as it reads stored hours.
 const MIN_SAMPLES_FOR_HOURS: usize = 1500;
 
 /// A block that is being written. Dropping it removes the file.
@@ -75,9 +75,9 @@ impl BlockWriter {
         chunks.push(self.write_chunk(&waiting)?);
 
         let mut entry = Entry { name: name.clone(), hold, newest, chunks, hours: None };
-        if count >= MIN_SAMPLES_FOR_HOURS {
+        if count >= MIN_SAMPLES_FOR_HOURS * self.name.period.days() {
             hours.add_samples(&waiting, hold);
-            entry.hours = Some(self.write(&hours.encode(self.name.day_start()))?);
+            entry.hours = Some(self.write(&hours.encode(self.name.start()))?);
         }
         self.add_entry(entry)
     }
@@ -87,7 +87,7 @@ impl BlockWriter {
         let Some(last) = hours.0.last() else { return Ok(()) };
         let newest = Sample { time: last.last, value: last.last_value.clone(), is_uncertain: false };
 
-        let hours = Some(self.write(&hours.encode(self.name.day_start()))?);
+        let hours = Some(self.write(&hours.encode(self.name.start()))?);
         self.add_entry(Entry { name: name.clone(), hold, newest, chunks: Vec::new(), hours })
     }
 
@@ -136,7 +136,7 @@ impl BlockWriter {
 
         let mut page = Vec::new();
         for entry in &entries {
-            entry.write(&mut page, self.name.day_start());
+            entry.write(&mut page, self.name.start());
         }
         let piece = self.write(&page)?;
         self.pages.push((first.name.clone(), piece));

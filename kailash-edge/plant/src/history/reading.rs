@@ -1,4 +1,4 @@
-//! Reads one series on one day from all its blocks and recent samples, as if they were one sorted list.
+//! Reads one series in one period from all its blocks and recent samples, as if they were one sorted list.
 
 use std::{cmp::Reverse, ops::Range};
 
@@ -6,12 +6,12 @@ use kailash_core::Result;
 
 use super::{
     block::{BlockKind, BlockReader, ChunkPlace, Entry},
-    sample::{Micros, Sample},
+    sample::{HOUR, Micros, Sample},
     summary::{Hours, Summary},
 };
 
-/// What there is of one series on one day.
-pub(super) struct SeriesDay<'r> {
+/// What there is of one series in one period.
+pub(super) struct SeriesPeriod<'r> {
     /// Its entries in the blocks, the oldest block first.
     pub(super) stored: Vec<(&'r BlockReader<'r>, Entry)>,
     /// The samples that are not sealed yet, sorted, and their hold.
@@ -44,14 +44,19 @@ enum SampleSource<'d> {
     Recent(&'d [Sample]),
 }
 
-impl SeriesDay<'_> {
-    /// Returns how long a value holds. The setting of the last write counts for the whole day.
+impl SeriesPeriod<'_> {
+    /// Returns how long a value holds. The setting of the last write counts for the whole period.
     pub(super) fn hold(&self) -> Micros {
         match (self.recent, self.stored.last()) {
             (Some((_, hold)), _) => hold,
             (None, Some((_, entry))) => entry.hold,
             (None, None) => 0,
         }
+    }
+
+    /// Returns whether all its blocks have the same hold.
+    pub(super) fn has_one_hold(&self) -> bool {
+        self.stored.iter().all(|(_, entry)| entry.hold == self.hold())
     }
 
     /// Returns whether retention has left only the hours of some samples.
@@ -96,13 +101,7 @@ impl SeriesDay<'_> {
         // The hours of a block are exact only if nothing else has samples within their time.
         if hours_suffice && self.is_in_order() {
             for (reader, entry) in &self.stored {
-                if let Some(hours) = reader.hours(entry)? {
-                    hours.0.into_iter().for_each(|hour| visit(Part::Summary(hour)));
-                    continue;
-                }
-                for chunk in &entry.chunks {
-                    visit(Part::Samples(&reader.samples(&entry.name, *chunk)?));
-                }
+                visit_hours(reader, entry, range, &mut visit)?;
             }
             if let Some((samples, _)) = self.recent {
                 visit(Part::Samples(samples));
@@ -165,6 +164,32 @@ impl SeriesDay<'_> {
         hours.for_each(|hour| visit(Part::Summary(hour)));
         Ok(())
     }
+}
+
+/// Visits the stored hours of `entry`, and the samples in `range` for which those cannot stand in.
+fn visit_hours(
+    reader: &BlockReader<'_>,
+    entry: &Entry,
+    range: &Range<Micros>,
+    mut visit: impl FnMut(Part<'_>),
+) -> Result<()> {
+    let mut rest = range.clone();
+    if let Some(hours) = reader.hours(entry)? {
+        // An hour that the range cuts would bring in samples from beyond its end.
+        rest.start = range.end / HOUR * HOUR;
+        for hour in hours.0.into_iter().filter(|hour| hour.first < rest.start) {
+            visit(Part::Summary(hour));
+        }
+    }
+    if rest.is_empty() {
+        return Ok(());
+    }
+
+    for chunk in entry.chunks.iter().filter(|chunk| rest.start <= chunk.last && chunk.first < rest.end) {
+        let samples = reader.samples(&entry.name, *chunk)?;
+        visit(Part::Samples(&samples[samples.partition_point(|sample| sample.time < rest.start)..]));
+    }
+    Ok(())
 }
 
 impl Iterator for MergedSamples<'_> {

@@ -1,5 +1,8 @@
 //! Compares the history with a map of its samples, through seals, merges, crashes, retention and damage.
 
+mod months;
+mod rescue;
+
 use std::{collections::BTreeMap, fs, ops::Range, path::PathBuf, sync::Arc, time::Duration};
 
 use kailash_core::{Text, Value, exec::ManualClock, folders::list_paths, node::StageState};
@@ -128,6 +131,8 @@ fn assert_intervals(
 enum Step {
     Record(Vec<(Micros, Option<f64>)>),
     RecordDay(i64),
+    /// Lets the days of the first month be joined.
+    PassAMonth,
     Seal,
     Crash,
     PassAnHour,
@@ -144,6 +149,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         8 => Just(Step::Seal),
         2 => Just(Step::Crash),
         1 => Just(Step::PassAnHour),
+        1 => Just(Step::PassAMonth),
     ]
 }
 
@@ -170,11 +176,13 @@ proptest! {
                 Step::Seal => fixture.seal(),
                 Step::Crash => fixture.restart(),
                 Step::PassAnHour => fixture.pass(HOUR),
+                Step::PassAMonth => fixture.pass(30 * DAY),
             }
         }
 
         prop_assert_eq!(fixture.values("a", 0..5 * DAY), model.clone().into_iter().collect::<Vec<_>>());
         assert_intervals(&fixture, &model, DAY..4 * DAY, 2 * HOUR);
+        assert_intervals(&fixture, &model, DAY..3 * DAY - 1000 * SECOND, 2 * HOUR);
         assert_intervals(&fixture, &model, DAY + 100 * SECOND..3 * DAY - 100 * SECOND, 700 * SECOND);
     }
 }
