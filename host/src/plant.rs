@@ -60,10 +60,9 @@ fn rescue_samples(history: &History, data: &Path) -> Result<()> {
             copies.extend(readable_paths(&data.join(COPIES_FOLDER)));
         }
 
-        // A flow whose ledgers cannot be read reports that at its start.
         let own = names.into_iter().map(|name| flows::saved_states(data, &name, HISTORY_TYPE));
         let placed = copies.into_iter().map(|copy| PartCopy::saved_states(&copy, HISTORY_TYPE));
-        own.chain(placed).flat_map(Result::unwrap_or_default)
+        own.chain(placed)
     })
 }
 

@@ -170,6 +170,27 @@ fn samples_outlive_a_node_that_is_removed_after_a_kill() {
 }
 
 #[test]
+fn killed_flow_does_not_undo_the_correction_of_a_later_one() {
+    let folder = paced();
+    let mut killed = folder.command(&["flow", "run", "store.yaml", "--quiet"]).spawn().unwrap();
+    wait_for_saved_sample(&folder);
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+
+    folder.write("fix.yaml", STORE.replace("name: store", "name: fix").replace("in.jsonl", "fix.jsonl"));
+    folder
+        .write("fix.jsonl", json!({"name": "4711", "value": "corrected", "time": "2026-01-02"}).to_string());
+    folder.write("store.yaml", PACED.replace(", follow: true", ""));
+    folder.write("in.jsonl", "");
+    for document in ["fix.yaml", "store.yaml"] {
+        let output = folder.kailash(&["flow", "run", document]);
+        assert_eq!(output.code, 0, "{output:?}");
+    }
+
+    assert!(history(&folder, &["4711"]).contains("corrected"));
+}
+
+#[test]
 fn press_expires_before_the_limit_of_its_writer() {
     let folder = Folder::with("press.yaml", PRESS.replace("MACHINE", &free_address()));
     let host = serve(&folder, "data");

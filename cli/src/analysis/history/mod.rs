@@ -10,7 +10,7 @@ use jiff::tz::TimeZone;
 use kailash_core::{Text, Value, time_text::parse_zone, validate::Issue};
 use kailash_edge::plant::{
     NamePattern,
-    history::{Listing, Micros, unknown_series},
+    history::{Listing, Micros},
 };
 use kailash_nodes::plant::QueryRange;
 
@@ -131,11 +131,8 @@ async fn resolve(source: &HistorySource, patterns: &[String]) -> Result<Vec<Text
     let mut seen = std::collections::HashSet::new();
     for pattern in patterns {
         NamePattern::parse(pattern).map_err(Refusal::from)?;
-        let matching = source.list(pattern).await?.series;
-        if matching.is_empty() {
-            return Err(Refusal::from(unknown_series(pattern)).into());
-        }
-        names.extend(matching.into_iter().map(|series| series.name).filter(|name| seen.insert(name.clone())));
+        let matching = source.list(pattern).await?.into_names(pattern).map_err(Refusal::from)?;
+        names.extend(matching.into_iter().filter(|name| seen.insert(name.clone())));
     }
     Ok(names)
 }

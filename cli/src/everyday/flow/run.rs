@@ -15,7 +15,7 @@ use std::{
 use anyhow::{Context, Result};
 use kailash_core::json::Lenient;
 use kailash_core::{
-    Error, Value, Workflow,
+    Error, Services, Value, Workflow,
     expr::UNKNOWN_NAME,
     validate::Issues,
     workflow::{Document, Params},
@@ -238,11 +238,28 @@ fn plan_start(
         renaming::take_over(workflow.document(), former_dir.as_deref(), state_dir)?;
     }
 
-    // This start may remove or reset the node that has the newest samples of a crash. It also reports unreadable ledgers.
     if let Some(history) = services.get::<History>().filter(|_| !args.dry_run) {
-        history.rescue(|_| runtime_in(state_dir).saved_states(HISTORY_TYPE).unwrap_or_default())?;
+        rescue_samples(history, state_dir)?;
     }
     Ok((runtime_in(state_dir).syncing_every(args.sync_interval.unwrap_or_default()), FlowPlan::from(&change)))
+}
+
+/// Seals the samples that a crash has left in the flow in `state_dir`, whose start may remove their node, and in the flows
+/// beside it, whose samples it may correct.
+fn rescue_samples(history: &History, state_dir: &Path) -> kailash_core::Result<()> {
+    history.rescue(|names| {
+        let mut folders = vec![state_dir.to_owned()];
+        for name in names {
+            let folder = state_dir.with_file_name(state_dir_of(&name).file_name().unwrap_or_default());
+            if folder != state_dir {
+                folders.push(folder);
+            }
+        }
+
+        let states_in =
+            |folder| FlowRuntime::new(Services::default()).in_folder(folder).saved_states(HISTORY_TYPE);
+        folders.into_iter().map(states_in)
+    })
 }
 
 /// Acknowledges the end of a flow whose results were `printed`, and exits with `status`. Returns only errors.

@@ -59,8 +59,8 @@ struct FolderCopy<'a> {
     target: &'a Path,
     /// The version that each entry had before it was copied.
     copied: FolderListing,
-    /// The locked segments by path and inode.
-    paused: BTreeMap<(PathBuf, u64), File>,
+    /// The locked segments by device and inode. A segment may be renamed, and a second lock would wait for the first.
+    paused: BTreeMap<(u64, u64), File>,
 }
 
 impl FolderCopy<'_> {
@@ -71,8 +71,8 @@ impl FolderCopy<'_> {
             let failed = |error| Error::io(&path, error);
             // NFS grants an exclusive lock only to a writer.
             let file = File::options().write(true).open(&path).map_err(failed)?;
-            let inode = file.metadata().map_err(failed)?.ino();
-            if let Entry::Vacant(entry) = self.paused.entry((name.clone(), inode)) {
+            let metadata = file.metadata().map_err(failed)?;
+            if let Entry::Vacant(entry) = self.paused.entry((metadata.dev(), metadata.ino())) {
                 entry.insert(file).lock().map_err(failed)?;
             }
         }
@@ -169,6 +169,21 @@ mod tests {
     use kailash_core::log::{Disk, Folder};
 
     use super::*;
+
+    #[test]
+    fn paused_segment_that_is_renamed_is_not_locked_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let source = folder.path();
+        let mut copy =
+            FolderCopy { source, target: source, copied: FolderListing::new(), paused: BTreeMap::new() };
+        fs::write(source.join("0.log"), "").unwrap();
+        copy.pause_changed(&list(source, &[]).unwrap()).unwrap();
+
+        fs::rename(source.join("0.log"), source.join("9.log")).unwrap();
+        copy.pause_changed(&list(source, &[]).unwrap()).unwrap();
+
+        assert_eq!(copy.paused.len(), 1);
+    }
 
     #[test]
     fn busy_logs_are_copied_at_one_moment() {

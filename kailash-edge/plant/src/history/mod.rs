@@ -14,6 +14,7 @@ mod batch;
 mod block;
 mod chunk;
 mod intervals;
+mod listing;
 mod period;
 mod plain;
 mod query;
@@ -43,12 +44,12 @@ use kailash_core::{
     exec::{Clock, Monotonic},
     locks::MutexExt,
 };
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 pub use self::{
     intervals::Interval,
+    listing::{ListedSeries, Listing, unknown_series},
     query::{Answer, MAX_POINTS, Point},
     recorder::{BATCH_PREFIX, Recorder},
     sample::{MAX_TEXT_BYTES, Micros, Quality, Sample, SampleValue},
@@ -66,7 +67,7 @@ const MAX_RECENT_AGE: Duration = Duration::from_secs(600);
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct HistorySettings {
-    /// The number of days for which samples are kept. Then only their hourly summaries stay.
+    /// The number of days for which samples are kept. Then only their hourly summaries stay, unless those are larger.
     pub sample_days: u32,
     /// The number of days for which hourly summaries are kept.
     pub summary_days: u32,
@@ -80,29 +81,6 @@ impl Default for HistorySettings {
     fn default() -> Self {
         Self { sample_days: 400, summary_days: 3660, max_bytes: 1 << 30, max_series: 50_000 }
     }
-}
-
-/// What a history has.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[schemars(title = "HistoryListing")]
-pub struct Listing {
-    /// The series that match, by name.
-    pub series: Vec<ListedSeries>,
-    /// The size of all blocks.
-    pub bytes: u64,
-    /// A message for each block that is known to be damaged, for a failure to merge or remove blocks, and for a flow that
-    /// has not run again after a crash.
-    pub damage: Vec<String>,
-}
-
-/// A series with its newest sample.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct ListedSeries {
-    /// The name.
-    pub name: Text,
-    /// The newest sample.
-    #[serde(flatten)]
-    pub newest: Point,
 }
 
 /// A handle to the history in a folder, which its first writer creates. All methods that can fail may block.
@@ -202,12 +180,7 @@ impl History {
     /// # Errors
     /// Code `history.unknown` if there is none; those of [`History::recorder`].
     pub fn names(&self, pattern: &NamePattern) -> Result<Vec<Text>> {
-        let Listing { series, mut damage, .. } = self.list(pattern)?;
-        if series.is_empty() {
-            let error = unknown_series(&pattern.to_string());
-            return Err(damage.pop().into_iter().fold(error, Error::with_hint));
-        }
-        Ok(series.into_iter().map(|series| series.name).collect())
+        self.list(pattern)?.into_names(&pattern.to_string())
     }
 
     /// Returns the first `limit` samples of the series `name` in `range`, but no more than [`MAX_POINTS`].
@@ -316,7 +289,8 @@ impl History {
     ) -> Result<(SeriesView, Range<Micros>)> {
         let contents = self.open_existing()?.ok_or_else(|| unknown_series(name))?.contents.locked();
         let Some(series) = contents.series.get(name) else {
-            let missing = contents.writers.missing_in(&range_for(0)).pop();
+            let missing =
+                contents.writers.missing_in(&range_for(0)).pop().or_else(|| contents.damage().pop());
             return Err(missing.into_iter().fold(unknown_series(name), Error::with_hint));
         };
 
@@ -341,11 +315,4 @@ impl History {
         let store = Store::open(&self.0.folder, self.now())?;
         Ok(self.0.store.get_or_init(|| Arc::new(store)))
     }
-}
-
-/// Returns the error for a `name` that matches no series.
-#[must_use]
-pub fn unknown_series(name: &str) -> Error {
-    Error::missing("history.unknown", format!("the history has no series `{name}`"))
-        .with_hint("`kailash history` lists the series")
 }

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, ops::Range};
 use kailash_core::Result;
 
 use super::{
-    block::{BlockKind, BlockReader, ChunkPlace, Entry},
+    block::{BlockReader, ChunkPlace, Entry},
     sample::{HOUR, Micros, Sample},
     summary::{Hours, Summary},
 };
@@ -61,7 +61,7 @@ impl SeriesPeriod<'_> {
 
     /// Returns whether retention has left only the hours of some samples.
     pub(super) fn is_summarised(&self) -> bool {
-        self.stored.iter().any(|(reader, _)| reader.block.name.kind == BlockKind::Summaries)
+        self.stored.iter().any(|(_, entry)| entry.chunks.is_empty())
     }
 
     /// Returns at least the samples in `range`.
@@ -143,7 +143,7 @@ impl SeriesPeriod<'_> {
     fn visit_summarised(&self, range: &Range<Micros>, mut visit: impl FnMut(Part<'_>)) -> Result<()> {
         let mut hours = Vec::new();
         for (reader, entry) in &self.stored {
-            if reader.block.name.kind == BlockKind::Summaries {
+            if entry.chunks.is_empty() {
                 hours.extend(reader.hours(entry)?.unwrap_or_default().0);
             }
         }

@@ -43,6 +43,7 @@ impl Recorder {
     pub(super) fn new(history: History, store: Arc<Store>, flow: Option<Text>, hold: Micros) -> Self {
         let mut contents = store.contents.locked();
         contents.last_author += 1;
+        contents.recorders += 1;
         let author = contents.last_author;
         drop(contents);
 
@@ -101,7 +102,6 @@ impl Recorder {
         let table = &mut contents.series;
         table.batches += 1;
         let writer = contents.writers.0.entry(self.id.clone()).or_default();
-        writer.missed_at = None;
 
         let mut decoder = BatchDecoder::default();
         for (number, batch) in stored {
@@ -120,6 +120,7 @@ impl Recorder {
             table.recent_since.get_or_insert(self.history.steady());
             writer.batches = number + 1;
         }
+        writer.missed_at = None;
 
         // A crash may have taken a batch from the state that a block has already. Its number is not used again.
         self.next_batch = writer.batches;
@@ -220,7 +221,9 @@ impl Recorder {
 impl Drop for Recorder {
     /// All its samples are in memory, so the next seal leaves none only in the state.
     fn drop(&mut self) {
-        if let Some(writer) = self.store.contents.locked().writers.0.get_mut(&self.id) {
+        let mut contents = self.store.contents.locked();
+        contents.recorders -= 1;
+        if let Some(writer) = contents.writers.0.get_mut(&self.id) {
             writer.is_open = false;
         }
     }

@@ -64,7 +64,7 @@ pub(super) fn next_chore(
     let today = trusted_time(periods, now) / DAY;
     for facts in periods {
         let age = today - facts.period.last_day;
-        let is_settled = !(0..SETTLING_TIME).contains(&(now - facts.sealed_at));
+        let is_settled = is_settled(facts.sealed_at, now);
 
         if is_settled && age > i64::from(settings.summary_days.max(settings.sample_days)) {
             return Some((facts.period, Chore::Delete));
@@ -82,17 +82,21 @@ pub(super) fn next_chore(
         }
     }
     for days in periods.chunk_by(|day, next| day.period.month() == next.period.month()) {
-        if is_worth_joining(days, settings, now) {
+        if is_worth_joining(days, settings, today) {
             return Some((days[0].period.month(), Chore::Join));
         }
     }
     make_room(periods, settings.max_bytes)
 }
 
+pub(super) fn is_settled(sealed_at: Micros, now: Micros) -> bool {
+    !(0..SETTLING_TIME).contains(&(now - sealed_at))
+}
+
 /// Returns whether these `days`, which are all that one month has, should become one period.
-fn is_worth_joining(days: &[PeriodFacts], settings: &HistorySettings, now: Micros) -> bool {
+fn is_worth_joining(days: &[PeriodFacts], settings: &HistorySettings, today: i64) -> bool {
     // Late samples have come by then, and enough single days are left for `trusted_time`.
-    let is_past = days[0].period.month().times().end + PROBATION + DAY <= now;
+    let is_past = days[0].period.month().times().end + PROBATION < today * DAY;
     let has_only_samples = days.iter().all(|day| day.may_join && day.summary_bytes.is_none());
 
     let sizes = days.iter().flat_map(|day| &day.sample_bytes);
@@ -242,6 +246,11 @@ mod tests {
         assert_eq!(next_chore(&days_with_samples(0..38, 100), &settings, 38 * DAY), None);
         assert_eq!(next_chore(&days_with_samples(0..39, 100), &settings, 39 * DAY), join_january);
         assert_eq!(next_chore(&days_with_samples(0..39, 3 << 20), &settings, 39 * DAY), None);
+    }
+
+    #[test]
+    fn leap_of_the_clock_does_not_join_the_present_month() {
+        assert_eq!(next_chore(&days_with_samples(0..9, 100), &HistorySettings::default(), 9000 * DAY), None);
     }
 
     #[test]

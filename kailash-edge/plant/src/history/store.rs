@@ -39,7 +39,7 @@ pub(super) struct Contents {
     pub(super) writers: Writers,
     /// The blocks of each period, the oldest first. No two periods overlap, so a month also has the later blocks of its days.
     pub(super) periods: BTreeMap<Period, Vec<Arc<Block>>>,
-    /// The months in which the hold of a series has changed. One block could keep only one of the holds.
+    /// The months whose join has met damage, or several holds of a series, of which a block could keep only one.
     pub(super) unjoinable: BTreeSet<Period>,
     /// The damaged blocks that are no longer read.
     pub(super) set_aside: Vec<BlockName>,
@@ -49,6 +49,8 @@ pub(super) struct Contents {
     pub(super) first_open_seal: u64,
     pub(super) has_seal_failed: bool,
     pub(super) last_author: Author,
+    /// The number of nodes that can add samples now.
+    pub(super) recorders: usize,
 }
 
 impl Store {

@@ -15,9 +15,9 @@ use super::{
     block::{Block, BlockKind, BlockName, BlockReader, BlockWriter, DAMAGED},
     period::Period,
     reading::SeriesPeriod,
-    retention::{Chore, MAX_MERGED_BLOCKS, PeriodFacts, next_chore},
+    retention::{Chore, MAX_MERGED_BLOCKS, PeriodFacts, is_settled, next_chore},
     sample::Micros,
-    store::Store,
+    store::{Contents, Store},
 };
 
 impl Store {
@@ -35,16 +35,12 @@ impl Store {
         while !is_cancelled.load(Relaxed) {
             let contents = self.contents.locked();
             let mut periods = Vec::new();
-            for (period, blocks) in
-                contents.periods.iter().filter(|(period, _)| !failures.contains_key(*period))
-            {
-                let month = period.month();
-                let has_failure = failures.keys().any(|failed| month.contains(*failed));
-                periods.push(facts_of(
-                    *period,
-                    blocks,
-                    !has_failure && !contents.unjoinable.contains(&month),
-                ));
+            for (period, blocks) in &contents.periods {
+                let has_failed = |part: Period| failures.keys().any(|failed| part.contains(*failed));
+                if !has_failed(*period) {
+                    let may_join = !has_failed(period.month()) && contents.may_join(*period, now);
+                    periods.push(facts_of(*period, blocks, may_join));
+                }
             }
 
             let Some((period, chore)) = next_chore(&periods, settings, now) else { break };
@@ -70,6 +66,7 @@ impl Store {
     ) -> Result<()> {
         let (blocks, kind) = match chore {
             Chore::Delete => {
+                tracing::info!(target: "kailash_edge::history", %period, "retention deletes a period");
                 self.replace(blocks, None);
                 return Ok(());
             }
@@ -82,10 +79,11 @@ impl Store {
             Chore::Summarise => (blocks, BlockKind::Summaries),
         };
 
-        let first_seal = blocks.iter().map(|block| block.name.first_seal).fold(u64::MAX, u64::min);
-        let name = BlockName { period, first_seal, last_seal: blocks[blocks.len() - 1].name.last_seal, kind };
+        let last_seal = blocks[blocks.len() - 1].name.last_seal;
+        let name = BlockName { period, first_seal: first_seal(blocks), last_seal, kind };
+        let is_damaged = || blocks.iter().any(|block| block.damage().is_some());
         let gives_up = |series: &SeriesPeriod<'_>| {
-            is_cancelled.load(Relaxed) || chore == Chore::Join && !series.has_one_hold()
+            is_cancelled.load(Relaxed) || chore == Chore::Join && (is_damaged() || !series.has_one_hold())
         };
 
         match self.merge(blocks, name, gives_up)? {
@@ -131,15 +129,14 @@ impl Store {
                     *next = entries.next().transpose()?;
                 }
             }
+
+            if name.kind == BlockKind::Samples {
+                writer.add_samples(&first, series.hold(), series.samples(&(0..Micros::MAX)))?;
+            } else {
+                summarise(&mut writer, &first, &series)?;
+            }
             if gives_up(&series) {
                 return Ok(None);
-            }
-
-            match name.kind {
-                BlockKind::Samples => {
-                    writer.add_samples(&first, series.hold(), series.samples(&(0..Micros::MAX)))?;
-                }
-                BlockKind::Summaries => writer.add_hours(&first, series.hold(), &series.hours()?)?,
             }
         }
         writer.finish(blocks[blocks.len() - 1].sealed_at).map(Some)
@@ -165,16 +162,54 @@ impl Store {
     }
 }
 
+impl Contents {
+    /// Returns whether the state of the store allows to join the month of `day`.
+    fn may_join(&self, day: Period, now: Micros) -> bool {
+        // An import that is in progress might make the month too large.
+        let is_settled = self.periods[&day].iter().all(|block| is_settled(block.sealed_at, now));
+
+        // The month would replace the file with which an operator repairs a day.
+        let month = day.month();
+        let has_damage = self.set_aside.iter().any(|name| month.contains(name.period));
+
+        (is_settled || self.recorders == 0) && !has_damage && !self.unjoinable.contains(&month)
+    }
+}
+
+/// Adds the hours of `series`, or its samples if those take less space, as they do with a few in each hour.
+fn summarise(writer: &mut BlockWriter, name: &Text, series: &SeriesPeriod<'_>) -> Result<()> {
+    let hours = series.hours()?;
+    let stored_bytes: u64 = series.stored.iter().map(|(_, entry)| entry.bytes()).sum();
+
+    if series.is_summarised() || (hours.encode(0).len() as u64) < stored_bytes {
+        writer.add_hours(name, series.hold(), &hours)
+    } else {
+        writer.add_samples(name, series.hold(), series.samples(&(0..Micros::MAX)))
+    }
+}
+
 /// Returns the blocks of the last `count` seals, or of as many as one merge can take.
 fn newest(blocks: &[Arc<Block>], count: usize) -> &[Arc<Block>] {
-    let mut length = 0;
+    let mut start = blocks.len();
     for of_a_seal in by_seal(blocks).rev().take(count) {
-        if length + of_a_seal.len() > MAX_MERGED_BLOCKS {
+        if blocks.len() - start + of_a_seal.len() > MAX_MERGED_BLOCKS {
             break;
         }
-        length += of_a_seal.len();
+        start -= of_a_seal.len();
     }
-    &blocks[blocks.len() - length..]
+
+    // The seals of two days interleave if those were merged while the block of their month was set aside.
+    while let Some(earlier) = blocks[..start].last()
+        && earlier.name.kind == BlockKind::Samples
+        && earlier.name.last_seal >= first_seal(&blocks[start..])
+    {
+        start -= 1;
+    }
+    &blocks[start..]
+}
+
+fn first_seal(blocks: &[Arc<Block>]) -> u64 {
+    blocks.iter().map(|block| block.name.first_seal).fold(u64::MAX, u64::min)
 }
 
 /// A seal can add a block for each day of a month. Only all of them together can be merged; see [`BlockName`].

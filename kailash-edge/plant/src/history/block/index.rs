@@ -31,6 +31,7 @@ pub(in crate::history) struct Entry {
     /// How long a value holds at most.
     pub(in crate::history) hold: Micros,
     pub(in crate::history) newest: Sample,
+    /// Empty if retention has left only its hours.
     pub(in crate::history) chunks: Vec<ChunkPlace>,
     /// A series with few samples has no stored hours, because they would be larger than the samples.
     pub(in crate::history) hours: Option<Piece>,
@@ -53,6 +54,12 @@ impl Piece {
 }
 
 impl Entry {
+    /// Returns the size of its chunks and hours.
+    pub(in crate::history) fn bytes(&self) -> u64 {
+        let pieces = self.chunks.iter().map(|chunk| chunk.piece).chain(self.hours);
+        pieces.map(|piece| piece.length).sum()
+    }
+
     /// Appends the entry to a page. Its body has a length, so that a search can skip it.
     pub(super) fn write(&self, page: &mut Vec<u8>, start: Micros) {
         let mut body = Vec::new();

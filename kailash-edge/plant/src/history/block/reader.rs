@@ -53,7 +53,7 @@ impl Block {
 
 /// An open block.
 pub(in crate::history) struct BlockReader<'b> {
-    pub(in crate::history) block: &'b Block,
+    block: &'b Block,
     file: File,
     /// The first damage that this reader has met.
     damage: RefCell<Option<String>>,

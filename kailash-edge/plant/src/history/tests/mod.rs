@@ -131,8 +131,6 @@ fn assert_intervals(
 enum Step {
     Record(Vec<(Micros, Option<f64>)>),
     RecordDay(i64),
-    /// Lets the days of the first month be joined.
-    PassAMonth,
     Seal,
     Crash,
     PassAnHour,
@@ -149,7 +147,6 @@ fn any_step() -> impl Strategy<Value = Step> {
         8 => Just(Step::Seal),
         2 => Just(Step::Crash),
         1 => Just(Step::PassAnHour),
-        1 => Just(Step::PassAMonth),
     ]
 }
 
@@ -157,8 +154,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 
     #[test]
-    fn queries_agree_with_the_last_sample_of_each_time(steps in prop::collection::vec(any_step(), 1..50)) {
+    fn queries_agree_with_the_last_sample_of_each_time(
+        steps in prop::collection::vec(any_step(), 1..50),
+        is_month_past: bool,
+    ) {
         let mut fixture = Fixture::new(HistorySettings::default());
+        if is_month_past {
+            fixture.pass(30 * DAY);
+        }
         let mut model = BTreeMap::from([(DAY, Some(1.0))]);
         fixture.record("a", model.clone());
 
@@ -176,7 +179,6 @@ proptest! {
                 Step::Seal => fixture.seal(),
                 Step::Crash => fixture.restart(),
                 Step::PassAnHour => fixture.pass(HOUR),
-                Step::PassAMonth => fixture.pass(30 * DAY),
             }
         }
 
@@ -264,7 +266,11 @@ fn queries_after_a_crash_say_which_flow_has_not_run_again() {
 #[test]
 fn hours_outlive_their_samples_with_the_same_results() {
     let mut fixture = Fixture::new(HistorySettings { sample_days: 2, ..HistorySettings::default() });
-    let mut model: BTreeMap<_, _> = whole_day(1).chain(whole_day(2).step_by(50)).collect();
+    let mut model: BTreeMap<_, _> = whole_day(1).chain(whole_day(2).step_by(2)).collect();
+    for (time, number) in &mut model {
+        // Irregular numbers take more space than their hours.
+        *number = number.map(|_| ((time / SECOND).pow(2) % 99_991) as f64);
+    }
     fixture.record("a", model.clone());
     fixture.seal();
 
@@ -276,7 +282,7 @@ fn hours_outlive_their_samples_with_the_same_results() {
     assert_intervals(&fixture, &model, DAY..4 * DAY, HOUR);
 
     // A repeated sample does not count twice, and a new one counts.
-    let late = [(DAY, Some(0.0)), (3 * DAY - 1, Some(9.0))];
+    let late = [(DAY, model[&DAY]), (3 * DAY - 1, Some(9.0))];
     fixture.record("a", late);
     model.extend(late);
     assert_intervals(&fixture, &model, DAY..4 * DAY, HOUR);
@@ -293,6 +299,35 @@ fn history_stays_within_its_size() {
     let bytes: u64 = fixture.blocks().iter().map(|path| fs::metadata(path).unwrap().len()).sum();
     assert!(bytes <= 9000, "{bytes} bytes");
     assert_eq!(fixture.values("a", 9 * DAY..10 * DAY).len(), 2880);
+}
+
+#[test]
+fn limit_of_the_size_takes_no_more_of_a_sparse_series_than_it_must() {
+    let mut fixture = Fixture::new(HistorySettings::default());
+    fixture.record("a", (0..240).map(|hour| (hour * HOUR, Some((hour % 7) as f64))));
+    fixture.seal();
+    let bytes = fixture.history().list(&NamePattern::parse("a").unwrap()).unwrap().bytes;
+
+    fixture.settings.max_bytes = bytes - 1;
+    fixture.restart();
+    fixture.seal();
+
+    let answer = fixture.history().samples("a", 0..10 * DAY, MAX_POINTS).unwrap();
+    assert_eq!(answer.points.len(), 240 - 24);
+    assert!(!answer.has_summaries);
+}
+
+#[test]
+fn series_whose_only_block_is_damaged_is_not_merely_unknown() {
+    let mut fixture = Fixture::new(HistorySettings::default());
+    fixture.record("a", [(DAY, Some(1.0))]);
+    fixture.seal();
+    fs::write(&fixture.blocks()[0], "").unwrap();
+    fixture.restart();
+
+    let error = fixture.history().samples("a", 0..2 * DAY, 9).unwrap_err();
+
+    assert!(error.hint().unwrap().contains("is damaged"), "{error:?}");
 }
 
 #[test]

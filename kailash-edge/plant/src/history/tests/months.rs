@@ -2,12 +2,13 @@
 
 use super::*;
 
-/// Returns a history in February whose January has these sealed samples.
+/// Returns a history in February whose January has these sealed samples. The next seal can join them.
 fn with_january(samples: &BTreeMap<Micros, Option<f64>>) -> Fixture {
     let mut fixture = Fixture::new(HistorySettings::default());
+    fixture.pass(30 * DAY);
     fixture.record("a", samples.clone());
     fixture.seal();
-    fixture.pass(30 * DAY);
+    fixture.pass(HOUR);
     fixture
 }
 
@@ -77,6 +78,8 @@ fn month_in_which_a_hold_has_changed_keeps_its_days() {
     let mut fixture = with_january(&hourly(0..2));
     let sample = Sample { time: 2 * DAY, value: SampleValue::Number(1.0), is_uncertain: false };
     fixture.history().recorder(None, DAY).unwrap().record(&[("a".into(), sample)], None);
+    fixture.seal();
+    fixture.pass(HOUR);
 
     fixture.seal();
 
@@ -86,25 +89,55 @@ fn month_in_which_a_hold_has_changed_keeps_its_days() {
 }
 
 #[test]
+fn month_is_not_joined_during_an_import() {
+    let mut fixture = with_january(&hourly(0..2));
+    fixture.record("a", hourly(2..3));
+
+    fixture.seal();
+    assert_eq!(names(&fixture).len(), 3);
+
+    let (history, recorder) = fixture.running.take().unwrap();
+    drop(recorder);
+    history.seal().unwrap();
+    history.wait_until_tidy();
+    assert_eq!(names(&fixture).len(), 1);
+}
+
+#[test]
+fn damaged_day_is_not_joined_so_that_a_backup_can_repair_it() {
+    // The first byte is in a chunk, which only the join reads. Without the last, the block is set aside.
+    for is_footer in [false, true] {
+        let mut fixture = with_january(&hourly(0..3));
+        let day = fixture.blocks().remove(2);
+        let backup = fs::read(&day).unwrap();
+        let mut damaged = backup.clone();
+        damaged[if is_footer { backup.len() - 1 } else { 0 }] ^= 1;
+        fs::write(&day, damaged).unwrap();
+        fixture.restart();
+        fixture.seal();
+
+        fs::write(&day, backup).unwrap();
+        fixture.restart();
+
+        assert_eq!(fixture.values("a", 0..40 * DAY), Vec::from_iter(hourly(0..3)));
+    }
+}
+
+#[test]
 fn month_keeps_its_samples_until_its_last_day_is_due() {
-    let model = hourly(0..31);
+    let irregular =
+        |day| whole_day(day).map(|(time, _)| (time, Some(((time / SECOND).pow(2) % 99_991) as f64)));
+    let model: BTreeMap<_, _> = irregular(1).chain(irregular(2)).collect();
     let mut fixture = with_january(&model);
     fixture.seal();
     fixture.settings.sample_days = 10;
     fixture.restart();
 
-    // A pause between seals would count as a leap of the clock.
-    let pass_days = |fixture: &mut Fixture, days| {
-        for _ in 0..days {
-            fixture.record("b", [(fixture.history().now(), Some(0.0))]);
-            fixture.seal();
-            fixture.pass(DAY);
-        }
-    };
-    pass_days(&mut fixture, 1);
+    fixture.seal();
     assert_eq!(fixture.values("a", 0..40 * DAY).len(), model.len());
 
-    pass_days(&mut fixture, 10);
+    fixture.pass(DAY);
+    fixture.seal();
     assert_eq!(fixture.values("a", 0..40 * DAY), []);
     assert_intervals(&fixture, &model, DAY..33 * DAY, DAY);
 }

@@ -19,7 +19,7 @@ fn rescued_samples_stay_without_their_node() {
 
     let rescued = history.rescue(|flows| {
         assert_eq!(Vec::from_iter(flows), ["ovens"]);
-        [state]
+        [Ok(vec![state])]
     });
     rescued.unwrap();
     drop(history);
@@ -35,7 +35,17 @@ fn state_of_a_node_of_another_history_is_ignored() {
     let (_fixture, _, history) = crashed();
     let (_other, foreign_state, _) = crashed();
 
-    history.rescue(|_| [foreign_state]).unwrap();
+    history.rescue(|_| [Ok(vec![foreign_state])]).unwrap();
 
     assert_eq!(history.samples("a", 0..11 * DAY, 9).unwrap_err().code(), "history.unknown");
+}
+
+#[test]
+fn samples_that_cannot_be_rescued_are_still_reported() {
+    let (_fixture, mut state, history) = crashed();
+    state.set(format!("{BATCH_PREFIX}0"), Value::bytes(vec![99]));
+
+    assert_eq!(history.rescue(|_| [Ok(vec![state])]).unwrap_err().code(), "flow.state");
+
+    assert_eq!(history.list(&NamePattern::parse("*").unwrap()).unwrap().damage.len(), 1);
 }
