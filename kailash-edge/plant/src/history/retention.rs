@@ -89,8 +89,9 @@ pub(super) fn next_chore(
     make_room(periods, settings.max_bytes)
 }
 
+/// A seal during a round of chores is a little after its `now`. One that is far ahead shows a clock that was wrong.
 pub(super) fn is_settled(sealed_at: Micros, now: Micros) -> bool {
-    !(0..SETTLING_TIME).contains(&(now - sealed_at))
+    (now - sealed_at).abs() >= SETTLING_TIME
 }
 
 /// Returns whether these `days`, which are all that one month has, should become one period.
@@ -199,6 +200,14 @@ mod tests {
             next_chore(&days_with_samples(89..100, 1), &SETTINGS, noon),
             Some((Period::day(89), Chore::Delete))
         );
+    }
+
+    #[test]
+    fn old_day_that_is_sealed_during_a_round_of_chores_keeps_its_samples() {
+        let mut days = days_with_samples(80..81, 1);
+        days[0].sealed_at = 100 * DAY + 1;
+
+        assert_eq!(next_chore(&days, &SETTINGS, 100 * DAY), None);
     }
 
     #[test]
