@@ -39,6 +39,9 @@ const START_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// acknowledged, Mosquitto 20, and discards those that queue up behind them.
 const MAX_UNACKNOWLEDGED: u64 = 16;
 
+/// How long a source with a backlog waits for consumers that it is ahead of. After that, it fills its links.
+const PACING_PATIENCE: Duration = Duration::from_secs(1);
+
 /// Why the pull loop exited.
 enum PullExit {
     /// The source has no more items.
@@ -177,6 +180,7 @@ impl NodeTask {
     async fn pull_until_exit(&mut self, source: &mut dyn Source, attempt: &mut u32) -> Result<PullExit> {
         let mut is_idle = false;
         let mut is_first = true;
+        let mut is_paced = true;
         let mut flushed_items = self.errors.counters.emitted();
         while self.should_continue() {
             if let Some((port, items)) = self.next_resent().await? {
@@ -224,6 +228,10 @@ impl NodeTask {
             // A write that is still in flight may fail, which only the next checkpoint reports.
             is_idle = self.errors.counters.emitted() == emitted_before && self.is_on_disk()?;
 
+            if source.has_backlog() {
+                is_paced = self.keep_pace(is_paced).await;
+            }
+
             // Items that a consumer on the same thread takes at once are still in the processor's cache, and need not be
             // decoded from the ledger.
             let has_filled_batch = self.errors.counters.emitted() - emitted_before >= MAX_BATCH_ITEMS as u64;
@@ -234,6 +242,25 @@ impl NodeTask {
             }
         }
         Ok(PullExit::Stopped)
+    }
+
+    /// Waits while all consumers have enough to do, unless they were too slow for that before. Returns whether they keep up.
+    ///
+    /// Items that the source reads further ahead would only fill the memory, and be written and decoded once more.
+    async fn keep_pace(&mut self, is_paced: bool) -> bool {
+        let Some(checkpoints) = &self.checkpoints else { return true };
+        let index = checkpoints.ledger().index();
+        if !index.is_ahead() {
+            return true;
+        }
+        if !is_paced {
+            return false;
+        }
+
+        tokio::select! {
+            waited = timeout(PACING_PATIENCE, index.wait_for_readers()) => waited.is_ok(),
+            () = self.flow.wait_for_phase(FlowPhase::Stopping) => false,
+        }
     }
 }
 

@@ -50,45 +50,48 @@ pub(super) struct CacheMiss;
 /// Consecutive batches.
 #[derive(Default)]
 pub(super) struct BatchCache {
-    batches: VecDeque<Arc<LedgerBatch>>,
-    bytes: usize,
+    /// Each with the value that `pushed_bytes` had before it.
+    batches: VecDeque<(u64, Arc<LedgerBatch>)>,
+    pushed_bytes: u64,
 }
 
 impl BatchCache {
     pub(super) fn push(&mut self, index: u64, EncodedRecord { bytes, session, items }: EncodedRecord) {
-        self.bytes += bytes.len();
-        self.batches.push_back(Arc::new(LedgerBatch {
-            index,
-            bytes: bytes.len(),
-            checksum: None,
-            session,
-            items,
-        }));
+        let batch = LedgerBatch { index, bytes: bytes.len(), checksum: None, session, items };
+        self.batches.push_back((self.pushed_bytes, Arc::new(batch)));
+        self.pushed_bytes += bytes.len() as u64;
     }
 
     pub(super) fn get(&self, index: u64) -> Result<Arc<LedgerBatch>, CacheMiss> {
-        let first = self.batches.front().ok_or(CacheMiss)?.index;
-        let position = index.checked_sub(first).and_then(|position| usize::try_from(position).ok());
-        self.batches.get(position.ok_or(CacheMiss)?).cloned().ok_or(CacheMiss)
+        self.entry(index).map(|(_, batch)| Arc::clone(batch)).ok_or(CacheMiss)
+    }
+
+    /// Returns the size of the batches from `index` on, if that one is cached.
+    pub(super) fn bytes_from(&self, index: u64) -> Option<u64> {
+        self.entry(index).map(|(before, _)| self.pushed_bytes - before)
     }
 
     pub(super) fn starts_after(&self, index: u64) -> bool {
-        self.batches.front().is_some_and(|first| first.index > index)
+        self.batches.front().is_some_and(|(_, first)| first.index > index)
     }
 
     /// Removes the batches before `index`.
     pub(super) fn remove_before(&mut self, index: u64) {
-        while let Some(batch) = self.batches.pop_front_if(|batch| batch.index < index) {
-            self.bytes -= batch.bytes;
-        }
+        while self.batches.pop_front_if(|(_, batch)| batch.index < index).is_some() {}
     }
 
     /// Removes the oldest batches before `index` while the cache is over its size.
     pub(super) fn shrink_before(&mut self, index: u64) {
-        while self.bytes > MAX_CACHED_BYTES
-            && let Some(oldest) = self.batches.pop_front_if(|batch| batch.index < index)
-        {
-            self.bytes -= oldest.bytes;
-        }
+        let first_kept_byte = self.pushed_bytes.saturating_sub(MAX_CACHED_BYTES as u64);
+        while self
+            .batches
+            .pop_front_if(|(before, batch)| *before < first_kept_byte && batch.index < index)
+            .is_some()
+        {}
+    }
+
+    fn entry(&self, index: u64) -> Option<&(u64, Arc<LedgerBatch>)> {
+        let position = index.checked_sub(self.batches.front()?.1.index)?;
+        self.batches.get(usize::try_from(position).ok()?)
     }
 }

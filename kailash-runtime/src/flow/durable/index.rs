@@ -14,6 +14,9 @@ use super::{
 /// The number of bytes not yet on disk at which the node must wait. Their items take about five times as much memory.
 const MAX_UNFLUSHED_BYTES: usize = 4 << 20;
 
+/// A node is *ahead* when each of its readers has this much on disk to read. That is work for several batches.
+const LEAD_BYTES: u64 = 512 << 10;
+
 /// When a reader gets the items of a ledger that uses a commit log. Those of any other it gets once they are on disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::flow) enum Delivery {
@@ -77,6 +80,8 @@ struct LedgerReader {
     output: usize,
     capacity: u64,
     delivery: Delivery,
+    /// Whether it reports each batch at once, without a sync or a round trip.
+    is_prompt: bool,
     /// The offset that the consumer has committed to its own ledger. With a commit log, that need not be on disk yet.
     committed: LedgerOffset,
     /// The record at which the consumer would continue after a crash.
@@ -129,6 +134,7 @@ impl LedgerIndex {
             output,
             capacity,
             delivery: Delivery::Stored,
+            is_prompt: false,
             committed,
             stored_record: committed.record,
             skipped: 0,
@@ -139,6 +145,11 @@ impl LedgerIndex {
 
     pub(super) fn set_delivery(&self, reader: usize, delivery: Delivery) {
         self.state.locked().readers[reader].delivery = delivery;
+    }
+
+    /// Records that `reader` shares the commit log of the ledger.
+    pub(super) fn mark_prompt(&self, reader: usize) {
+        self.state.locked().readers[reader].is_prompt = true;
     }
 
     /// Records that `records` are being written.
@@ -311,6 +322,27 @@ impl LedgerIndex {
         }
     }
 
+    /// Returns whether the node is so far ahead of all readers that none would notice a pause.
+    pub(in crate::flow) fn is_ahead(&self) -> bool {
+        let state = self.state.locked();
+        let has_work = |reader: &LedgerReader| match state.cache.bytes_from(reader.committed.record) {
+            Some(unread) => unread >= LEAD_BYTES + state.unflushed_bytes as u64,
+            None => reader.committed.record < state.next_record,
+        };
+        !state.readers.is_empty() && state.readers.iter().all(|reader| reader.is_prompt && has_work(reader))
+    }
+
+    /// Waits while the node [is ahead](Self::is_ahead).
+    pub(in crate::flow) async fn wait_for_readers(&self) {
+        loop {
+            let progress = self.progress.notified();
+            if !self.is_ahead() {
+                return;
+            }
+            progress.await;
+        }
+    }
+
     pub(super) fn has_unflushed(&self) -> bool {
         self.state.locked().unflushed_records > 0
     }
@@ -371,3 +403,6 @@ fn wake_readers(state: MutexGuard<'_, IndexState>, is_concerned: impl Fn(&Ledger
         wakeup.notify_waiters();
     }
 }
+
+#[cfg(test)]
+mod tests;

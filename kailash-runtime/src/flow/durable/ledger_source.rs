@@ -46,6 +46,7 @@ impl LedgerSource {
         match self {
             Self::Local(ledger, reader) if ledger.commits().is_some() => {
                 ledger.index().set_delivery(*reader, delivery);
+                ledger.index().mark_prompt(*reader);
                 delivery == Delivery::Early
             }
             Self::Local(..) | Self::Remote(_) => false,
