@@ -211,7 +211,13 @@ impl SeriesTable {
 
     pub(super) fn end_seal(&mut self) {
         for series in &mut self.all {
-            series.sealing = None;
+            // The next seal probably has as many samples. Growing thousands of lists again would fragment the memory.
+            if let Some(mut sealed) = series.sealing.take().and_then(Arc::into_inner)
+                && series.recent.is_empty()
+            {
+                sealed.clear();
+                series.recent = sealed;
+            }
             series.authors.keep_only(&series.recent);
         }
     }

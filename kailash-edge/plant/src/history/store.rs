@@ -122,6 +122,7 @@ impl Store {
 
         let mut blocks = Vec::new();
         let mut written = self.write_blocks(number, &sealing, now, &mut blocks);
+        drop(sealing);
         if written.is_ok() && writers != *stored_writers {
             written = writers.write(self.folder.path());
         }
