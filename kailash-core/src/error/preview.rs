@@ -86,7 +86,7 @@ impl Budget {
     }
 
     fn map(&mut self, map: &Map, visibility: Visibility, depth: usize) -> Value {
-        let mut shown = Map::new();
+        let mut shown = Map::with_capacity(map.len().min(MAX_MAP_ENTRIES));
         for (key, value) in map.iter().take(MAX_MAP_ENTRIES) {
             if self.0 == 0 || depth >= MAX_DEPTH {
                 break;
@@ -100,8 +100,8 @@ impl Budget {
         with_omitted_entries(shown, map.len()).into()
     }
 
-    fn entry(&mut self, key: &str, value: &Value, outer: Visibility, depth: usize) -> (Text, Value) {
-        let shown_key = self.text(key, MAX_KEY_BYTES).into();
+    fn entry(&mut self, key: &Text, value: &Value, outer: Visibility, depth: usize) -> (Text, Value) {
+        let shown_key = self.text(key, MAX_KEY_BYTES);
         let shown = match (Visibility::of_entry(key, value, outer), value) {
             (Visibility::Shown, _) => self.value(value, depth),
             (Visibility::OnlyKeys, Value::Map(map)) => self.map(map, Visibility::OnlyKeys, depth),
@@ -110,31 +110,39 @@ impl Budget {
         (shown_key, shown)
     }
 
-    /// Masks first and cuts afterwards, because half a secret is no longer recognised.
-    fn text(&mut self, text: &str, max_bytes: usize) -> String {
-        let mut scanned = prefix(text, MAX_SCANNED_BYTES);
-        if scanned.len() < text.len()
-            && let Some((before, authority)) = scanned.rsplit_once("://")
-            && !authority.contains(['/', '@', ' ', '\n'])
-        {
-            // This URL may have a password that ends after the scanned part.
-            scanned = before;
-        }
+    fn text(&mut self, text: &Text, max_bytes: usize) -> Text {
+        let max_bytes = self.0.clamp(MIN_TEXT_BYTES, max_bytes);
+        let is_unchanged = text.len() <= max_bytes && secrets::masked(text) == text.as_str();
+        let shown = if is_unchanged { text.clone() } else { mask_and_cut(text, max_bytes).into() };
 
-        // The ellipsis lets the start of a known secret be recognised that is longer than the scanned part.
-        let is_cut = scanned.len() < text.len();
-        let mut shown = secrets::mask_text(&format!("{scanned}{}", if is_cut { ELLIPSIS } else { "" }));
-        if is_cut && shown.ends_with(ELLIPSIS) {
-            shown.pop();
-        }
-
-        let kept = prefix(&shown, self.0.clamp(MIN_TEXT_BYTES, max_bytes)).len();
-        if kept < shown.len() || is_cut {
-            shown = format!("{}{ELLIPSIS} ({} bytes)", &shown[..kept], text.len());
-        }
         self.spend(shown.len());
         shown
     }
+}
+
+/// Masks first and cuts afterwards, because half a secret is no longer recognised.
+fn mask_and_cut(text: &str, max_bytes: usize) -> String {
+    let mut scanned = prefix(text, MAX_SCANNED_BYTES);
+    if scanned.len() < text.len()
+        && let Some((before, authority)) = scanned.rsplit_once("://")
+        && !authority.contains(['/', '@', ' ', '\n'])
+    {
+        // This URL may have a password that ends after the scanned part.
+        scanned = before;
+    }
+
+    // The ellipsis lets the start of a known secret be recognised that is longer than the scanned part.
+    let is_cut = scanned.len() < text.len();
+    let mut shown = secrets::mask_text(&format!("{scanned}{}", if is_cut { ELLIPSIS } else { "" }));
+    if is_cut && shown.ends_with(ELLIPSIS) {
+        shown.pop();
+    }
+
+    let kept = prefix(&shown, max_bytes).len();
+    if kept < shown.len() || is_cut {
+        shown = format!("{}{ELLIPSIS} ({} bytes)", &shown[..kept], text.len());
+    }
+    shown
 }
 
 /// Adds the number of entries that `shown` lacks to reach `total`.

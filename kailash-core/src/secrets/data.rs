@@ -1,6 +1,6 @@
 //! The one rule by which data is masked, whether it is shown whole or as a preview.
 
-use super::{MASK, ends_with, is_sensitive_name, mask_text};
+use super::{MASK, ends_with, is_sensitive_name, mask_text, masked};
 use crate::{Map, Value};
 
 /// What a reader gets to see of an entry of a map.
@@ -44,11 +44,10 @@ pub fn has_secrets(value: &Value) -> bool {
 fn has_secrets_as(value: &Value, visibility: Visibility) -> bool {
     match value {
         _ if visibility == Visibility::Hidden => value.as_str() != Some(MASK),
-        Value::Str(text) => mask_text(text) != text.as_str(),
+        Value::Str(text) => masked(text) != text.as_str(),
         Value::List(items) => items.iter().any(has_secrets),
         Value::Map(map) => map.iter().any(|(key, entry)| {
-            mask_text(key) != key.as_str()
-                || has_secrets_as(entry, Visibility::of_entry(key, entry, visibility))
+            masked(key) != key.as_str() || has_secrets_as(entry, Visibility::of_entry(key, entry, visibility))
         }),
         _ => false,
     }
@@ -84,9 +83,9 @@ mod tests {
             "rows": [{"api_key": "s-4"}],
         });
 
-        let masked = mask_data(&item);
-        assert_eq!(masked, item.preview());
-        assert!(!masked.to_json().unwrap().contains("s-"));
+        let whole = mask_data(&item);
+        assert_eq!(whole, item.preview());
+        assert!(!whole.to_json().unwrap().contains("s-"));
     }
 
     #[test]

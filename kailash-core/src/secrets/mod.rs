@@ -192,11 +192,23 @@ fn mask_entries(line: &str, is_secret: fn(&str) -> bool) -> String {
 #[doc(hidden)]
 #[must_use]
 pub fn mask_text(text: &str) -> String {
+    masked(text).into_owned()
+}
+
+/// Like [`mask_text`], but does not copy a plain text.
+pub(crate) fn masked(text: &str) -> Cow<'_, str> {
+    let text = mask_known(text);
+
+    // Every other kind of secret follows one of these two signs.
+    if !text.bytes().any(|byte| byte == b':' || byte == b'=') {
+        return text;
+    }
+
     let mask = |line: &str| {
         let line = mask_entries(line, is_sensitive_name);
         mask_ranges(&line, &assignment_ranges(&line, is_sensitive_name))
     };
-    mask_known(text).split('\n').map(mask).collect::<Vec<_>>().join("\n")
+    text.split('\n').map(mask).collect::<Vec<_>>().join("\n").into()
 }
 
 /// Returns the ranges of the values of the pairs `name=value` whose name is secret, in order.

@@ -1,5 +1,7 @@
 //! Decides by its name whether a value is a secret.
 
+use std::sync::LazyLock;
+
 /// Only the end of a longer name is read, which bounds the work.
 const MAX_NAME_BYTES: usize = 128;
 
@@ -47,6 +49,12 @@ const DATA_KEYS: &[&str] = &[
     "sort",
 ];
 
+/// The [letters](letter_set) of each term and word that can mark a secret.
+static TERM_LETTERS: LazyLock<Vec<u32>> = LazyLock::new(|| {
+    let terms = [TERMS, SHORT_TERMS, VAGUE_WORDS, VAGUE_PARTS].concat();
+    terms.iter().map(|term| letter_set(term.as_bytes())).collect()
+});
+
 /// How clearly a name marks a secret. The more a false alarm costs, the higher the level to require.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -66,6 +74,16 @@ impl Secrecy {
     #[must_use]
     pub fn of(name: &str) -> Self {
         let end = &name.as_bytes()[name.len().saturating_sub(MAX_NAME_BYTES)..];
+
+        // A flow asks for each field of the items that it keeps, and most names lack a letter of every term.
+        let letters = letter_set(end);
+        if TERM_LETTERS.iter().all(|term| term & letters != *term) {
+            return Self::Unlikely;
+        }
+        Self::of_words(end)
+    }
+
+    fn of_words(end: &[u8]) -> Self {
         let spaced = lowercase_words(end);
         let words: Vec<&str> = spaced.split_ascii_whitespace().collect();
         let joined = words.concat();
@@ -94,6 +112,17 @@ impl Secrecy {
             _ => Self::Unlikely,
         }
     }
+}
+
+/// Returns one bit for each letter of the alphabet that occurs in `name`, in either case.
+fn letter_set(name: &[u8]) -> u32 {
+    let mut letters = 0;
+    for byte in name {
+        if byte.is_ascii_alphabetic() {
+            letters |= 1 << (byte.to_ascii_lowercase() - b'a');
+        }
+    }
+    letters
 }
 
 /// Returns the words of `name` with spaces between them: `db pass` for `DB_PASS` and `dbPass`.
@@ -130,7 +159,23 @@ pub fn is_sensitive_name(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use proptest::{collection::vec, prelude::*, sample::select};
+
     use super::*;
+
+    fn pieces_of_names() -> Vec<&'static str> {
+        let others: &[&str] = &["_", "-", "X", "7", "ö", "KEY", "Pass", "to", "ken", "id", "db", "URL"];
+        [TERMS, SHORT_TERMS, VAGUE_WORDS, VAGUE_PARTS, PAGING_WORDS, QUANTITY_WORDS, DATA_KEYS, others]
+            .concat()
+    }
+
+    proptest! {
+        #[test]
+        fn letters_rule_out_only_names_without_a_secret_word(pieces in vec(select(pieces_of_names()), 1..4)) {
+            let name = pieces.concat();
+            prop_assert_eq!(Secrecy::of(&name), Secrecy::of_words(name.as_bytes()));
+        }
+    }
 
     #[test]
     fn names_are_judged_by_their_words() {
