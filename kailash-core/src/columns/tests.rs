@@ -52,6 +52,16 @@ fn numbers(count: i64) -> Columns {
 
 proptest! {
     #[test]
+    fn cells_of_a_row_are_its_entries((columns, rows) in any_batch()) {
+        for (shared, row) in shared(&columns).iter().zip(&rows) {
+            for map in [shared.as_map().unwrap(), row.as_map().unwrap()] {
+                let cells: Map = map.cells().map(|(name, cell)| (name.clone(), cell.to_value())).collect();
+                prop_assert_eq!(Value::from(cells).to_json().unwrap(), row.to_json().unwrap());
+            }
+        }
+    }
+
+    #[test]
     fn shared_and_copied_rows_equal_the_rows_of_the_batch((columns, rows) in any_batch()) {
         let rows = Value::list(rows);
         for list in [shared(&columns), Item::values(columns.items().flatten().collect())].map(Value::list) {

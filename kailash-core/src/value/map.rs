@@ -172,6 +172,19 @@ impl Map {
         }
     }
 
+    /// The entries in order, each as [`Map::cell`] gives it.
+    #[doc(hidden)]
+    pub fn cells(&self) -> impl Iterator<Item = (&Text, Cell<'_>)> {
+        (0..self.len()).filter_map(|index| {
+            if let Entries::Row(columns, row) = &self.0 {
+                let (name, _) = columns.names().entry_at(index)?;
+                return Some((name, columns.column_at(index)?.cell(*row)));
+            }
+            let (key, value) = self.entry_at(index)?;
+            Some((key, Cell::from(value)))
+        })
+    }
+
     /// The position of `key`.
     pub(crate) fn position(&self, key: &str) -> Option<usize> {
         match &self.0 {

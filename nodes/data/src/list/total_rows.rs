@@ -31,18 +31,17 @@ fn label(cell: Cell<'_>, is_label: fn(&str) -> bool) -> Option<&str> {
 
 /// Returns the field and the text of the label of `row`.
 fn row_label(row: &Value, is_label: fn(&str) -> bool) -> Option<(&str, &str)> {
-    let row = row.as_map()?;
-    row.keys().find_map(|name| Some((name.as_str(), label(row.cell(name)?, is_label)?)))
+    row.as_map()?.cells().find_map(|(name, cell)| Some((name.as_str(), label(cell, is_label)?)))
 }
 
 /// Returns the first field of `row` if it is blank, and the others hold nothing but numbers.
 fn blank_label(row: &Value) -> Option<&str> {
-    let row = row.as_map()?;
-    let first = row.keys().next()?;
-    let mut cells = row.keys().filter_map(|name| row.cell(name));
-    let is_unlabelled =
-        is_blank(cells.next()?) && cells.all(|cell| is_blank(cell) || finite_number(cell).is_some());
-    is_unlabelled.then_some(first.as_str())
+    let mut cells = row.as_map()?.cells();
+    let (name, first) = cells.next()?;
+    if is_blank(first) && cells.all(|(_, cell)| is_blank(cell) || finite_number(cell).is_some()) {
+        return Some(name.as_str());
+    }
+    None
 }
 
 /// Returns whether the first or one of the last `rows` of a batch has a label.
