@@ -41,6 +41,8 @@ pub(super) struct HeaderDetector {
     header: Vec<Vec<u8>>,
     /// For each column, whether it has a value in the first row that has any.
     value_columns: Vec<bool>,
+    /// The first of these columns. There is none if a name may pass for a value.
+    telling_column: Option<usize>,
     /// Rows are read again after inference, and must keep their role.
     checked_line: u64,
 }
@@ -54,6 +56,7 @@ impl HeaderDetector {
             has_numeric_names: names.iter().any(|name| starts_like_value(name.as_bytes())),
             header: cells.row(0).iter().map(|cell| cells.bytes(*cell).to_vec()).collect(),
             value_columns: Vec::new(),
+            telling_column: None,
             checked_line: cells.line(0),
         }
     }
@@ -71,7 +74,25 @@ impl HeaderDetector {
         self.scope == LaterHeaders::Anywhere && !is_quoted && self.is_header(&self.words(cells, 0))
     }
 
-    pub(super) fn role_of(&mut self, cells: &CellBuffer, row: usize) -> RowRole {
+    /// Returns the first row from `from` on that is not plain data, with its role.
+    pub(super) fn next_unusual_row(&mut self, cells: &CellBuffer, from: usize) -> Option<(usize, RowRole)> {
+        for row in from..cells.len() {
+            // Nearly every row of a table has a value where the first one had.
+            if let Some(column) = self.telling_column
+                && starts_like_value(cells.cell_bytes(row, column))
+            {
+                continue;
+            }
+
+            let role = self.role_of(cells, row);
+            if role != RowRole::Data {
+                return Some((row, role));
+            }
+        }
+        None
+    }
+
+    fn role_of(&mut self, cells: &CellBuffer, row: usize) -> RowRole {
         if cells.line(row) <= self.checked_line {
             return RowRole::Data;
         }
@@ -84,6 +105,9 @@ impl HeaderDetector {
         if cells.row(row).iter().any(is_value) {
             if self.value_columns.is_empty() {
                 self.value_columns = cells.row(row).iter().map(is_value).collect();
+                if !self.has_numeric_names {
+                    self.telling_column = self.value_columns.iter().position(|has_value| *has_value);
+                }
             }
             return RowRole::Data;
         }

@@ -224,8 +224,10 @@ impl BodyReader {
     /// Holds back the rows from another header on.
     fn split_at_next_header(&mut self, cells: &mut CellBuffer, path: &Path) {
         let Some(detector) = &mut self.detector else { return };
-        for row in 0..cells.len() {
-            let role = detector.role_of(cells, row);
+        let mut from = 0;
+        while let Some((row, role)) = detector.next_unusual_row(cells, from) {
+            from = row + 1;
+
             let is_within_header = row < self.header_rows_left;
             let is_repeated =
                 || !is_within_header && self.header.iter().any(|header| header.is_repeated(cells, row));
