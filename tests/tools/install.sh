@@ -1,6 +1,17 @@
 # Installs the tools of the tests, in pinned versions. Source it from the root of the repository.
 
+if [ "${BASH_VERSINFO[0]}" -lt 4 ] || ! realpath -m . > /dev/null 2>&1; then
+  echo "the scripts of the tests need bash 4 and the GNU coreutils, as Linux has them" >&2
+  return 2
+fi
+
+# Cargo's config may name another folder. The scripts would then check an old program in `target`.
+if [ -z "${CARGO_TARGET_DIR:-}" ]; then
+  target=$(cargo metadata --no-deps --format-version 1 2> /dev/null | grep -oP '"target_directory":"\K[^"]+') || target=target
+  [ "$(realpath -m "$target")" = "$(realpath -m target)" ] || export CARGO_TARGET_DIR=$target
+fi
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+
 # What CI builds and tests only for a change that needs it; see .ci/parts.
 optional_features="embeddings kafka mcp opcua otlp vision wasm"
 other_parts="deploy benches"
@@ -30,10 +41,10 @@ use_tool() { # TOOL
       actionlint) GOBIN="$place/bin" go install "github.com/rhysd/actionlint/cmd/actionlint@v$version" ;;
       biome) npm install --global --prefix "$place" "@biomejs/biome@$version" ;;
       *) cargo install --locked --version "$version" --root "$place" "$1" ;;
-    esac
+    esac || true
   fi
   hash -r
-  is_pinned_version "$1" || { echo "$1 $version was installed in $place, but does not run" >&2; exit 2; }
+  is_pinned_version "$1" || { echo "cannot install $1 $version in $place; put that version on PATH" >&2; return 2; }
 }
 
 # Installs the Debian packages of tests/slow whose programs are missing.

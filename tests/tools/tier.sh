@@ -10,7 +10,6 @@ export CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-0}"
 export RUST_BACKTRACE=0
 
 program="$target/debug/kailash"
-reports="$target/tiers/$tier"
 
 # Prints the comment at the top of the script, and exits.
 usage() {
@@ -19,8 +18,11 @@ usage() {
 }
 
 [ "${1:-}" != --help ] || usage
-rm -rf "$reports"
-mkdir -p "$reports/bin"
+
+# The result of a run is read from its reports, so no other run may touch them. Those of a failed run stay.
+mkdir -p "$target/tiers"
+reports=$(mktemp -d "$target/tiers/$tier.XXXXXX")
+mkdir "$reports/bin"
 
 # The tests start Python hundreds of times, and the shim of a version manager such as pyenv takes longer than that start.
 if python=$(python3 -c 'import sys; print(sys.executable)' 2> /dev/null); then
@@ -100,6 +102,10 @@ read_cpu_seconds() {
   cpu_seconds=$(((fields[15] + fields[16]) / $(getconf CLK_TCK)))
 }
 
+record_step() { # SECONDS CPU-SECONDS STEP RESULT
+  printf '%6d s %6d s of CPU  %-12s %s\n' "$@" | tee -a "$reports/steps"
+}
+
 # Runs each step, whether or not an earlier one has failed.
 run_steps() { # STEP...
   local step start result cpu_before
@@ -117,18 +123,17 @@ run_steps() { # STEP...
     [ $? = 0 ] && result=ok || result=FAILED
     set -e
     read_cpu_seconds
-    printf '%6d s %6d s of CPU  %-12s %s\n' $((SECONDS - start)) $((cpu_seconds - cpu_before)) "$step" "$result" |
-      tee -a "$reports/steps"
+    record_step $((SECONDS - start)) $((cpu_seconds - cpu_before)) "$step" "$result"
   done
 }
 
-background=()
+background=() background_steps=()
 # Runs steps at the lowest priority, in a process group of their own, and adds that to `background`.
 in_background() { # STEP...
   set -m
   { renice -n 19 -p "$BASHPID" > /dev/null; run_steps "$@"; } > "$reports/background-$1.log" 2>&1 < /dev/null &
   set +m
-  background+=("-$!")
+  background+=("-$!") background_steps+=("$@")
   trap 'kill -- "${background[@]}"' EXIT
 }
 
@@ -136,6 +141,12 @@ wait_for_background() {
   wait
   trap - EXIT
   cat "$reports"/background-*.log
+
+  # A group that was killed, as for a lack of memory, has recorded no result for its remaining steps.
+  local step
+  for step in "${background_steps[@]}"; do
+    grep -q " of CPU  $step " "$reports/steps" || record_step 0 0 "$step" "was cut off: FAILED"
+  done
 }
 
 # Prints the slowest tests, the steps and the time of the tier. Fails if a step has failed.
@@ -149,5 +160,5 @@ summarize() {
   local result=passed
   ! grep -q 'FAILED$' "$reports/steps" || result=FAILED
   printf '\ntests/%s %s in %d min %d s\n' "$tier" "$result" $((SECONDS / 60)) $((SECONDS % 60))
-  [ "$result" = passed ]
+  [ "$result" = passed ] && rm -rf "$reports"
 }

@@ -1,7 +1,7 @@
 # What the tests of containers share. They source it with the program as their first argument.
 # No image is pulled: the base images are made from the files of this machine.
 set -euo pipefail
-root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../../.." && pwd)
+root=$(CDPATH='' cd "$(dirname "${BASH_SOURCE[0]}")/../../.." && pwd)
 program=$(realpath "${1:?the program}")
 cd "$root"
 source tests/tools/install.sh

@@ -44,6 +44,12 @@ fn change_of_a_manifest_needs_the_features_that_it_defines() {
 }
 
 #[test]
+fn change_of_an_example_needs_the_part_that_runs_it() {
+    assert_eq!(parts_for("examples/compose/compose.yaml"), "deploy");
+    assert_eq!(parts_for("examples/recipes/oven.yaml"), "opcua");
+}
+
+#[test]
 fn file_may_be_named_by_any_path() {
     assert_eq!(parts_for("./nodes/opcua/src/session.rs"), "opcua");
     assert_eq!(parts_for(&format!("{ROOT}/nodes/opcua/src/session.rs")), "opcua");
@@ -81,20 +87,28 @@ mod needs_git {
         fs::write(path, text).unwrap();
     }
 
-    /// Returns a repository whose one commit has the script, and a file with a condition on `kafka`.
-    fn repository() -> TempDir {
-        let root = tempfile::tempdir().unwrap();
+    /// Adds the script, and a file with a condition on `kafka`.
+    fn add_files(root: &Path) {
         for file in [".ci/parts", "tests/tools/install.sh"] {
-            write(root.path(), file, &fs::read_to_string(Path::new(ROOT).join(file)).unwrap());
+            write(root, file, &fs::read_to_string(Path::new(ROOT).join(file)).unwrap());
         }
-        write(root.path(), "src/lib.rs", &format!("#[cfg(feature = {:?})]\nmod broker;\n", "kafka"));
+        write(root, "src/lib.rs", &format!("#[cfg(feature = {:?})]\nmod broker;\n", "kafka"));
+    }
 
+    /// Makes `root` a repository with one commit.
+    fn commit(root: &Path) {
         let commit =
             "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -m first";
         for command in ["init", "add .", commit] {
-            let output = Command::new("git").args(command.split(' ')).current_dir(&root).output().unwrap();
+            let output = Command::new("git").args(command.split(' ')).current_dir(root).output().unwrap();
             assert!(output.status.success(), "{output:?}");
         }
+    }
+
+    fn repository() -> TempDir {
+        let root = tempfile::tempdir().unwrap();
+        add_files(root.path());
+        commit(root.path());
         root
     }
 
@@ -115,6 +129,17 @@ mod needs_git {
         let root = repository();
         write(root.path(), "src/lib.rs", "mod broker;\n");
         assert_eq!(parts_in(root.path(), &[], "HEAD"), "kafka");
+    }
+
+    #[test]
+    fn checkout_may_be_a_folder_of_another_repository() {
+        let outer = tempfile::tempdir().unwrap();
+        let root = outer.path().join("kailash");
+        add_files(&root);
+        commit(outer.path());
+
+        write(&root, "src/lib.rs", "mod broker;\n");
+        assert_eq!(parts_in(&root, &[], "HEAD"), "kafka");
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod ci_parts;
 mod imports;
 mod ports;
 mod statements;
+mod tiers;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
