@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, HeaderName, StatusCode, header::AUTHORIZATION};
 use futures_util::FutureExt;
 use governor::{DefaultKeyedRateLimiter, Quota};
 use kailash_core::{Error, ErrorKind};
@@ -194,12 +194,14 @@ fn rate_exceeded(setting: &str) -> Problem {
 }
 
 pub(crate) fn extract_token(headers: &HeaderMap) -> Option<&str> {
-    let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    let bearer = text("authorization").and_then(|value| {
+    static API_KEY: HeaderName = HeaderName::from_static("x-api-key");
+
+    let text = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
+    let bearer = text(&AUTHORIZATION).and_then(|value| {
         let (scheme, token) = value.split_once(' ')?;
         scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
     });
-    bearer.or_else(|| text("x-api-key"))
+    bearer.or_else(|| text(&API_KEY))
 }
 
 pub(crate) fn unauthorized(error: &Error) -> Problem {

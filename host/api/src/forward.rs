@@ -51,7 +51,7 @@ impl ForwardedApi {
         let mut server = self.server.clone();
         server.router =
             Router::new().fallback_service(server.router).layer(Extension(Forwarded { key, is_start }));
-        Some(Box::new(|stream| server.serve(stream, connection).boxed()))
+        Some(Box::new(|stream| server.serve(stream, connection)))
     }
 
     fn key_of(&self, fingerprint: &str, guest: Option<&GuestKey>) -> Option<Arc<Key>> {

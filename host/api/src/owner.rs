@@ -49,7 +49,7 @@ impl OwnerApi {
         let stopping = CancellationToken::new();
         let app =
             App::with_section(host, section, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), stopping.clone());
-        Self { server: HttpServer::new(app::router(app), limits, stopping, LogTarget::Host) }
+        Self { server: HttpServer::new(app::router(app, None), limits, stopping, LogTarget::Host) }
     }
 
     /// Handles a request in this process, and returns the status and the body of the response.

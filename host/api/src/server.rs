@@ -107,11 +107,7 @@ impl Listener {
         let placement = host.placement.clone();
         let device_host = host.device.is_some().then(|| Arc::clone(&host));
         let app = App::new(host, address, stopping.clone());
-        let router = app::router(app.clone());
-        let router = match trials {
-            Some(trials) => router.layer(axum::Extension(trials)),
-            None => router,
-        };
+        let router = app::router(app.clone(), trials);
         let server = HttpServer::new(router, limits, stopping, LogTarget::Host);
         let forwarded: Arc<dyn RunApi> = Arc::new(ForwardedApi { app, server: server.clone() });
         placement.serve_run_api(Arc::downgrade(&forwarded));
@@ -170,7 +166,7 @@ impl Listener {
 
     fn serve_connection(&self, stream: TcpStream, connection: ClientConnection) -> BoxFuture<'static, ()> {
         let server = self.server.clone();
-        let Some(tls) = &self.tls else { return server.serve(stream, connection).boxed() };
+        let Some(tls) = &self.tls else { return server.serve(stream, connection) };
         let handshake = tokio::time::timeout(self.head_timeout, tls.accept(stream));
         Box::pin(async move {
             let handshake = tokio::select! {

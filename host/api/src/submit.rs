@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use axum::{
     extract::FromRequestParts,
-    http::{HeaderValue, StatusCode, request::Parts},
+    http::{HeaderName, HeaderValue, StatusCode, request::Parts},
     response::Response,
 };
 use kailash_core::{Error, Map, Value, Workflow};
@@ -21,6 +21,9 @@ use crate::{
     state::App,
 };
 
+static IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+
 /// The `Idempotency-Key` and `traceparent` headers of an execute request.
 pub(crate) struct ExecuteHeaders {
     pub(crate) key: Option<HeaderValue>,
@@ -31,8 +34,8 @@ impl FromRequestParts<App> for ExecuteHeaders {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &App) -> Result<Self, Infallible> {
-        let parent = parts.headers.get("traceparent").and_then(|parent| parent.to_str().ok());
-        let key = parts.headers.get("idempotency-key").cloned();
+        let parent = parts.headers.get(&TRACEPARENT).and_then(|parent| parent.to_str().ok());
+        let key = parts.headers.get(&IDEMPOTENCY_KEY).cloned();
         Ok(Self { key, parent: parent.and_then(TraceParent::parse) })
     }
 }

@@ -8,7 +8,7 @@ mod workflow_operations;
 use std::{collections::HashMap, sync::Arc};
 
 use axum::{
-    Router,
+    Extension, Router,
     http::StatusCode,
     middleware::from_fn_with_state,
     routing::{MethodFilter, on},
@@ -21,6 +21,7 @@ use crate::{
     problem::Problem,
     route::{ErasedHandler, Route, Topic},
     state::App,
+    workflows::{TRIAL_PATH, TrialRunner},
 };
 
 /// The topics of every host, in the order of the OpenAPI document.
@@ -54,14 +55,23 @@ fn topics(is_device: bool) -> impl Iterator<Item = Topic> {
 }
 
 /// Builds the router for the API and the web UI.
-pub(crate) fn router(app: App) -> Router {
+pub(crate) fn router(app: App, trials: Option<TrialRunner>) -> Router {
     let mut router = Router::new();
     let mut by_path = HashMap::<_, Vec<Route>>::new();
     for route in topics(app.0.host.device.is_some()).flat_map(Topic::all_routes).chain(page::routes()) {
         let Ok(method) = MethodFilter::try_from(route.method.clone()) else {
             unreachable!("routes have standard methods")
         };
-        router = router.route(route.path, on(method, route.clone()));
+
+        let mut handler = on(method, route.clone());
+        // A layer around all routes would slow every request down.
+        if route.path == TRIAL_PATH
+            && let Some(trials) = trials
+        {
+            handler = handler.layer(Extension(trials));
+        }
+
+        router = router.route(route.path, handler);
         by_path.entry(route.path).or_default().push(route);
     }
     router

@@ -28,6 +28,7 @@ use serde_json::{Value as Json, json};
 
 use self::response::{VersionList, returns_input_schema};
 pub use self::response::{VersionSummary, WorkflowPage, WorkflowResponse};
+pub(crate) use self::trial::TRIAL_PATH;
 pub use self::trial::{TrialNode, TrialReport, TrialRequest, TrialRunner};
 use crate::{
     access::Visibility::ByWorkflow,

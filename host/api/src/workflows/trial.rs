@@ -26,6 +26,8 @@ use crate::{
 /// Runs a trial, and blocks. The fakes and the test clock belong to a crate above this one.
 pub type TrialRunner = fn(&Host, &Workflow, &TrialRequest) -> Result<TrialReport, Issues>;
 
+pub(crate) const TRIAL_PATH: &str = "/trial";
+
 const MAX_FLOW_SECONDS: u32 = 86_400;
 
 const DESCRIPTION: &str = "\
@@ -33,7 +35,7 @@ It runs as `kailash test` does, on a clock that jumps over waits, for at most 30
 faked unless `real` lists it; a fake has no outputs unless `fakes` gives some. One trial runs at a time.";
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![Route::post("/trial", trial).access(Manage, WholeHost).describe(|api| {
+    vec![Route::post(TRIAL_PATH, trial).access(Manage, WholeHost).describe(|api| {
         let document = "format: '2.0'\nnodes:\n  sum: { type: Expression, config: { expression: 40 + 2 } }\n";
         api.named("tryWorkflow", "Run a document without deploying it, and without its side effects")
             .description(DESCRIPTION)

@@ -73,6 +73,11 @@ macro_rules! log {
     };
 }
 
+/// What a connection runs on: TCP, TLS, a Unix socket, or a stream between the members of a cluster.
+trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for S {}
+
 /// Serves routes within limits. Clones share the connections.
 #[derive(Clone)]
 pub struct HttpServer {
@@ -140,11 +145,25 @@ impl HttpServer {
     }
 
     /// Serves the requests of one connection until it closes, it is evicted, or the server stops.
-    pub async fn serve(
+    pub fn serve(
         self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         connection: ClientConnection,
-    ) {
+    ) -> BoxFuture<'static, ()> {
+        self.serve_erased(Box::new(stream), connection)
+    }
+
+    /// Neither its stream nor its future has a type of the caller, so hyper's server is compiled once, in this crate.
+    #[inline(never)]
+    fn serve_erased(
+        self,
+        stream: Box<dyn ByteStream>,
+        connection: ClientConnection,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(self.serve_requests(stream, connection))
+    }
+
+    async fn serve_requests(self, stream: Box<dyn ByteStream>, connection: ClientConnection) {
         let limits = self.connections.limits;
         let routes = TowerToHyperService::new(self.router);
         let request_connection = connection.clone();

@@ -9,7 +9,7 @@ use axum::{
     middleware::{Next, from_fn},
     response::Response,
 };
-use futures_util::{FutureExt, StreamExt};
+use futures_util::StreamExt;
 use kailash_core::{Error, ErrorKind, Result, Retry};
 use kailash_nodes_kit::server::{HttpServer, LogTarget, ServerLimits, connections::ClientConnection};
 use tokio::net::TcpListener;
@@ -42,7 +42,7 @@ pub(crate) async fn serve(listener: &TcpListener, routes: Router, stop: Cancella
         shutdown_timeout: Duration::from_secs(5),
     };
     let server = HttpServer::new(routes.layer(from_fn(hold_connection)), limits, stop, LogTarget::Gateway);
-    server.accept(listener, &|stream, connection| server.clone().serve(stream, connection).boxed()).await;
+    server.accept(listener, &|stream, connection| server.clone().serve(stream, connection)).await;
 }
 
 /// Protects a connection from eviction until its response is ready or, for a stream, has ended.
