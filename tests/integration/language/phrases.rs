@@ -25,6 +25,11 @@ const BANNED: [(&str, &str); 17] = [
 
 /// Returns the first banned phrase in `text`, ignoring code in backticks and names such as `a.b` and `a_b`.
 fn banned_phrase(text: &str) -> Option<(&'static str, &'static str)> {
+    // Most lines of code have no prose.
+    if text.is_empty() {
+        return None;
+    }
+
     let prose = text.split('`').step_by(2).collect::<Vec<_>>().join(" _ ").to_lowercase();
     let words: Vec<_> =
         prose.split_whitespace().map(|word| word.trim_matches(|c| ".,;:!?()*\"".contains(c))).collect();

@@ -13,7 +13,10 @@ use kailash_edge::{
     coordination::state::Expect,
     testing::linearizability::{History, MapRequest, MapResponse, Verdict, VersionedEntry, check},
 };
-use kailash_test_support::wait::{Wait, wait_until};
+use kailash_test_support::{
+    http_client,
+    wait::{Wait, wait_until},
+};
 use rand::RngExt;
 use reqwest::{Client as Http, StatusCode};
 use serde_json::{Value as Json, json};
@@ -117,7 +120,7 @@ impl WorkloadState {
     }
 
     async fn run_client(self: Arc<Self>, client: u64) {
-        let http = Http::builder().timeout(REQUEST_TIMEOUT).build().unwrap();
+        let http = http_client::with_timeout(REQUEST_TIMEOUT);
         let mut host_index = usize::try_from(client).unwrap();
         while !self.stop.load(Ordering::SeqCst) {
             let url = &self.urls[host_index % self.urls.len()];
