@@ -37,7 +37,8 @@ impl Checkout {
     fn run(&self, variables: &[(&str, &Path)]) -> (bool, String) {
         let mut tier = Command::new("bash");
         tier.arg("tests/soak").current_dir(self.root()).process_group(0);
-        tier.env_remove("CARGO_TARGET_DIR").envs(variables.iter().copied());
+        tier.env_remove("CARGO_TARGET_DIR").env_remove("CARGO_BUILD_TARGET_DIR");
+        tier.envs(variables.iter().copied());
 
         let output = tier.output().expect("the script runs");
         (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
