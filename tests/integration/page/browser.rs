@@ -126,6 +126,17 @@ impl Browser {
         self.inbox.wait("a reload", |received| (count_loads(received) > before).then_some(()));
     }
 
+    /// Clicks an element that reloads the page, and waits for the new page. The reload would abort a script that runs
+    /// meanwhile, such as the one with which [`Browser::click`] checks where it has landed.
+    pub(crate) fn reload_with(&mut self, selector: &str) {
+        let element = format!("document.querySelector({})", json!(selector));
+        self.wait_until(&format!("{element}.checkVisibility()"));
+
+        let before = self.loads();
+        self.js(&format!("void setTimeout(() => {element}.click())"));
+        self.inbox.wait("a reload", |received| (count_loads(received) > before).then_some(()));
+    }
+
     /// Waits until the browser has sent an event with this method.
     fn wait_for_event(&mut self, method: &str) {
         let has_event = |received: &mut ReceivedMessages| {

@@ -37,7 +37,7 @@ fn key_is_prompted_for_and_stored_only_for_the_tab() {
     browser.reload();
     browser.wait_until("document.querySelector('.node')");
     assert_eq!(browser.js("document.querySelector('dialog').open"), false);
-    browser.click("#forget");
+    browser.reload_with("#forget");
     browser.wait_until("document.querySelector('dialog').open");
     assert_eq!(browser.js("sessionStorage.length"), 0);
     browser.click("#key-not");
