@@ -269,7 +269,7 @@ fn only_the_key_of_a_panel_stays_on_the_tablet() {
     assert_eq!(browser.js("location.href"), json!(host.url_of("panel/ovens")));
     assert_eq!(browser.call("Network.getCookies", &json!({}))["cookies"], json!([]));
 
-    browser.click("#sign-out");
+    browser.reload_with("#sign-out");
     browser.enter("#key-input", &engineer);
     browser.press("Enter", 13);
     wait_for_value(&mut browser, "oven1.fan", "good", "Off");
