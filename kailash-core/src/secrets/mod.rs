@@ -199,7 +199,7 @@ pub fn mask_text(text: &str) -> String {
 pub(crate) fn masked(text: &str) -> Cow<'_, str> {
     let text = mask_known(text);
 
-    // Every other kind of secret follows one of these two signs.
+    // Every other secret is in a URL, in `name: value` or in `name=value`, so it needs one of these two signs.
     if !text.bytes().any(|byte| byte == b':' || byte == b'=') {
         return text;
     }

@@ -75,7 +75,8 @@ impl Secrecy {
     pub fn of(name: &str) -> Self {
         let end = &name.as_bytes()[name.len().saturating_sub(MAX_NAME_BYTES)..];
 
-        // A flow asks for each field of the items that it keeps, and most names lack a letter of every term.
+        // A name can contain a term only if it has all letters of that term. This quick test rules out most names,
+        // which matters because a flow judges each field of the items that it previews.
         let letters = letter_set(end);
         if TERM_LETTERS.iter().all(|term| term & letters != *term) {
             return Self::Unlikely;
