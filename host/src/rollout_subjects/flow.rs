@@ -1,8 +1,8 @@
 //! Rolls out flows: each host runs the whole flow under its supervisor. A call is an item.
 //!
-//! Queued items count as running, and a failure of the flow counts as an error. The latency is the age of items
-//! at the node where it is highest or, from 60 s, the time that a node has left its queue untouched. The age
-//! does not include the work of the last node, and dead letters that are sent again have none.
+//! Items count as running while they are queued or a node works on them, and a failure of the flow counts as an error.
+//! The latency is the age of items at the node where it is highest or, from 60 s, the time that a node has left its
+//! queue untouched. The age does not include the work of the last node, and dead letters that are sent again have none.
 
 use std::{
     collections::HashMap,
@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use kailash_core::{Error, Map, Result, Text, Value, locks::MutexExt};
 use kailash_edge::desired::{CallSample, IdleNode};
 use kailash_host_fleet::rollouts::{DocumentKind, RolloutSubject, SubjectVersion};
-use kailash_host_runs::flows::{FlowCounts, FlowStatus, Flows, SavedState};
+use kailash_host_runs::flows::{FlowCounts, FlowStatus, Flows, NodeIntake, SavedState};
 
 use super::{
     document::DocumentVersions,
@@ -40,7 +40,7 @@ struct VersionSampler {
 }
 
 impl VersionSampler {
-    /// The latency is the age of the items at the node that gets them last. Queued items are running calls.
+    /// The latency is the age of the items at the node that gets them last.
     fn sample(&mut self, counts: &FlowCounts, now: Instant) -> CallSample {
         if counts.items < self.at_switch.items || counts.failures < self.at_switch.failures {
             // The flow was restarted on request, and counts from 0.
@@ -64,11 +64,16 @@ impl VersionSampler {
         CallSample {
             calls: (counts.items - self.at_switch.items).max(errors),
             errors,
-            running: counts.nodes.iter().map(|node| node.queued).sum(),
+            running: counts.nodes.iter().map(running_calls).sum(),
             p95_ms: latency.as_secs_f64() * 1e3,
             is_stream: true,
         }
     }
+}
+
+/// Returns the items on which `node` may still fail. A link in memory no longer holds those that the node works on.
+fn running_calls(node: &NodeIntake) -> u64 {
+    node.queued.max(u64::from(node.health.is_busy))
 }
 
 impl FlowSubject {

@@ -51,6 +51,8 @@ pub struct NodeHealth {
     pub connection: Option<PeerConnection>,
     /// Set while items wait for the node, and it has taken none since it was last asked.
     pub stall: Option<Stall>,
+    /// Whether it works on items that it has received, so that it may still fail on them.
+    pub is_busy: bool,
 }
 
 /// The connection of a node to its server or machine.
@@ -225,6 +227,7 @@ impl FlowControl {
         if !counters.has_ended() {
             health.connection = counters.peer.locked().connection();
             health.stall = self.stall_of(index, counters);
+            health.is_busy = counters.received() > 0 && !self.waits_for_items(index, counters);
             health.is_failing |= self.disk_fault(index).is_some();
         }
         health
@@ -257,13 +260,18 @@ impl FlowControl {
         Some(Error::new(ErrorKind::Timeout, "flow.stalled", message))
     }
 
+    /// Returns whether all replicas of the node at `index` wait for items.
+    fn waits_for_items(&self, index: usize, counters: &NodeCounters) -> bool {
+        let member = &self.scope.plan.members[index];
+        // A `Delay` at its limit takes no item until one of its own is due, which is its job.
+        counters.activity.idle.load(Relaxed) >= member.replicas || member.suspends
+    }
+
     fn stall_of(&self, index: usize, counters: &NodeCounters) -> Option<Stall> {
         let member = &self.scope.plan.members[index];
         let activity = &counters.activity;
-        // A `Delay` at its limit takes no item until one of its own is due, which is its job.
-        let is_busy = activity.idle.load(Relaxed) < member.replicas && !member.suspends;
         let mut stuck_at = activity.stuck_at.locked();
-        if !is_busy || self.waiting_for(index) == 0 {
+        if self.waits_for_items(index, counters) || self.waiting_for(index) == 0 {
             *stuck_at = None;
             return None;
         }

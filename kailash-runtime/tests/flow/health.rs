@@ -37,3 +37,21 @@ async fn hanging_node_is_stalled_and_the_one_before_it_only_waits_for_room() {
         Some("room in its link to `hang`")
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn node_is_busy_only_while_it_works_on_an_item() {
+    let mut flow = TestWorkflow::new();
+    flow.node("count", count(100, Duration::from_secs(60)))
+        .node("slow", record_items(&ItemLog::default(), Duration::from_secs(10)));
+    flow.builder.connect("count.out", "slow.items").link(Link { qos: Qos::Reliable, capacity: None });
+    let started =
+        FlowRuntime::new(flow.services()).start(&flow.workflow(), &Params::new()).expect("it starts");
+    let control = started.control();
+
+    sleep(Duration::from_secs(65)).await;
+    assert!(control.health()[1].is_busy);
+    assert!(!control.health()[0].is_busy, "a source receives no items");
+
+    sleep(Duration::from_secs(10)).await;
+    assert!(!control.health()[1].is_busy);
+}

@@ -148,6 +148,23 @@ fn only_prune_deletes_and_never_a_flow_with_items() {
 }
 
 #[test]
+fn item_on_which_a_node_still_works_does_not_pass_the_gates() {
+    const SLOW_FAILURE: &str = r#"
+format: "2.0"
+links: reliable
+nodes:
+  clock: { type: Timer, config: { every: 3600 } }
+  check: { type: PythonCode, from: { item: clock }, config: { code: "import time\ntime.sleep(1)\nresult = 1 // 0" } }
+"#;
+    let site = plant();
+    site.folder.write("plant/ticks.yaml", SLOW_FAILURE);
+
+    let failed = site.expect(1, "apply plant --min-calls 1");
+
+    assert!(failed.err.contains("the error rate is 100.0%"), "{failed:?}");
+}
+
+#[test]
 fn pruned_flow_keeps_its_dead_letters() {
     let site = plant();
     site.folder.write("plant/ticks.yaml", TICKS.replace("item.tick", "(item.tick - 1)"));

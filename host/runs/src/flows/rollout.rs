@@ -2,7 +2,7 @@
 
 use kailash_core::{Error, Map, Result, Text, Workflow, exec::Timestamp, locks::MutexExt};
 use kailash_host_base::files::private_folder;
-use kailash_runtime::{FlowChange, FlowRuntime, ItemAges, ItemHold, NodeHealth, task};
+use kailash_runtime::{FlowChange, FlowRuntime, ItemAges, ItemHold, NodeHealth, NodeStats, task};
 
 use super::{
     FlowStatus, Flows, RemoteNodes, STOP_TIMEOUT,
@@ -24,7 +24,7 @@ pub enum SavedState {
 /// The work of a flow since it was deployed or restarted by request. A reload does not reset it.
 #[derive(Clone, Debug, Default)]
 pub struct FlowCounts {
-    /// The items that its busiest node has received or emitted.
+    /// The items that its busiest node has received. A flow of only a source counts those that it has emitted.
     pub items: u64,
     /// The items on which a node failed, and the failures of the whole flow.
     pub failures: u64,
@@ -53,10 +53,14 @@ pub struct NodeIntake {
 
 impl FlowCounts {
     pub(super) fn of(flow: &SupervisedFlow) -> Self {
+        // The flow runs on meanwhile. An item is received, then worked on, and then it fails or reaches the next queue.
+        // Reading in that order keeps an item from counting as a success before it has failed.
+        let items = count_items(&flow.stats().nodes);
+        let mut health = flow.health();
         let stats = flow.stats();
+
         let is_failed = flow.state().standing == FlowStatus::Failed;
         let failed_items: u64 = stats.nodes.iter().map(|node| node.failed).sum();
-        let mut health = flow.health();
         let nodes = stats.nodes.iter().zip(flow.ages()).map(|(node, ages)| NodeIntake {
             node: node.node.clone(),
             health: health.remove(&node.node).unwrap_or_default(),
@@ -66,11 +70,19 @@ impl FlowCounts {
             ages,
         });
         Self {
-            items: stats.nodes.iter().map(|node| node.taken.max(node.given)).max().unwrap_or(0),
+            items,
             failures: failed_items + u64::from(stats.restarts) + u64::from(is_failed),
             nodes: nodes.collect(),
             is_running: stats.is_running,
         }
+    }
+}
+
+/// Returns [`FlowCounts::items`]. An item that a source has just emitted is in no queue yet, so it must not count.
+fn count_items(nodes: &[NodeStats]) -> u64 {
+    match nodes {
+        [source] => source.given,
+        _ => nodes.iter().map(|node| node.taken).max().unwrap_or(0),
     }
 }
 
