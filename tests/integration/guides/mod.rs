@@ -15,7 +15,10 @@ mod rust_blocks;
 use std::{
     os::unix::process::CommandExt,
     path::Path,
-    process::{Command, Stdio},
+    process::{Child, Command, Output, Stdio},
+    sync::mpsc,
+    thread,
+    time::Duration,
 };
 
 use kailash_test_support::process::KillOnDrop;
@@ -85,6 +88,22 @@ impl PageProcesses {
     fn group(&self) -> Pid {
         Pid::from_child(&self.0.0)
     }
+
+    /// Returns the output of `shell`. If it hangs, the whole group is killed, so that the test can name the block.
+    fn wait_for(&self, shell: Child) -> Output {
+        let (sender, ended) = mpsc::channel();
+        let reader = thread::spawn(move || {
+            let output = shell.wait_with_output();
+            sender.send(()).ok();
+            output
+        });
+
+        if ended.recv_timeout(BLOCK_TIMEOUT).is_err() {
+            println!("a block has not ended within {BLOCK_TIMEOUT:?}");
+            kill_process_group(self.group(), Signal::KILL).ok();
+        }
+        reader.join().expect("the reader does not panic").expect("the output of a shell")
+    }
 }
 
 impl Drop for PageProcesses {
@@ -92,6 +111,21 @@ impl Drop for PageProcesses {
         kill_process_group(self.group(), Signal::KILL).ok();
     }
 }
+
+/// Returns the files `*.log` in `folder`, to which the background processes of a page write.
+fn logs_in(folder: &Path) -> String {
+    let mut logs = String::new();
+    for entry in std::fs::read_dir(folder).expect("the folder of the page").flatten() {
+        if entry.path().extension().is_some_and(|extension| extension == "log") {
+            let text = std::fs::read_to_string(entry.path()).unwrap_or_default();
+            logs += &format!("\n{}:\n{text}", entry.file_name().display());
+        }
+    }
+    logs
+}
+
+/// The time after which a block counts as hanging. It is well below the time after which nextest ends a test.
+const BLOCK_TIMEOUT: Duration = Duration::from_secs(6 * 60);
 
 /// Passes the variables `KAILASH_*` that a block exports on to the next.
 const KEEP_EXPORTS: &str = r#"source "$EXPORTS"; trap 'export -p | grep " KAILASH_" > "$EXPORTS" || :' EXIT"#;
@@ -120,20 +154,30 @@ fn run_guide(guide: &str) {
                 .expect("its folder");
             std::fs::write(file, &block.body).expect("a file of the guide");
         } else if block.info.starts_with("sh") {
-            let run = Command::new("bash")
+            let shell = Command::new("bash")
                 .args(["-euo", "pipefail", "-c", &format!("{KEEP_EXPORTS}\n{}", block.body)])
                 .process_group(processes.group().as_raw_pid())
                 .env("EXPORTS", exports.path())
                 .current_dir(folder.path())
                 .env("PATH", &path)
                 .env("NO_COLOR", "1")
-                .output()
+                .stdin(Stdio::null())
+                .stdout(Stdio::piped())
+                .stderr(Stdio::piped())
+                .spawn()
                 .expect("a shell runs");
+            let run = processes.wait_for(shell);
             let expected_code: i32 =
                 attribute(&block.info, "exit").map_or(0, |code| code.parse().expect("a number"));
             output =
                 String::from_utf8_lossy(&run.stdout).into_owned() + &String::from_utf8_lossy(&run.stderr);
-            assert_eq!(run.status.code(), Some(expected_code), "{location}: {}\n{output}", block.body);
+            assert_eq!(
+                run.status.code(),
+                Some(expected_code),
+                "{location}: {}\n{output}{}",
+                block.body,
+                logs_in(folder.path())
+            );
             commands += 1;
         } else if matches!(block.info.as_str(), "text" | "text varies") {
             let comparable = if block.info == "text varies" { without_varying_words } else { str::to_owned };

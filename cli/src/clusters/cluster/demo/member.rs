@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
 };
@@ -83,8 +83,19 @@ fn spawn(name: &str, data: &Path, (own, first): &(String, String), http: &str) -
     command.spawn().with_context(|| format!("cannot start {name}"))
 }
 
+/// Returns an address on loopback that stays free until its host has started.
+///
+/// The kernel may hand out a closed port again at once, even to the next call. It skips a port whose connection was
+/// closed within the last minute, while a server that asks for that port still gets it.
 fn free_address() -> Result<String> {
-    Ok(TcpListener::bind("127.0.0.1:0").context("no free port")?.local_addr()?.to_string())
+    let listener = TcpListener::bind("127.0.0.1:0").context("no free port")?;
+    let address = listener.local_addr()?;
+
+    // The side that closes first keeps its port for that minute.
+    let client = TcpStream::connect(address).context("cannot connect on loopback")?;
+    drop(listener.accept()?);
+    drop(client);
+    Ok(address.to_string())
 }
 
 /// Returns the peer address of each host. Reuses the addresses of an earlier demo in this folder.
@@ -170,4 +181,18 @@ pub(super) async fn stop(members: Vec<DemoMember>) -> Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn free_addresses_differ() {
+        let addresses: BTreeSet<String> = (0..400).map(|_| free_address().unwrap()).collect();
+
+        assert_eq!(addresses.len(), 400);
+    }
 }
