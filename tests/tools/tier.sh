@@ -106,24 +106,28 @@ record_step() { # SECONDS CPU-SECONDS STEP RESULT
   printf '%6d s %6d s of CPU  %-12s %s\n' "$@" | tee -a "$reports/steps"
 }
 
+# Runs in a shell of its own, so that the CPU time of a background step that ends meanwhile does not count as this one's.
+run_step() ( # STEP
+  start=$SECONDS
+  # In a condition, bash would ignore `set -e` within the step.
+  set +e
+  (set -e; "step_$1")
+  [ $? = 0 ] && result=ok || result=FAILED
+  set -e
+
+  read_cpu_seconds
+  record_step $((SECONDS - start)) "$cpu_seconds" "$1" "$result"
+)
+
 # Runs each step, whether or not an earlier one has failed.
 run_steps() { # STEP...
-  local step start result cpu_before
+  local step
   for step; do
     declare -F "step_$step" > /dev/null || { echo "tests/$tier has no step \`$step\`" >&2; usage; }
   done
   for step; do
     printf '\n=== %s\n' "$step"
-    start=$SECONDS
-    read_cpu_seconds
-    cpu_before=$cpu_seconds
-    # In a condition, bash would ignore `set -e` within the step.
-    set +e
-    (set -e; "step_$step")
-    [ $? = 0 ] && result=ok || result=FAILED
-    set -e
-    read_cpu_seconds
-    record_step $((SECONDS - start)) $((cpu_seconds - cpu_before)) "$step" "$result"
+    run_step "$step"
   done
 }
 

@@ -78,6 +78,16 @@ fn step_that_is_killed_in_the_background_fails_the_tier() {
 }
 
 #[test]
+fn step_is_not_charged_for_work_that_ends_beside_it() {
+    let body = "python3 -c 'import time\nwhile time.process_time() < 1.1: pass' & worker=$!
+                step_idle() { tail --pid $worker --sleep-interval 0.1 -f /dev/null; }; run_steps idle";
+
+    let (_, printed) = Checkout::with_tier(body).run(&[]);
+
+    assert!(printed.contains(" 0 s of CPU  idle"), "{printed}");
+}
+
+#[test]
 fn cdpath_does_not_lead_to_another_checkout() {
     let checkout = Checkout::with_tier("step_here() { [ -e marker ]; }; run_steps here");
     checkout.write("marker", "");
