@@ -2,14 +2,19 @@
 
 use super::*;
 
+thread_local! {
+    /// The attempts of a test share their workers, because starting Python takes far longer than an attempt.
+    static POOL: PythonPool = pool();
+}
+
 /// Runs `attempt` as restricted code and returns `[exception, errno]` or `"allowed"`.
 async fn attempt(attempt: &str) -> Value {
-    run(&pool(), call(&guarded(attempt))).await
+    run(&POOL.with(PythonPool::clone), call(&guarded(attempt))).await
 }
 
 /// Runs `attempt` as trusted code, to verify that only the sandbox stops it.
 async fn trusted_attempt(attempt: &str) -> Value {
-    run(&pool(), trusted(&guarded(attempt))).await
+    run(&POOL.with(PythonPool::clone), trusted(&guarded(attempt))).await
 }
 
 fn guarded(attempt: &str) -> String {
