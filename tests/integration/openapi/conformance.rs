@@ -9,6 +9,10 @@ use crate::openapi::{
     tools::{run, tool},
 };
 
+/// Starts schemathesis. It keeps its schemas and cases, and by default Python would search them for cycles very often.
+const SCHEMATHESIS: &str =
+    "import gc; gc.set_threshold(100_000); from schemathesis.cli import schemathesis; schemathesis()";
+
 /// Returns the number of generated requests per operation, and their seed. For a longer test:
 /// `KAILASH_OPENAPI_EXAMPLES=1000 KAILASH_OPENAPI_SEED=7 cargo nextest run --test integration openapi`.
 fn examples_and_seed() -> (String, String) {
@@ -83,8 +87,8 @@ mod needs_schemathesis {
         std::fs::write(&file, document.to_string()).expect("a file");
         std::fs::write(&config, include_str!("schemathesis.toml").replace("[]", &start_sample_runs(&host)))
             .expect("a file");
-        run(tool("st")
-            .arg("--config-file")
+        run(tool("python3")
+            .args(["-c", SCHEMATHESIS, "--config-file"])
             .arg(&config)
             .arg("run")
             .arg(&file)

@@ -13,7 +13,11 @@ pub(crate) fn tool(name: &str) -> Command {
         path.display(),
         target = target.display(),
     );
-    Command::new(path)
+
+    // Their HTTP client searches all variables for a proxy before each request, and no proxy may get these requests.
+    let mut command = Command::new(path);
+    command.env_clear();
+    command
 }
 
 /// Runs a tool, and panics with its output if it fails.
