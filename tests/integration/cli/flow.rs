@@ -56,8 +56,8 @@ fn logged_ticks(folder: &Folder) -> Vec<u64> {
 
 /// Waits until more ticks were logged.
 fn wait_for_more_ticks(folder: &Folder) {
-    let before = logged_ticks(folder).len();
-    block_until("more ticks are logged", || logged_ticks(folder).len() > before + 50);
+    let before = folder.logged_count("ticks");
+    block_until("more ticks are logged", || folder.logged_count("ticks") > before + 50);
 }
 
 /// Kills the process of `node` once ticks arrive.
@@ -73,7 +73,7 @@ fn kill_node(folder: &Folder, parent: &Child, node: &str) {
 
 /// Sets a tick limit on the timer in the document, slightly above the logged count, and returns that limit.
 fn limit_ticks(folder: &Folder) -> usize {
-    let count = logged_ticks(folder).len() + 50;
+    let count = folder.logged_count("ticks") + 50;
     let document =
         folder.read("ticks.yaml").replace("every: 0.005", &format!("every: 0.005, count: {count}"));
     folder.write("ticks.yaml", document);

@@ -55,7 +55,7 @@ fn run_with_kills(folder: &Folder) -> Vec<Value> {
     folder.write("flow.yaml", with_clock(""));
     for lines in [1, 150, 400, 750, 1000, 1300] {
         let _flow = start(folder);
-        block_until("more items are read", || folder.logged("progress").len() >= lines);
+        block_until("more items are read", || folder.logged_count("progress") >= lines);
     }
     folder.write("flow.yaml", with_clock(", count: 1"));
     let output = folder.kailash(&RUN);

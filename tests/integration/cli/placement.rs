@@ -502,8 +502,8 @@ async fn reliable_links_lose_nothing_when_all_hosts_stall_for_longer_than_their_
 
     // This is longer than a lease, so any takeover has happened by then.
     tokio::time::sleep(Duration::from_secs(3)).await;
-    let before = cluster.folder.logged("counts").len();
-    eventually("more counts", async || (cluster.folder.logged("counts").len() > before).then_some(())).await;
+    let before = cluster.folder.logged_count("counts");
+    eventually("more counts", async || (cluster.folder.logged_count("counts") > before).then_some(())).await;
     cluster.succeed("flow stop memory");
     assert_each_tick_is_counted_once(&cluster);
 }
@@ -522,8 +522,8 @@ place: { "*": { prefer: [edge-1] } }
 async fn keyed_state_moves_with_its_node_and_dead_letters_stay_on_their_host() {
     let cluster = ThreeHosts::start().await;
     let wait_for_more = async || {
-        let target = cluster.folder.logged("steps").len() + 5;
-        eventually("more steps", async || (cluster.folder.logged("steps").len() > target).then_some(()))
+        let target = cluster.folder.logged_count("steps") + 5;
+        eventually("more steps", async || (cluster.folder.logged_count("steps") > target).then_some(()))
             .await;
     };
     cluster.folder.write("keyed.yaml", KEYED);

@@ -177,9 +177,9 @@ fn state_by_key_survives_kills_exactly_once_and_takes_new_arguments() {
     let folder = flow(1_000_000, "old");
     for lines in [1, 100, 200] {
         let _flow = start(&folder, &[]);
-        block_until("more items are summed", || folder.logged("out").len() >= lines);
+        block_until("more items are summed", || folder.logged_count("out") >= lines);
     }
-    let count = folder.logged("out").len() as u64 + 1000;
+    let count = folder.logged_count("out") as u64 + 1000;
     folder.write("flow.json", flow(count, "new").read("flow.json"));
     let items = items(&folder);
     let items = items.as_array().unwrap();

@@ -47,7 +47,7 @@ fn keyed_state_counts_each_item_once_across_kills() {
     write_flow(json!({"every": 1}));
     for lines in [1, 120, 240] {
         let _flow = KillOnDrop(command(&folder, &RUN).stdout(Stdio::null()).spawn().unwrap());
-        block_until("more items are logged", || folder.logged("out").len() >= lines);
+        block_until("more items are logged", || folder.logged_count("out") >= lines);
     }
     write_flow(json!({"every": 1, "count": 1}));
     let output = output_of(&mut command(&folder, &RUN));

@@ -50,8 +50,8 @@ async fn placed_node_fetches_its_artifact_and_moves_with_its_keyed_state() {
     let places = ["clock", "key", "count", "log"].map(|node| format!("--place={node}=edge-1"));
     kailash(&[&["flow", "deploy", "ticks.json"], &places.each_ref().map(String::as_str)[..]].concat());
     let logs_more = |count: usize| {
-        let goal = folder.logged("out").len() + count;
-        block_until("more items are logged", || folder.logged("out").len() >= goal);
+        let goal = folder.logged_count("out") + count;
+        block_until("more items are logged", || folder.logged_count("out") >= goal);
     };
     logs_more(10);
 

@@ -50,14 +50,25 @@ impl WorkFolder {
 
     /// The complete lines that a `JSONLinesLog` has written to the folder `name`.
     pub fn logged(&self, name: &str) -> Vec<Value> {
+        self.logged_text(name).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    /// The number of those lines. It parses none, so a test can poll it often.
+    pub fn logged_count(&self, name: &str) -> usize {
+        self.logged_text(name).lines().count()
+    }
+
+    fn logged_text(&self, name: &str) -> String {
         let files = std::fs::read_dir(self.path(name)).into_iter().flatten();
         let mut files: Vec<_> = files.map(|file| file.unwrap().path()).collect();
         // After a crash, a file `*.cut` holds lines until they come again.
         files.retain(|file| file.extension().is_none_or(|extension| extension != "cut"));
         files.sort();
-        let text: String = files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect();
-        let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
-        lines.map(|line| serde_json::from_str(line).unwrap()).collect()
+
+        let mut text: String = files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect();
+        let complete_bytes = text.rfind('\n').map_or(0, |last| last + 1);
+        text.truncate(complete_bytes);
+        text
     }
 
     /// Returns a command of the program that runs in this folder.
