@@ -9,7 +9,8 @@ use crate::openapi::{
     tools::{run, tool},
 };
 
-/// Starts schemathesis. It keeps its schemas and cases, and by default Python would search them for cycles very often.
+/// Python code that runs the command line of schemathesis, with fewer garbage collections. The tool keeps most of its
+/// objects until the end, so frequent collections take time and free little.
 const SCHEMATHESIS: &str =
     "import gc; gc.set_threshold(100_000); from schemathesis.cli import schemathesis; schemathesis()";
 

@@ -14,9 +14,14 @@ pub(crate) fn tool(name: &str) -> Command {
         target = target.display(),
     );
 
-    // Their HTTP client searches all variables for a proxy before each request, and no proxy may get these requests.
+    // The tools search the whole environment for a proxy before each request. That takes time, and a proxy must not get
+    // requests for loopback.
     let mut command = Command::new(path);
     command.env_clear();
+    // Some builds of Python find their own library only through this variable.
+    if let Some(folders) = std::env::var_os("LD_LIBRARY_PATH") {
+        command.env("LD_LIBRARY_PATH", folders);
+    }
     command
 }
 
