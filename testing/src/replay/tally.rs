@@ -88,6 +88,15 @@ impl Tally {
         recording.is_cut() && micros >= recording.summary.until.unix_micros()
     }
 
+    /// Whether `--warm-up` excuses a difference in `entry`, because a node that it has passed lacks its earlier state.
+    fn is_in_warm_up(&self, entry: &Entry) -> bool {
+        let Some(warm_up) = self.rules.warm_up else { return false };
+        let header = &self.rules.recording.header;
+        let has_passed_state = self.upstream.iter().any(|node| node.probe.keeps_state.load(Relaxed));
+
+        has_passed_state && !header.is_from_start && entry.at <= header.started.after(warm_up).unix_micros()
+    }
+
     /// Counts a recorded item, a replayed one, or a pair that differs.
     pub(super) fn add(&mut self, recorded: Option<&Entry>, replayed: Option<&Entry>) {
         let (kind, entry) = match (recorded, replayed) {
@@ -133,9 +142,13 @@ impl Tally {
                 return Certainty::Skipped;
             }
             DifferenceKind::New if is_at_end && self.newest < Some(entry.key) => {
-                let doubt =
-                    format!("the recording ends before any item of `{}` is confirmed", self.report.link);
-                return if self.report.same > 0 { Certainty::Skipped } else { Certainty::Unverified(doubt) };
+                if self.report.same > 0 || self.is_in_warm_up(entry) {
+                    return Certainty::Skipped;
+                }
+                let link = &self.report.link;
+                return Certainty::Unverified(format!(
+                    "the recording ends before any item of `{link}` is confirmed"
+                ));
             }
             _ => {}
         }
@@ -149,18 +162,16 @@ impl Tally {
         if earlier_gaps.any(|gap| entry.key.0 <= gap.until.unix_micros() || is_remembered(gap.until)) {
             return Certainty::Unverified(GAP_DOUBT.to_owned());
         }
+        if self.is_in_warm_up(entry) {
+            return Certainty::Skipped;
+        }
         if let Some(node) = first_stateful
             && !recording.header.is_from_start
-            && is_remembered(recording.header.started)
+            && self.rules.warm_up.is_none()
         {
-            let doubt = format!(
+            return Certainty::Unverified(format!(
                 "`{node}` may have had state before the recording began; `--warm-up` says how long that matters"
-            );
-            return if self.rules.warm_up.is_some() {
-                Certainty::Skipped
-            } else {
-                Certainty::Unverified(doubt)
-            };
+            ));
         }
         if let Some(node) = stateful.clone().find(|node| node.is_reordered.load(Relaxed)) {
             let node = &node.probe.node.name;

@@ -365,6 +365,30 @@ fn host_records_a_running_flow_whose_earlier_state_is_unknown() {
 }
 
 #[test]
+fn item_in_flight_at_the_end_is_skipped_within_the_warm_up() {
+    // Only the replay opens the gate. Its last items then look like those that a live node still held at the end.
+    let document = r#"
+format: "2.0"
+name: gated
+vars: { open: false }
+nodes:
+  clock: { type: Timer, config: { every: 0.01 } }
+  keep: { type: State, from: clock, config: { initial: 0, update: state } }
+  gate: { type: Filter, from: keep, config: { condition: vars.open } }
+  log: { type: JSONLinesLog, from: gate, config: { folder: log } }
+"#;
+    let site = site::start(&Folder::with("flow.yaml", document), &[]);
+    site.ok("flow deploy flow.yaml");
+    site.ok("flow record gated --to rec --for 500ms");
+
+    let without = replay(&site.folder, 3, "flow.yaml --var open=true")["doubts"].to_string();
+    let within = replay(&site.folder, 3, "flow.yaml --var open=true --warm-up 1h");
+
+    assert!(without.contains("ends before any item of `gate -> log` is confirmed"), "{without}");
+    assert_eq!(within["doubts"], json!(["the warm-up covers the whole recording"]));
+}
+
+#[test]
 fn recording_that_a_kill_has_cut_replays() {
     let folder = Folder::with("flow.yaml", COUNTING);
     let record = ["flow", "record", "--flow", "flow.yaml", "--to", "rec", "--unmasked"];
