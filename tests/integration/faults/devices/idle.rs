@@ -5,8 +5,8 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
-    path::PathBuf,
+    fs::{self, File, FileTimes},
+    path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
 
@@ -40,13 +40,25 @@ struct WriteTraces {
     files: BTreeMap<PathBuf, (SystemTime, u64)>,
 }
 
+/// Replaces the file of the fake clock in one step, because the device reads it at any moment.
+fn set_clock_offset(file: &Path, seconds: u64) {
+    let next = file.with_extension("next");
+    fs::write(&next, format!("+{seconds}\n")).unwrap();
+
+    // The kernel updates a time of access that is not after the last change, and counts that as a write of the reader.
+    let accessed = next.metadata().unwrap().modified().unwrap() + Duration::from_secs(3600);
+    File::open(&next).unwrap().set_times(FileTimes::new().set_accessed(accessed)).unwrap();
+
+    fs::rename(next, file).unwrap();
+}
+
 impl IdleDevice {
     async fn start(spares_flash: bool, is_simulated: bool) -> Self {
         let setting = format!("edge.spare_flash={spares_flash}");
         let mut scenario = DeviceScenario::prepare(&["edge.auto_sync=true", &setting]).await;
         let clock = is_simulated.then(|| (scenario.root.path().join("clock"), 0));
         if let Some((file, _)) = &clock {
-            fs::write(file, "+0\n").unwrap();
+            set_clock_offset(file, 0);
             scenario.device.launcher = with_fake_clock(file);
             for (name, value) in &mut scenario.device.launcher.env {
                 if name.ends_with("DONT_FAKE_MONOTONIC") {
@@ -80,9 +92,7 @@ impl IdleDevice {
                 continue;
             };
             *offset += STEP_SECONDS;
-            // The device reads the file at any moment.
-            fs::write(file.with_extension("next"), format!("+{offset}\n")).unwrap();
-            fs::rename(file.with_extension("next"), file).unwrap();
+            set_clock_offset(file, *offset);
             // The request wakes the device, whose timers are then due.
             self.scenario.client.status().await;
             sleep(Duration::from_millis(20)).await;
