@@ -25,7 +25,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::process::connection_owner;
+use super::process::{connection_owner, has_ended};
 
 /// Limit on the chunks in flight in one direction of a connection.
 const MAX_CHUNKS_IN_FLIGHT: usize = 256;
@@ -117,6 +117,11 @@ impl FaultyLinks {
         let links = self.clone();
         tokio::spawn(async move {
             while let Ok((client, from)) = listener.accept().await {
+                // Peers try a killed host many times a second, and the search for the sender is costly.
+                if links.refuses_everyone(host) {
+                    continue;
+                }
+
                 let pids = links.0.pids.lock().unwrap().clone();
                 let links = links.clone();
                 // A read of the kernel's table can skip a connection while others come and go.
@@ -131,6 +136,14 @@ impl FaultyLinks {
             }
         });
         address
+    }
+
+    /// Returns whether the process of `host` has ended, and no fault would hide that from a sender.
+    fn refuses_everyone(&self, host: usize) -> bool {
+        let has_fault = self.0.faults.borrow().keys().any(|(_, to)| *to == host);
+        let pids = self.0.pids.lock().unwrap();
+
+        !has_fault && pids.iter().any(|(pid, index)| *index == host && has_ended(*pid))
     }
 
     /// Forwards a connection between two hosts.

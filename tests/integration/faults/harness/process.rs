@@ -1,9 +1,10 @@
-//! Finds the process that owns a connection, in `/proc`.
+//! Finds out in `/proc` which process owns a connection, and whether a process has ended.
 
 use std::{
     collections::BTreeMap,
     fs::{self, File},
     io::{BufRead, BufReader},
+    path::Path,
 };
 
 /// Returns the index of the host whose process owns the loopback connection from `port` to `remote_port`.
@@ -19,6 +20,11 @@ pub(super) fn connection_owner(port: u16, remote_port: u16, pids: &BTreeMap<u32,
         }
     }
     None
+}
+
+/// Returns whether a process has ended, and its parent has waited for it.
+pub(super) fn has_ended(pid: u32) -> bool {
+    !Path::new(&format!("/proc/{pid}")).exists()
 }
 
 /// Looks a loopback connection up in the kernel's table.
