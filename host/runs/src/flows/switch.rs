@@ -71,7 +71,7 @@ impl Flows {
         }
 
         let folder_name = former.map_or(version.workflow.name(), |former| &former.name);
-        let (launcher, _) = self.validate(folder_name, version, deployment)?;
+        let (launcher, _) = self.build_launcher(folder_name, version, deployment)?;
         let running = former.and_then(|former| former.flow.launched_if_running());
         let launcher = launcher.succeeding(running.as_ref());
         let workflow = version.workflow.clone();
@@ -79,6 +79,8 @@ impl Flows {
 
         let plan = move || match running {
             Some(flow) => {
+                // Unlike `plan_change`, the plan for a running flow does not look into its folder.
+                launcher.check(&workflow, &params)?;
                 let nodes: Vec<_> = flow.stats().into_iter().zip(flow.health()).collect();
                 launcher.runtime().plan_change_of(&nodes, &workflow, &params)
             }
