@@ -79,7 +79,7 @@ impl Flows {
 
         let plan = move || match running {
             Some(flow) => {
-                // Unlike `plan_change`, the plan for a running flow does not look into its folder.
+                // `plan_change` checks that the stored ledgers fit the new links, but `plan_change_of` does not.
                 launcher.check(&workflow, &params)?;
                 let nodes: Vec<_> = flow.stats().into_iter().zip(flow.health()).collect();
                 launcher.runtime().plan_change_of(&nodes, &workflow, &params)

@@ -45,7 +45,8 @@ fn set_clock_offset(file: &Path, seconds: u64) {
     let next = file.with_extension("next");
     fs::write(&next, format!("+{seconds}\n")).unwrap();
 
-    // The kernel updates a time of access that is not after the last change, and counts that as a write of the reader.
+    // A read would update the file's access time, and the kernel would count that as a write of the device.
+    // It leaves the access time alone if that is later than the file's last change.
     let accessed = next.metadata().unwrap().modified().unwrap() + Duration::from_secs(3600);
     File::open(&next).unwrap().set_times(FileTimes::new().set_accessed(accessed)).unwrap();
 
