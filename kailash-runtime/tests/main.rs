@@ -6,3 +6,4 @@ mod distributed;
 mod flow;
 mod journal;
 mod laws;
+mod polling;

@@ -23,7 +23,10 @@ use kailash_core::{
     locks::MutexExt,
     node::{BoxFuture, Context, Inputs, Outcome, RunAsync, RunScope, UnitKey},
 };
-use tokio::{sync::Notify, task::JoinHandle};
+use tokio::{
+    sync::Notify,
+    task::{JoinHandle, coop::has_budget_remaining},
+};
 
 use super::{
     NodeError,
@@ -238,7 +241,7 @@ impl Run {
             }
             steps += 1;
             // Yield even if work is always ready, so that other tasks, such as one that cancels the run, make progress.
-            if busy || steps.is_multiple_of(YIELD_BUDGET) {
+            if busy || steps.is_multiple_of(YIELD_BUDGET) || !has_budget_remaining() {
                 tokio::task::yield_now().await;
             }
             if !busy && completed.is_empty() {
@@ -255,6 +258,10 @@ impl Run {
             let mut task = Task::from_waker(Waker::noop());
             while let Poll::Ready(Some(completion)) = in_flight.poll_next_unpin(&mut task) {
                 completed.push(completion);
+                // Past tokio's budget for this task, each further unit would be polled in vain, and woken again.
+                if !has_budget_remaining() {
+                    break;
+                }
             }
         }
     }
