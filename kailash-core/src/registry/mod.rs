@@ -37,9 +37,10 @@ use crate::{
 /// ```
 #[derive(Clone, Default)]
 pub struct Registry {
-    types: Vec<Arc<RegisteredType>>,
-    names: HashMap<String, usize>,
-    announced: HashMap<&'static str, String>,
+    // Clones share these tables until one of them changes, because each flow of a host keeps a clone.
+    types: Arc<Vec<Arc<RegisteredType>>>,
+    names: Arc<HashMap<String, usize>>,
+    announced: Arc<HashMap<&'static str, String>>,
     pub(crate) guards: Vec<Arc<dyn NodeGuard>>,
     vars: Map,
     pub(crate) table_reader: Option<TableReader>,
@@ -150,14 +151,14 @@ impl Registry {
             return Err(Error::new(ErrorKind::Conflict, "registry.duplicate", message));
         }
         let index = self.types.len();
-        self.names.extend(names().map(|name| (canonical_name(name).to_owned(), index)));
-        self.types.push(Arc::clone(registered));
+        Arc::make_mut(&mut self.names).extend(names().map(|name| (canonical_name(name).to_owned(), index)));
+        Arc::make_mut(&mut self.types).push(Arc::clone(registered));
         Ok(())
     }
 
     /// Adds the types of `other` whose names are not registered yet.
     pub fn extend(&mut self, other: &Self) {
-        for registered in &other.types {
+        for registered in other.types.iter() {
             // On a name conflict, the existing type wins.
             drop(self.add(registered));
         }
@@ -166,7 +167,7 @@ impl Registry {
 
     /// Declares a type that documents may use but this build lacks. Lookups of the type fail with `hint`.
     pub fn announce(&mut self, name: &'static str, hint: impl Into<String>) {
-        self.announced.insert(canonical_name(name), hint.into());
+        Arc::make_mut(&mut self.announced).insert(canonical_name(name), hint.into());
     }
 
     /// Looks up the type called `name`.
@@ -220,7 +221,7 @@ mod tests {
     use super::Registry;
     use crate::{
         Result,
-        node::{Body, BuildContext, NodeType, Outputs, Spec},
+        node::{Body, BuildContext, Effect, NodeType, Outputs, Spec},
     };
 
     macro_rules! node {
@@ -257,5 +258,18 @@ mod tests {
             assert_eq!(registry.get(name).unwrap().spec().name, "First");
         }
         assert_eq!(registry.get("Third").unwrap().spec().name, "Third");
+    }
+
+    #[test]
+    fn type_registered_in_a_clone_is_unknown_to_the_original() {
+        let mut original = Registry::new();
+        original.register::<First>().unwrap();
+
+        let mut clone = original.clone();
+        clone.function("Double", |x: f64| x * 2.0).unwrap().pure();
+
+        assert!(clone.get("First").is_ok());
+        assert_eq!(clone.get("Double").unwrap().spec().effect, Effect::Pure);
+        assert!(original.get("Double").is_err());
     }
 }

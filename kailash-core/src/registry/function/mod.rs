@@ -69,7 +69,8 @@ impl Registry {
         self.add(&Arc::new(registered.with_signature(signature)))?;
 
         // The type was just added, so no workflow or other registry shares it yet.
-        Ok(FunctionOptions(self.types.last_mut().and_then(Arc::get_mut).map(RegisteredType::spec_mut)))
+        let added = Arc::make_mut(&mut self.types).last_mut();
+        Ok(FunctionOptions(added.and_then(Arc::get_mut).map(RegisteredType::spec_mut)))
     }
 }
 
