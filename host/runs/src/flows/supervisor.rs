@@ -255,9 +255,18 @@ impl SupervisedFlow {
     /// Writes the losses and recoveries of the nodes to the flow's log.
     async fn log_health(&self, control: &LaunchedFlow) -> Infallible {
         let mut log = HealthLog::default();
+        let mut was_well = true;
         loop {
             task::next_tick(HEALTH_INTERVAL).await;
-            for sentence in log.changes(&control.stats(), &control.health()) {
+            let health = control.health();
+            let is_well = health.iter().all(NodeHealth::is_ok);
+            // A flow that stays well has nothing to report, and its statistics would be the larger part of this look.
+            if is_well && was_well {
+                continue;
+            }
+            was_well = is_well;
+
+            for sentence in log.changes(&control.stats(), &health) {
                 self.progress.locked().append_log(sentence);
             }
         }
