@@ -13,7 +13,7 @@ nodes:
 "#;
 
 #[test]
-fn changed_node_watches_its_new_peer() {
+fn changed_node_watches_its_new_peer_and_the_log_names_loss_and_recovery() {
     let (_broker, address) = mosquitto();
     let host = site::start(&Folder::with("in.jsonl", ""), &[]);
     host.folder.write("flow.yaml", GATEWAY.replace("BROKER", &address));
@@ -23,4 +23,9 @@ fn changed_node_watches_its_new_peer() {
     host.folder.write("flow.yaml", GATEWAY.replace("BROKER", &free_address()));
     host.ok("flow deploy flow.yaml");
     host.wait_for("flow status gateway --json", r#""connected":false"#);
+    host.wait_for("flow logs gateway", "node `publish` is not connected");
+
+    host.folder.write("flow.yaml", GATEWAY.replace("BROKER", &address));
+    host.ok("flow deploy flow.yaml");
+    host.wait_for("flow logs gateway", "node `publish` is connected again");
 }
