@@ -32,6 +32,7 @@ use super::{
     store::{LogStore, MachineStore, TimedDisk, sync_files},
     time::{ClusterClock, TimeReport, Times},
 };
+use crate::lifecycle::State;
 
 /// A handle to the local member of a cluster. Clones refer to the same member.
 #[derive(Clone)]
@@ -52,6 +53,8 @@ pub(super) struct CoordinatorShared {
     identity: Mutex<IdentityFile>,
     is_new: bool,
     pub(super) held_leases: HeldLeases,
+    /// The lifecycle state that this process has last written, if the cluster has confirmed that write.
+    pub(super) published_lifecycle: Mutex<Option<State>>,
     pub(super) last_contact: LastContact,
     /// The term whose leader reports that it has no majority, or 0.
     pub(super) term_without_quorum: AtomicU64,
@@ -119,6 +122,7 @@ impl Coordinator {
             identity,
             is_new: cluster.is_none(),
             held_leases: HeldLeases::default(),
+            published_lifecycle: Mutex::default(),
             last_contact: LastContact::default(),
             term_without_quorum: AtomicU64::new(0),
             invitations: Invitations::default(),

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use kailash_core::{Result, Text, Value};
+use kailash_core::{Result, Text, Value, locks::MutexExt};
 
 use super::{
     Coordinator,
@@ -45,15 +45,25 @@ impl Coordinator {
     pub(super) async fn publish_lifecycle(&self) -> Result<()> {
         let Some(lifecycle) = &self.0.settings.lifecycle else { return Ok(()) };
         let state = lifecycle.borrow().state();
-        if self.lifecycle(self.member())? == Some(state) {
+
+        // The local copy shows when the entry has expired, but it may lack the last write. After a restart, it even
+        // passes through the states of the previous process.
+        let is_published = *self.0.published_lifecycle.locked() == Some(state);
+        if is_published && self.lifecycle(self.member())? == Some(state) {
             return Ok(());
         }
+
         let value = Encoded::of(&state.as_str().into())?;
         let key = lifecycle_key(self.member());
         let expect = Expect::Any;
         let lifetime = if state == State::Terminated { TERMINATED_TTL } else { HOST_TIMEOUT };
         let ttl = u64::try_from(lifetime.as_millis()).ok();
-        self.propose(Command::Put { key, value, expect, ttl, fence: None }).await.map(drop)
+
+        // A write that fails or is cancelled may still be applied.
+        *self.0.published_lifecycle.locked() = None;
+        self.propose(Command::Put { key, value, expect, ttl, fence: None }).await?;
+        *self.0.published_lifecycle.locked() = Some(state);
+        Ok(())
     }
 
     /// Returns the time since the leader's last contact with the host of a lifecycle entry or driver lease. Returns

@@ -13,16 +13,20 @@ use kailash_core::{
     exec::SystemClock,
     testing::{SimulatedDisk, reserve_address},
 };
-use tokio::{net::TcpListener, task::JoinHandle};
+use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::partition::{PartitionFlag, PartitionableStream, dial};
-use crate::coordination::{Coordinator, Observer, Settings, SharedObserver, net::serve_connection};
+use crate::{
+    coordination::{Coordinator, Observer, Settings, SharedObserver, net::serve_connection},
+    lifecycle::Lifecycle,
+};
 
 /// The disk and address of a host, which outlive its restarts.
 pub(in crate::coordination) struct TestHost {
     pub(in crate::coordination) disk: SimulatedDisk,
     pub(super) zones: Vec<String>,
+    pub(super) lifecycle: Option<watch::Receiver<Lifecycle>>,
     address: SocketAddr,
     observer: SharedObserver,
     running: Option<RunningHost>,
@@ -30,7 +34,8 @@ pub(in crate::coordination) struct TestHost {
 
 struct RunningHost {
     coordinator: Coordinator,
-    partitioned: PartitionFlag,
+    outgoing_cut: PartitionFlag,
+    incoming_cut: PartitionFlag,
     dial_count: Arc<AtomicU64>,
     stop: CancellationToken,
     tasks: TaskTracker,
@@ -101,6 +106,7 @@ impl TestHost {
         Self {
             disk: SimulatedDisk::default(),
             zones: Vec::new(),
+            lifecycle: None,
             address,
             observer: SharedObserver::default(),
             running: None,
@@ -125,14 +131,16 @@ impl TestHost {
             host: format!("host at {}", self.address).into(),
             address: self.address(),
             zones: self.zones.clone(),
+            lifecycle: self.lifecycle.clone(),
             token: token.to_owned(),
             observing: self.observer.clone(),
             ..Settings::default()
         };
         let clock = Arc::new(SystemClock::default());
-        let partitioned = PartitionFlag::default();
+        let outgoing_cut = PartitionFlag::default();
+        let incoming_cut = PartitionFlag::default();
         let dial_count = Arc::default();
-        let dial = dial(Arc::clone(&partitioned), Arc::clone(&dial_count));
+        let dial = dial(Arc::clone(&outgoing_cut), Arc::clone(&dial_count));
         let opened = Coordinator::open(Arc::new(self.disk.clone()), settings, dial, clock).await;
         let (coordinator, service) = opened.unwrap();
         let listener = TcpListener::bind(self.address).await.unwrap();
@@ -151,7 +159,7 @@ impl TestHost {
         let handler = Arc::new(coordinator.clone());
         let listening = tokio::spawn({
             let tasks = tasks.clone();
-            let partitioned = Arc::clone(&partitioned);
+            let partitioned = Arc::clone(&incoming_cut);
             async move {
                 loop {
                     let (stream, _) = listener.accept().await.unwrap();
@@ -162,7 +170,8 @@ impl TestHost {
                 }
             }
         });
-        self.running = Some(RunningHost { coordinator, partitioned, dial_count, stop, tasks, listening });
+        self.running =
+            Some(RunningHost { coordinator, outgoing_cut, incoming_cut, dial_count, stop, tasks, listening });
     }
 
     /// Returns the number of connection attempts.
@@ -172,7 +181,13 @@ impl TestHost {
 
     /// Permanently partitions the host from all others.
     pub(in crate::coordination) fn partition(&self) {
-        self.running.as_ref().expect("the host is running").partitioned.store(true, Ordering::SeqCst);
+        self.running.as_ref().expect("the host is running").outgoing_cut.store(true, Ordering::SeqCst);
+        self.cut_incoming();
+    }
+
+    /// Permanently blocks the requests of the others. The host can still propose, but gets no further log entry.
+    pub(super) fn cut_incoming(&self) {
+        self.running.as_ref().expect("the host is running").incoming_cut.store(true, Ordering::SeqCst);
     }
 
     /// Stops the host as a power loss would, without a leadership transfer. Its disk is preserved.

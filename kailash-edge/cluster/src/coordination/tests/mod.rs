@@ -6,6 +6,7 @@ mod cluster;
 mod group;
 mod journals;
 mod leases;
+mod lifecycle;
 mod outcomes;
 mod partition;
 mod recovery;
