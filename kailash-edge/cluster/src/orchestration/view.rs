@@ -14,6 +14,7 @@ use super::{Ancestor, Assignment, ChangedFlow, Migration, Succession};
 use crate::{
     desired::{DesiredRecord, DesiredState, DesiredStore, DesiredTarget, RecordKey, Revised},
     directory::{HostLoad, HostProfile},
+    lifecycle::State,
 };
 
 const HOST: &str = "host";
@@ -277,6 +278,24 @@ impl ClusterView {
     #[must_use]
     pub fn is_available(&self, host: &str) -> bool {
         self.hosts.get(host).is_some_and(|host| host.profile.is_some() && host.unavailable.is_none())
+    }
+
+    /// Returns the standby to which an owner that stops hands `part`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn standby_for_hand_over<'a>(&self, part: &'a Assignment) -> Option<&'a Text> {
+        let candidates = || part.in_sync().filter(|host| self.leases.contains_key(*host));
+        if let Some(active) = candidates().find(|host| self.is_available(host)) {
+            return Some(active);
+        }
+
+        // The copies of a restarted host can be in sync before it is active. Without a hand-over, it would take the
+        // part over anyway, but only after a longer pause.
+        candidates().find(|host| self.is_warming(host))
+    }
+
+    fn is_warming(&self, host: &str) -> bool {
+        self.hosts.get(host).is_some_and(|host| host.unavailable.as_deref() == Some(State::Warming.as_str()))
     }
 
     /// Returns a running part that would have to wait if `host` stopped now, but will soon have a current copy elsewhere.

@@ -152,3 +152,38 @@ fn host_is_needed_while_it_has_the_only_current_copy() {
     fleet.kill("a");
     assert_eq!(needed(&fleet), [false, true, false]);
 }
+
+/// Returns the host to which the owner of `f/x` would hand it before it stops.
+fn next_owner(fleet: &Fleet) -> Option<&str> {
+    fleet.view.standby_for_hand_over(fleet.part("f/x")).map(|host| host.as_str())
+}
+
+#[test]
+fn stopping_owner_hands_over_to_a_warming_host_but_not_to_one_that_leaves() {
+    for (state, expected) in
+        [("warming", Some("b")), ("draining", None), ("terminated", None), ("offline", None)]
+    {
+        let mut fleet = running("abc");
+        fleet.host("b").unavailable = Some(state.into());
+
+        assert_eq!(next_owner(&fleet), expected, "{state}");
+    }
+}
+
+#[test]
+fn stopping_owner_prefers_an_active_host_to_a_warming_one() {
+    let mut fleet = running("abc");
+    fleet.set_standbys("f/x", &[("b", InSync), ("c", InSync)]);
+    fleet.host("b").unavailable = Some("warming".into());
+
+    assert_eq!(next_owner(&fleet), Some("c"));
+}
+
+#[test]
+fn stopping_owner_hands_over_only_to_a_copy_in_sync_whose_host_has_a_lease() {
+    let mut fleet = running("abc");
+    fleet.set_standbys("f/x", &[("b", Joining), ("c", InSync)]);
+    fleet.view.leases.remove("c");
+
+    assert_eq!(next_owner(&fleet), None);
+}

@@ -196,12 +196,16 @@ impl PartHandle {
         else {
             return Ok(());
         };
-        let heir = assignment
-            .value
-            .in_sync()
-            .find(|host| view.is_available(host) && view.leases.contains_key(*host));
+
+        let heir = view.standby_for_hand_over(&assignment.value);
         let link = heir.and_then(|heir| self.snapshot.borrow().standbys.get(heir).cloned());
-        let (Some(heir), Some(link)) = (heir, link) else { return Ok(()) };
+        let (Some(heir), Some(link)) = (heir, link) else {
+            if !assignment.value.standbys.is_empty() {
+                self.log(format!("{} stops, and no standby is ready to take it", cluster.host));
+            }
+            return Ok(());
+        };
+
         timeout(PREPARE_TIMEOUT, link.standby.prepare(false)).await.unwrap_or(Ok(None))?;
         self.hand_over(heir.clone(), None, true).await.map(drop)
     }
