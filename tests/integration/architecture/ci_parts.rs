@@ -4,6 +4,8 @@ use std::{path::Path, process::Command};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const ALL: &str = "embeddings kafka mcp opcua otlp vision wasm deploy benches";
+const CATALOG: &str = "guides/node-catalog.md";
+const RESULTS: &str = "tests/integration/cli/editor_schema/results.tsv";
 
 fn parts(arguments: &[&str], base: &str) -> String {
     parts_in(Path::new(ROOT), arguments, base)
@@ -50,6 +52,11 @@ fn change_of_an_example_needs_the_part_that_runs_it() {
 }
 
 #[test]
+fn list_of_node_types_without_a_base_needs_each_part_that_has_types() {
+    assert_eq!(parts_for(CATALOG), "kafka opcua vision wasm");
+}
+
+#[test]
 fn file_may_be_named_by_any_path() {
     assert_eq!(parts_for("./nodes/opcua/src/session.rs"), "opcua");
     assert_eq!(parts_for(&format!("{ROOT}/nodes/opcua/src/session.rs")), "opcua");
@@ -87,9 +94,18 @@ mod needs_git {
         fs::write(path, text).unwrap();
     }
 
-    /// Adds the script, and a file with a condition on `kafka`.
+    /// Adds a word to the first line of `file` that starts with `start`.
+    fn edit_line(root: &Path, file: &str, start: &str) {
+        let text = fs::read_to_string(root.join(file)).unwrap();
+        let line_start = text.find(&format!("\n{start}")).unwrap() + 1;
+        let line_end = line_start + text[line_start..].find('\n').unwrap();
+
+        write(root, file, &format!("{} edited{}", &text[..line_end], &text[line_end..]));
+    }
+
+    /// Adds the script, the lists of node types, and a file with a condition on `kafka`.
     fn add_files(root: &Path) {
-        for file in [".ci/parts", "tests/tools/install.sh"] {
+        for file in [".ci/parts", "tests/tools/install.sh", CATALOG, RESULTS] {
             write(root, file, &fs::read_to_string(Path::new(ROOT).join(file)).unwrap());
         }
         write(root, "src/lib.rs", &format!("#[cfg(feature = {:?})]\nmod broker;\n", "kafka"));
@@ -129,6 +145,29 @@ mod needs_git {
         let root = repository();
         write(root.path(), "src/lib.rs", "mod broker;\n");
         assert_eq!(parts_in(root.path(), &[], "HEAD"), "kafka");
+    }
+
+    #[test]
+    fn changed_section_of_an_optional_node_type_needs_its_feature() {
+        let root = repository();
+        edit_line(root.path(), CATALOG, "# Calls a module that returns its input.");
+        assert_eq!(parts_in(root.path(), &[], "HEAD"), "wasm");
+    }
+
+    #[test]
+    fn changed_result_of_an_optional_node_type_needs_its_feature() {
+        let root = repository();
+        edit_line(root.path(), RESULTS, "OPCUARead\t");
+        assert_eq!(parts_in(root.path(), &[], "HEAD"), "opcua");
+    }
+
+    #[test]
+    fn changed_entries_of_default_node_types_need_no_part() {
+        let root = repository();
+        // This section follows the one of `WebAssembly`.
+        edit_line(root.path(), CATALOG, "### Aggregate");
+        edit_line(root.path(), RESULTS, "ModbusRead\t");
+        assert_eq!(parts_in(root.path(), &[], "HEAD"), "");
     }
 
     #[test]
