@@ -14,7 +14,7 @@ use serde_json::{Value as Json, json};
 use tokio::time::{Instant, timeout};
 
 use super::{
-    clocks::with_fake_clock,
+    clocks::{set_clock, with_fake_clock},
     harness::{self, HostProcess, Launcher, TestCluster},
 };
 use crate::http_client;
@@ -34,13 +34,6 @@ fn every_second(root: &Path, node: &str, overlap: bool) -> [String; 2] {
         format!("workflows.folder={}", folder.display()),
         format!(r#"schedules.tick={{ workflow = "tick", cron = "* * * * * *", overlap = {overlap} }}"#),
     ]
-}
-
-/// Sets a fake clock atomically, so that the process never reads a partial file.
-pub(super) fn set_clock(clock: &Path, time: &str) {
-    let new = clock.with_extension("new");
-    fs::write(&new, time).unwrap();
-    fs::rename(new, clock).unwrap();
 }
 
 /// The times of the log lines with `message`.

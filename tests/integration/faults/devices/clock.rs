@@ -1,13 +1,14 @@
 //! A device whose wall clock is wrong by a year, in each direction.
 
-use std::fs;
-
 use jiff::Timestamp;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::scenario::{DEVICE, DeviceScenario};
-use crate::faults::{clocks::with_fake_clock, edge_data::scenario::succeeds};
+use crate::faults::{
+    clocks::{set_clock, with_fake_clock},
+    edge_data::scenario::succeeds,
+};
 
 const DAY_SECONDS: f64 = 24.0 * 3600.0;
 
@@ -21,7 +22,7 @@ async fn clock_that_is_wrong_by_a_year_expires_nothing_and_decides_no_conflict()
     let mut scenario = DeviceScenario::prepare(&[]).await;
     let client = scenario.client.clone();
     let clock = scenario.root.path().join("clock");
-    fs::write(&clock, "+0\n").unwrap();
+    set_clock(&clock, "+0");
     scenario.device.launcher = with_fake_clock(&clock);
     scenario.hub.settings.push("devices.keep_days=30".into());
     scenario.start().await;
@@ -29,7 +30,7 @@ async fn clock_that_is_wrong_by_a_year_expires_nothing_and_decides_no_conflict()
     for days in [365, -365, 0] {
         // These wait in the outbox while the clock jumps, and while the device starts with that clock.
         client.run(2, 10).await;
-        fs::write(&clock, format!("{days:+}d\n")).unwrap();
+        set_clock(&clock, &format!("{days:+}d"));
         client.run(2, 10).await;
         scenario.restart_device().await;
         let last = client.run(2, 10).await.remove(1);

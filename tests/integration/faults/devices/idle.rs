@@ -5,8 +5,8 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{self, File, FileTimes},
-    path::{Path, PathBuf},
+    fs,
+    path::PathBuf,
     time::{Duration, SystemTime},
 };
 
@@ -17,7 +17,7 @@ use super::{
     number_from_env,
     scenario::{DEVICE, DeviceScenario},
 };
-use crate::faults::clocks::with_fake_clock;
+use crate::faults::clocks::{set_clock, with_fake_clock};
 
 /// The time in which the device saves the cursor of its last results.
 const SETTLING_SECONDS: u64 = 150;
@@ -40,26 +40,13 @@ struct WriteTraces {
     files: BTreeMap<PathBuf, (SystemTime, u64)>,
 }
 
-/// Replaces the file of the fake clock in one step, because the device reads it at any moment.
-fn set_clock_offset(file: &Path, seconds: u64) {
-    let next = file.with_extension("next");
-    fs::write(&next, format!("+{seconds}\n")).unwrap();
-
-    // A read would update the file's access time, and the kernel would count that as a write of the device.
-    // It leaves the access time alone if that is later than the file's last change.
-    let accessed = next.metadata().unwrap().modified().unwrap() + Duration::from_secs(3600);
-    File::open(&next).unwrap().set_times(FileTimes::new().set_accessed(accessed)).unwrap();
-
-    fs::rename(next, file).unwrap();
-}
-
 impl IdleDevice {
     async fn start(spares_flash: bool, is_simulated: bool) -> Self {
         let setting = format!("edge.spare_flash={spares_flash}");
         let mut scenario = DeviceScenario::prepare(&["edge.auto_sync=true", &setting]).await;
         let clock = is_simulated.then(|| (scenario.root.path().join("clock"), 0));
         if let Some((file, _)) = &clock {
-            set_clock_offset(file, 0);
+            set_clock(file, "+0");
             scenario.device.launcher = with_fake_clock(file);
             for (name, value) in &mut scenario.device.launcher.env {
                 if name.ends_with("DONT_FAKE_MONOTONIC") {
@@ -93,7 +80,7 @@ impl IdleDevice {
                 continue;
             };
             *offset += STEP_SECONDS;
-            set_clock_offset(file, *offset);
+            set_clock(file, &format!("+{offset}"));
             // The request wakes the device, whose timers are then due.
             self.scenario.client.status().await;
             sleep(Duration::from_millis(20)).await;

@@ -8,7 +8,10 @@ use serde_json::Value as Json;
 use tokio::time::Instant;
 
 use super::{number_from_env, scenario::DeviceScenario};
-use crate::faults::{clocks::with_fake_clock, edge_data::scenario::send};
+use crate::faults::{
+    clocks::{set_clock, with_fake_clock},
+    edge_data::scenario::send,
+};
 
 /// The days on which the device runs. The last is beyond the default of `pipeline_ttl_days`.
 const DAYS: [i64; 4] = [0, 10, 20, 31];
@@ -51,7 +54,7 @@ async fn month_offline_marks_the_pipeline_as_stale_and_expires_no_undelivered_re
     .await;
     let client = scenario.client.clone();
     let clock = scenario.root.path().join("clock");
-    fs::write(&clock, "+0\n").unwrap();
+    set_clock(&clock, "+0");
     scenario.device.launcher = with_fake_clock(&clock);
     // The clock changes only between two starts, and reading its file at each call would double the time.
     scenario.device.launcher.env.retain(|(name, _)| name != "FAKETIME_NO_CACHE");
@@ -66,7 +69,7 @@ async fn month_offline_marks_the_pipeline_as_stale_and_expires_no_undelivered_re
 
     for day in DAYS {
         scenario.device.kill().await;
-        fs::write(&clock, format!("+{day}d\n")).unwrap();
+        set_clock(&clock, &format!("+{day}d"));
         let started = Instant::now();
         scenario.start_device().await;
         let restart = started.elapsed();

@@ -1,14 +1,12 @@
 //! A host whose wall clock is a year ahead.
 
-use std::fs;
-
 use jiff::Timestamp;
 use serde_json::{Value as Json, json};
 
 use super::scenario::{DataScenario, HOSTS, entry_path, versions};
 use crate::{
     faults::{
-        clocks::{wall_clock, with_fake_clock},
+        clocks::{set_clock, wall_clock, with_fake_clock},
         harness::{Launcher, TestCluster},
     },
     http_client,
@@ -22,7 +20,7 @@ const DAY_SECONDS: i64 = 24 * 3600;
 async fn host_whose_clock_is_a_year_ahead_does_not_win() {
     let folder = tempfile::tempdir().unwrap();
     let clock = folder.path().join("clock");
-    fs::write(&clock, "+0\n").unwrap();
+    set_clock(&clock, "+0");
     let launcher = |index| if index == AHEAD { with_fake_clock(&clock) } else { Launcher::default() };
     let mut scenario = DataScenario::new(TestCluster::with(3, launcher, &[]).await).await;
     scenario.define("products", json!({})).await;
@@ -34,7 +32,7 @@ async fn host_whose_clock_is_a_year_ahead_does_not_win() {
     };
 
     // In contact with the others, the host dates its writes by the time of the cluster.
-    fs::write(&clock, "+365d\n").unwrap();
+    set_clock(&clock, "+365d");
     let jump = wall_clock(&scenario.cluster.hosts[AHEAD].url, &http).await - now;
     assert!(jump / DAY_SECONDS >= 364, "the clock really jumped: {jump} s");
     scenario.put(AHEAD, "products/bolt", json!("connected")).await;

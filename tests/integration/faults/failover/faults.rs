@@ -13,7 +13,10 @@ use super::{
     schedule::{Fault, Outage, Round, Side},
     small_disks::SmallDisks,
 };
-use crate::faults::{clocks::wall_clock, harness::LinkFault, schedules::set_clock};
+use crate::faults::{
+    clocks::{set_clock, wall_clock},
+    harness::LinkFault,
+};
 
 /// The delay of all links during a migration. A phase ends with a write to the cluster, so it lasts at least twice as
 /// long. Each further attempt adds half of it.
@@ -186,13 +189,13 @@ impl FaultInjector {
         let scenario = &self.scenario;
         let (source, target) = round.route(parts);
         let host = if matches!(round.side, Side::Source) { source } else { target };
-        set_clock(&self.clocks[host], "+1h\n");
+        set_clock(&self.clocks[host], "+1h");
         let skew = wall_clock(&scenario.cluster.hosts[host].url, &scenario.http).await
             - Timestamp::now().as_second();
         assert!(skew > 3000, "the clock is really ahead: {skew} s");
         scenario.migrate(round.part, (source, target)).await;
         scenario.migrate(round.part, (target, source)).await;
-        set_clock(&self.clocks[host], "+0\n");
+        set_clock(&self.clocks[host], "+0");
         let after = scenario.settle().await;
         let mut before = starts(parts);
         let mut after = starts(&after);

@@ -1,6 +1,6 @@
 //! Seeded rounds of faults on one cluster. `KAILASH_SEED` selects their order, their victims and their timing.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use tokio::time::Instant;
 
@@ -11,7 +11,7 @@ use super::{
     small_disks::SmallDisks,
 };
 use crate::faults::{
-    clocks::with_fake_clock,
+    clocks::{set_clock, with_fake_clock},
     harness::{Launcher, TestCluster},
     rounds,
 };
@@ -27,7 +27,7 @@ async fn flow_keeps_one_owner_and_every_tick_through_seeded_faults() {
     let clocks: Vec<_> =
         (0..3).map(|index| root.path().join(host_name(index)).with_extension("clock")).collect();
     let launcher = |_: &Path, index: usize| {
-        fs::write(&clocks[index], "+0\n").unwrap();
+        set_clock(&clocks[index], "+0");
         Launcher { wrapper: disks.wrapper(), ..with_fake_clock(&clocks[index]) }
     };
     let scenario = FlowScenario::new(TestCluster::in_folder(root, 3, launcher, &SETTINGS).await, 1).await;
