@@ -10,6 +10,24 @@ use std::{
 use serde_json::Value;
 use tempfile::TempDir;
 
+/// Returns the complete lines that a `JSONLinesLog` has written to `folder`.
+pub fn logged_items(folder: &Path) -> Vec<Value> {
+    logged_text(folder).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+fn logged_text(folder: &Path) -> String {
+    let files = std::fs::read_dir(folder).into_iter().flatten();
+    let mut files: Vec<_> = files.map(|file| file.unwrap().path()).collect();
+    // After a crash, a file `*.cut` holds lines until they come again.
+    files.retain(|file| file.extension().is_none_or(|extension| extension != "cut"));
+    files.sort();
+
+    let mut text: String = files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect();
+    let complete_bytes = text.rfind('\n').map_or(0, |last| last + 1);
+    text.truncate(complete_bytes);
+    text
+}
+
 /// A folder in which the program runs. Clones name the same folder.
 #[derive(Clone)]
 pub struct WorkFolder {
@@ -50,25 +68,12 @@ impl WorkFolder {
 
     /// The complete lines that a `JSONLinesLog` has written to the folder `name`.
     pub fn logged(&self, name: &str) -> Vec<Value> {
-        self.logged_text(name).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+        logged_items(&self.path(name))
     }
 
     /// The number of those lines. It parses none, so a test can poll it often.
     pub fn logged_count(&self, name: &str) -> usize {
-        self.logged_text(name).lines().count()
-    }
-
-    fn logged_text(&self, name: &str) -> String {
-        let files = std::fs::read_dir(self.path(name)).into_iter().flatten();
-        let mut files: Vec<_> = files.map(|file| file.unwrap().path()).collect();
-        // After a crash, a file `*.cut` holds lines until they come again.
-        files.retain(|file| file.extension().is_none_or(|extension| extension != "cut"));
-        files.sort();
-
-        let mut text: String = files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect();
-        let complete_bytes = text.rfind('\n').map_or(0, |last| last + 1);
-        text.truncate(complete_bytes);
-        text
+        logged_text(&self.path(name)).lines().count()
     }
 
     /// Returns a command of the program that runs in this folder.

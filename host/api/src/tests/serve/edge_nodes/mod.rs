@@ -5,7 +5,7 @@ mod migration;
 
 use std::{path::PathBuf, time::Duration};
 
-use kailash_test_support::{free_address, wait::Wait};
+use kailash_test_support::{folder::logged_items, free_address, wait::Wait};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
@@ -106,10 +106,10 @@ impl PlacedCluster {
     async fn assert_serves(&self, host: &str) {
         let flow = async || self.expect_success(Method::GET, "/flows/ticks", &Json::Null).await;
         poll(flow, |flow| flow["hosts"]["count"] == host).await;
-        let before = self.logged().len();
+        let before = logged_items(&self.log_folder()).len();
         let mut items = Vec::new();
         let length = async || {
-            items = self.logged();
+            items = logged_items(&self.log_folder());
             json!(items.len())
         };
         poll(length, |length| length.as_u64() > Some(before as u64 + 10)).await;
@@ -121,18 +121,6 @@ impl PlacedCluster {
 
     fn log_folder(&self) -> PathBuf {
         self.data.path().join("log")
-    }
-
-    /// Returns the items of the log's complete lines.
-    fn logged(&self) -> Vec<Json> {
-        let files =
-            std::fs::read_dir(self.log_folder()).into_iter().flatten().map(|file| file.unwrap().path());
-        let mut files: Vec<_> =
-            files.filter(|path| path.extension().is_some_and(|end| end == "jsonl")).collect();
-        files.sort();
-        let text: String = files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect();
-        let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
-        lines.map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
     /// Stops the flow before its folders are deleted.
