@@ -353,8 +353,12 @@ impl LogWriter {
             let disk = &*self.shared.disk;
             let is_kept = state.preallocation == Preallocation::Reuse && self.spares.keep(disk, first);
             if !is_kept {
-                disk.remove(&segment_name(first.first))
-                    .map_err(|error| disk_error(&error, "purging the log"))?;
+                // Readers must not wait for the sync of a removal. Their open handles stay valid, and only this writer
+                // changes the list of segments.
+                let name = segment_name(first.first);
+                drop(state);
+                disk.remove(&name).map_err(|error| disk_error(&error, "purging the log"))?;
+                state = self.shared.lock();
             }
             state.segments.pop_front();
         }
