@@ -1,4 +1,4 @@
-//! An in-memory disk for fault tests. It simulates power loss, a full disk and I/O errors.
+//! An in-memory disk for fault tests. It simulates power loss, a full disk, slow syncs and I/O errors.
 //!
 //! A seed decides which unsynced bytes survive a power loss. As on a real disk, each sector is either written, lost or
 //! zeroed.
@@ -8,6 +8,7 @@ use std::{
     io,
     ops::Range,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use crate::{
@@ -27,6 +28,7 @@ struct DiskState {
     /// The maximum total size of all files.
     capacity: Option<usize>,
     sync_fails: bool,
+    sync_delay: Duration,
     syncs: u64,
     runner: Option<Runner>,
 }
@@ -71,6 +73,11 @@ impl SimulatedDisk {
     /// Sets whether later syncs fail.
     pub fn set_sync_fails(&self, fails: bool) {
         self.0.locked().sync_fails = fails;
+    }
+
+    /// Makes each later sync block its thread for `delay`.
+    pub fn set_sync_delay(&self, delay: Duration) {
+        self.0.locked().sync_delay = delay;
     }
 
     /// Sets the `runner` that replaces the writer thread of logs that are opened on this disk from now on.
@@ -234,6 +241,12 @@ impl DiskFile for SimulatedFile {
     }
 
     fn sync(&self) -> io::Result<()> {
+        let delay = self.disk.0.locked().sync_delay;
+        if !delay.is_zero() {
+            #[expect(clippy::disallowed_methods, reason = "a slow disk blocks the thread that syncs")]
+            std::thread::sleep(delay);
+        }
+
         let mut state = self.disk.0.locked();
         if state.sync_fails {
             return Err(io::Error::other("input/output error"));

@@ -100,7 +100,8 @@ impl Coordinator {
         let log = LogStore::open(Arc::clone(&disk), settings.compaction.segment).await?;
         let machine = MachineStore::open(disk)?;
         let key = ClusterKey::of(&settings.token).with_second(settings.second_token.as_deref());
-        let peers = Peers::new(LocalIdentity { cluster, member, host: settings.host.clone(), key }, dial);
+        let local = LocalIdentity { cluster, member, host: settings.host.clone(), key };
+        let peers = Peers::with_election_pause(local, dial, log.election_pause());
         peers.set_address(member, &settings.address);
         histogram_patch::warn_if_missing();
         let raft = Raft::new(member, config, Network(peers.clone()), log.clone(), machine.clone()).await;
@@ -212,11 +213,11 @@ impl Coordinator {
     pub async fn stop(&self) -> Result<()> {
         self.0.log.close();
         self.0.machine.close();
-        self.0
-            .raft
-            .shutdown()
-            .await
-            .map_err(|error| Error::internal(format!("cannot shut down the Raft group: {error}")))
+        let stopped = self.0.raft.shutdown().await;
+
+        // A purge in progress keeps the folder locked, so the member could not start again.
+        self.0.log.wait_for_purges().await;
+        stopped.map_err(|error| Error::internal(format!("cannot shut down the Raft group: {error}")))
     }
 
     /// Allocates a request number, which stays in flight until the guard is dropped.

@@ -24,6 +24,7 @@ mod oracle;
 mod phases;
 mod rng;
 mod scenario;
+mod slow_disks;
 mod trace;
 mod world;
 mod worlds;

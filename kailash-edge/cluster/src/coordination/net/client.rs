@@ -24,7 +24,7 @@ use super::{
     invitation::Invitation,
     rpc::WireError,
 };
-use crate::coordination::raft::MemberId;
+use crate::coordination::raft::{ElectionPause, MemberId};
 
 /// The timeout for opening a connection, including the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -65,19 +65,35 @@ struct PeersShared {
     /// The last known address of each member.
     addresses: Mutex<BTreeMap<MemberId, Text>>,
     retirement: OnceLock<Error>,
+    /// While this is active, the Raft clients ask no peer to start an election.
+    election_pause: ElectionPause,
 }
 
 impl Peers {
     /// Creates an empty pool.
     #[must_use]
     pub fn new(local: LocalIdentity, dial: Dial) -> Self {
+        Self::with_election_pause(local, dial, ElectionPause::default())
+    }
+
+    /// Creates an empty pool for a member whose log reports its writes to `election_pause`.
+    pub(in crate::coordination) fn with_election_pause(
+        local: LocalIdentity,
+        dial: Dial,
+        election_pause: ElectionPause,
+    ) -> Self {
         Self(Arc::new(PeersShared {
             local: Mutex::new(local),
             dial,
             members: Mutex::default(),
             addresses: Mutex::default(),
             retirement: OnceLock::new(),
+            election_pause,
         }))
+    }
+
+    pub(super) fn election_pause(&self) -> ElectionPause {
+        self.0.election_pause.clone()
     }
 
     /// Records that the cluster has continued without the local member, which then stops.

@@ -16,7 +16,7 @@ use openraft::{
 
 use super::{Peer, Peers, client::build_request, frame, pending_appends::PendingAppends, snapshot, validate};
 use crate::coordination::{
-    raft::{Member, MemberId, RPC_TIMEOUT, Snapshot, Types, Vote},
+    raft::{ElectionPause, Member, MemberId, RPC_TIMEOUT, Snapshot, Types, Vote},
     store::SnapshotFile,
 };
 
@@ -28,14 +28,17 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Network(pub Peers);
 
 /// The Raft client for one peer.
-pub struct RaftPeerClient(Peer);
+pub struct RaftPeerClient {
+    peer: Peer,
+    election_pause: ElectionPause,
+}
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = RaftPeerClient;
 
     async fn new_client(&mut self, target: MemberId, node: &Member) -> RaftPeerClient {
         self.0.set_address(target, &node.address);
-        RaftPeerClient(self.0.member(target))
+        RaftPeerClient { peer: self.0.member(target), election_pause: self.0.election_pause() }
     }
 }
 
@@ -43,7 +46,8 @@ type RpcResult<T> = Result<T, RPCError<Types>>;
 
 impl RaftPeerClient {
     async fn request_vote(&self, path: &str, rpc: &VoteRequest<Types>) -> RpcResult<VoteResponse<Types>> {
-        let response: VoteResponse<Types> = self.0.call(path, rpc, RPC_TIMEOUT).await.map_err(rpc_error)?;
+        let response: VoteResponse<Types> =
+            self.peer.call(path, rpc, RPC_TIMEOUT).await.map_err(rpc_error)?;
         validate::vote(&response.vote, response.last_log_id.as_ref()).map_err(rpc_error)?;
         Ok(response)
     }
@@ -84,7 +88,7 @@ impl RaftNetworkV2<Types> for RaftPeerClient {
             let sending = Arc::clone(&pending);
             let sent = stream::poll_fn(move |cx| sending.poll_next(&mut input, cx));
             let appending = build_request("/append", frame::body(sent)).map_err(rpc_error)?;
-            let response = self.0.send(appending).await.map_err(rpc_error)?;
+            let response = self.peer.send(appending).await.map_err(rpc_error)?;
             let responses = Box::pin(frame::messages::<StreamAppendResult<Types>, _>(response.into_body()));
             let results = stream::unfold(Some((responses, None)), move |state| {
                 let pending = Arc::clone(&pending);
@@ -127,6 +131,11 @@ impl RaftNetworkV2<Types> for RaftPeerClient {
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest<Types>, _: RPCOption) -> RpcResult<VoteResponse<Types>> {
+        // Without pre-votes, openraft starts no election, and tries again after the next election timeout.
+        if self.election_pause.is_active() {
+            return Err(network_error("this member starts no election while it waits for its own disk"));
+        }
+
         self.request_vote("/pre-vote", &rpc).await
     }
 
@@ -137,7 +146,7 @@ impl RaftNetworkV2<Types> for RaftPeerClient {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let sending = snapshot::send(&self.0, vote, snapshot.snapshot);
+        let sending = snapshot::send(&self.peer, vote, snapshot.snapshot);
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
@@ -150,7 +159,7 @@ impl RaftNetworkV2<Types> for RaftPeerClient {
         rpc: TransferLeaderRequest<Types>,
         _: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<Types>> {
-        self.0.call("/transfer", &rpc, RPC_TIMEOUT).await.map_err(rpc_error)
+        self.peer.call("/transfer", &rpc, RPC_TIMEOUT).await.map_err(rpc_error)
     }
 }
 

@@ -1,10 +1,12 @@
-//! The openraft type configuration: data types, async runtime and watch channel.
+//! Adapts openraft: its data types, async runtime, watch channel and the timing of its elections.
 
+mod election_pause;
 pub(super) mod histogram_patch;
 mod runtime;
 mod types;
 pub mod watch;
 
+pub(in crate::coordination) use election_pause::ElectionPause;
 pub(in crate::coordination) use runtime::{RPC_TIMEOUT, random_words};
 pub use runtime::{RaftRng, RaftRuntime, with_seed};
 pub use types::{

@@ -16,7 +16,7 @@ pub(super) struct AppendBacklog {
 struct State {
     appends: usize,
     bytes: usize,
-    /// The error of the first failed append. No later write may report success.
+    /// The error of the first failed append or purge. No later write may report success.
     failure: Option<Error>,
 }
 
@@ -35,6 +35,12 @@ impl AppendBacklog {
         state.bytes -= bytes;
         state.failure = state.failure.take().or(failure);
         drop(state);
+        self.changed.notify_waiters();
+    }
+
+    /// Records the failure of a write that nobody waits for.
+    pub(super) fn fail(&self, failure: Error) {
+        self.state.locked().failure.get_or_insert(failure);
         self.changed.notify_waiters();
     }
 

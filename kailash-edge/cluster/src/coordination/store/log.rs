@@ -4,12 +4,13 @@
 //! evicted.
 //!
 //! openraft requires that writes become durable in the order of its calls. Appends and truncations share the queue of the log,
-//! and a vote waits until that queue is empty. Only a purge may overtake: a durable snapshot covers its entries, and the appends
-//! ahead of it may be waiting for the disk space that it frees.
+//! and a vote waits until that queue is empty. Only a [purge] is exempt from that order.
 //!
 //! Appends wait while 32 MiB are queued. A full disk only delays the log and votes, and any other disk
 //! failure stops the member. A start syncs every file, because a killed process may have left unsynced
 //! writes.
+
+mod purge;
 
 use std::{
     collections::VecDeque,
@@ -30,9 +31,10 @@ use openraft::{
     LogState, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
+use tokio::task::JoinHandle;
 
 use super::{ChecksummedFile, backlog::AppendBacklog, disk_full::DiskFullRetry, entry, io as io_error};
-use crate::coordination::raft::{Entry, LogId, Types, Vote};
+use crate::coordination::raft::{ElectionPause, Entry, LogId, Types, Vote};
 
 /// The maximum size of the durable entries in the cache.
 const MAX_CACHED_BYTES: usize = 1 << 20;
@@ -51,14 +53,18 @@ struct Inner {
     log: SegmentLog,
     disk_full: DiskFullRetry,
     backlog: Arc<AppendBacklog>,
+    election_pause: ElectionPause,
     state: Mutex<State>,
+    // These files have their own locks, so that nothing else waits for their syncs.
+    vote_file: Mutex<ChecksummedFile<Vote>>,
+    purged_file: Mutex<ChecksummedFile<LogId>>,
+    /// The task of the latest purge.
+    purge_task: Mutex<Option<JoinHandle<()>>>,
 }
 
 struct State {
     vote: Option<Vote>,
-    vote_file: ChecksummedFile<Vote>,
     purged: Option<LogId>,
-    purged_file: ChecksummedFile<LogId>,
     /// The index of the first retained entry, or of the next entry if the log is empty.
     first_index: u64,
     last: Option<LogId>,
@@ -100,12 +106,16 @@ impl LogStore {
         };
         let recent = VecDeque::new();
         let recent_bytes = 0;
-        let state = State { vote, vote_file, purged, purged_file, first_index, last, recent, recent_bytes };
+        let state = State { vote, purged, first_index, last, recent, recent_bytes };
         Ok(Self(Arc::new(Inner {
             log,
             disk_full: DiskFullRetry::default(),
             backlog: Arc::default(),
+            election_pause: ElectionPause::default(),
             state: Mutex::new(state),
+            vote_file: Mutex::new(vote_file),
+            purged_file: Mutex::new(purged_file),
+            purge_task: Mutex::default(),
         })))
     }
 
@@ -123,6 +133,11 @@ impl LogStore {
         Ok(last)
     }
 
+    /// Returns the pause of elections that the writes of this log cause.
+    pub(in crate::coordination) fn election_pause(&self) -> ElectionPause {
+        self.0.election_pause.clone()
+    }
+
     /// Returns whether entries or a vote wait for disk space.
     #[must_use]
     pub fn waits_for_space(&self) -> bool {
@@ -132,6 +147,11 @@ impl LogStore {
     /// Fails the writes that wait for disk space, so that the member can stop.
     pub fn close(&self) {
         self.0.disk_full.close();
+    }
+
+    /// Waits until no purge writes to the disk any more.
+    pub(in crate::coordination) async fn wait_for_purges(&self) {
+        self.0.wait_for_purges().await;
     }
 
     /// Returns the size of the log on disk, in bytes.
@@ -260,14 +280,15 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        let _pause = self.0.election_pause.for_vote();
+
         // openraft treats a saved vote as proof that all earlier entries are durable, and acknowledges them.
         self.0.wait_for_writer(self.0.backlog.drained()).await?;
         let inner = Arc::clone(&self.0);
         let vote = *vote;
         let store = move || {
-            let mut state = inner.state.locked();
-            state.vote_file.store(&vote)?;
-            state.vote = Some(vote);
+            inner.vote_file.locked().store(&vote)?;
+            inner.state.locked().vote = Some(vote);
             Ok(())
         };
         self.0.disk_full.run(store).await.map_err(io_error)
@@ -293,6 +314,7 @@ impl RaftLogStorage<Types> for LogStore {
             drop(self.0.log.restart(first).map_err(io_error)?);
             self.0.state.locked().first_index = first;
         }
+        let pause = self.0.election_pause.for_entries();
         let backlog = Arc::clone(&self.0.backlog);
         let bytes = records.iter().map(Bytes::len).sum();
         backlog.add(bytes);
@@ -305,6 +327,7 @@ impl RaftLogStorage<Types> for LogStore {
             });
             callback.io_completed(written.clone().map_err(io_error));
             backlog.complete(bytes, written.err());
+            drop(pause);
         });
         self.0.log.append_with(records, on_written).map_err(io_error)?;
         let durable = self.0.log.next();
@@ -313,6 +336,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let _pause = self.0.election_pause.for_entries();
         self.0.wait_for_queue().await?;
         let from = last.map_or(0, |last| last.index + 1);
         {
@@ -325,23 +349,6 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        self.0.wait_for_queue().await?;
-        let inner = Arc::clone(&self.0);
-        let first_index = upto.index + 1;
-        let store_purged = move || {
-            let mut state = inner.state.locked();
-            state.purged_file.store(&upto)?;
-            state.purged = Some(upto);
-            state.first_index = first_index;
-            state.evict(|index| index < first_index);
-            let covers_all = state.last.is_none_or(|last| last.index < first_index);
-            state.last = state.last.max(Some(upto));
-            Ok(covers_all)
-        };
-        let covers_all = self.0.disk_full.run(store_purged).await.map_err(io_error)?;
-        let log = &self.0.log;
-        let purged =
-            if covers_all { log.restart(first_index) } else { log.purge(first_index) }.map_err(io_error)?;
-        self.0.wait_for_writer(purged).await.map(drop)
+        self.0.purge(upto).await
     }
 }

@@ -9,7 +9,7 @@ use kailash_core::{Text, Value, exec::Token, value};
 
 use super::{TestCluster, TestHost, cluster::TOKEN};
 use crate::coordination::{
-    Consistency, Coordinator,
+    Consistency, Coordinator, Settings,
     net::PeerRequest,
     state::{Command, CommandResponse, Encoded, Expect, LeaseGrant, NewEvent},
 };
@@ -167,6 +167,27 @@ async fn follower_switches_from_a_partitioned_leader_to_its_successor() {
         "coordinate.no_quorum",
         "the old leader serves no stale linearizable read"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn election_ends_although_each_vote_outlasts_the_election_timeout() {
+    let cluster = TestCluster::with_voters(3).await;
+    let leader = cluster.coordinator(cluster.leader().await);
+    let first_term = leader.status().term;
+    for host in &cluster.hosts {
+        host.disk.set_sync_delay(Settings::default().election.1 + Duration::from_millis(100));
+    }
+
+    // The transfer starts the election. It reports a timeout if that takes longer than on a fast disk.
+    drop(leader.step_down().await);
+    let mut status = leader.status();
+    while status.term == first_term || !status.quorum {
+        assert!(status.term <= first_term + 3, "the members keep interrupting each other's elections");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        status = leader.status();
+    }
+
+    leader.propose(put("k", 1)).await.unwrap();
 }
 
 #[tokio::test]

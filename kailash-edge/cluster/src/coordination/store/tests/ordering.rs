@@ -31,6 +31,21 @@ impl DeferredLog {
         Self { log: open(&disk).await.unwrap(), disk, queued }
     }
 
+    /// Returns a log with `count` durable entries.
+    async fn with_entries(count: u64) -> Self {
+        let deferred = Self::new().await;
+        for index in 0..count {
+            deferred.append(index, 100).await.unwrap();
+        }
+        deferred.write();
+        deferred
+    }
+
+    /// Lets the tasks of the log run until they wait for [`Self::write`].
+    async fn run_tasks(&self) {
+        tokio::task::yield_now().await;
+    }
+
     async fn append(&self, index: u64, bytes: usize) -> std::io::Result<()> {
         self.log.clone().append([entry(index, bytes)], IOFlushed::noop()).await
     }
@@ -130,12 +145,54 @@ async fn a_purge_that_overtakes_its_entries_leaves_no_hole() {
         }
     }
     let mut log = deferred.log.clone();
-    let mut purge = pin!(log.purge(log_id(3)));
-    assert!(purge.as_mut().now_or_never().is_none());
+    log.purge(log_id(3)).await.unwrap();
+    deferred.run_tasks().await;
     let mut reopened = open(&deferred.disk.after_power_loss(1)).await.unwrap();
     let state = reopened.get_log_state().await.unwrap();
     assert_eq!((state.last_purged_log_id, state.last_log_id), (Some(log_id(3)), Some(log_id(3))));
     deferred.write();
-    purge.await.unwrap();
+    log.wait_for_purges().await;
     assert_eq!(deferred.after_power_loss().await.0, [4, 5]);
+}
+
+#[tokio::test]
+async fn a_purge_returns_before_it_reaches_the_disk() {
+    let deferred = DeferredLog::with_entries(4).await;
+    let mut log = deferred.log.clone();
+
+    log.purge(log_id(1)).now_or_never().expect("the purge does not wait").unwrap();
+
+    assert_eq!(indices(&mut log).await, [2, 3]);
+    assert_eq!(deferred.after_power_loss().await.0, [0, 1, 2, 3]);
+}
+
+#[tokio::test]
+async fn a_purge_of_the_whole_log_follows_the_purges_before_it() {
+    let deferred = DeferredLog::with_entries(4).await;
+    let mut log = deferred.log.clone();
+    log.purge(log_id(0)).await.unwrap();
+    log.purge(log_id(1)).await.unwrap();
+
+    let mut purge = pin!(log.purge(log_id(9)));
+    while purge.as_mut().now_or_never().is_none() {
+        deferred.run_tasks().await;
+        deferred.write();
+    }
+    deferred.run_tasks().await;
+
+    let mut reopened = open(&deferred.disk.after_power_loss(1)).await.unwrap();
+    assert_eq!(reopened.get_log_state().await.unwrap().last_purged_log_id, Some(log_id(9)));
+}
+
+#[tokio::test]
+async fn a_failed_purge_fails_the_next_write() {
+    let deferred = DeferredLog::with_entries(4).await;
+    deferred.disk.set_sync_fails(true);
+    deferred.log.clone().purge(log_id(1)).await.unwrap();
+    deferred.log.wait_for_purges().await;
+    deferred.disk.set_sync_fails(false);
+
+    let error = deferred.append(4, 100).await.unwrap_err();
+
+    assert!(error.to_string().contains("cannot purge the log"), "{error}");
 }
