@@ -5,7 +5,8 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Text, Value, exec::Token, value};
+use kailash_core::{ErrorKind, Text, Value, exec::Token, value};
+use kailash_test_support::wait::Wait;
 
 use super::{TestCluster, TestHost, cluster::TOKEN};
 use crate::coordination::{
@@ -178,16 +179,19 @@ async fn election_ends_although_each_vote_outlasts_the_election_timeout() {
         host.disk.set_sync_delay(Settings::default().election.1 + Duration::from_millis(100));
     }
 
-    // The transfer starts the election. It reports a timeout if that takes longer than on a fast disk.
-    drop(leader.step_down().await);
-    let mut status = leader.status();
-    while status.term == first_term || !status.quorum {
-        assert!(status.term <= first_term + 3, "the members keep interrupting each other's elections");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-        status = leader.status();
-    }
+    // A transfer starts the election. It may report a timeout, but only a conflict means that it has not begun.
+    let begin_transfer = async || match leader.step_down().await {
+        Ok(()) => true,
+        Err(error) => error.kind() != ErrorKind::Conflict,
+    };
+    Wait::new("a successor").until(begin_transfer).await;
 
-    leader.propose(put("k", 1)).await.unwrap();
+    let has_next_leader = async || {
+        let status = leader.status();
+        assert!(status.term <= first_term + 3, "the members keep interrupting each other's elections");
+        status.term > first_term && status.quorum
+    };
+    Wait::new("the next leader").until(has_next_leader).await;
 }
 
 #[tokio::test]
