@@ -38,7 +38,7 @@ impl AppendBacklog {
         self.changed.notify_waiters();
     }
 
-    /// Records the failure of a write that nobody waits for.
+    /// Records the failure of a write in the background, so that the next write reports it.
     pub(super) fn fail(&self, failure: Error) {
         self.state.locked().failure.get_or_insert(failure);
         self.changed.notify_waiters();
