@@ -65,7 +65,8 @@ struct PeersShared {
     /// The last known address of each member.
     addresses: Mutex<BTreeMap<MemberId, Text>>,
     retirement: OnceLock<Error>,
-    /// While this is active, the Raft clients ask no peer to start an election.
+    /// While this is active, the Raft clients send no pre-votes. The pool carries it, because the public
+    /// [`Network`](super::Network) has no other field.
     election_pause: ElectionPause,
 }
 

@@ -1,4 +1,4 @@
-//! Keeps a member from starting an election while its own disk explains why it hears no leader.
+//! Keeps a member from starting an election while it waits for its own disk.
 //!
 //! openraft's election timeout keeps running while a member writes. On a slow disk, that has two consequences:
 //!
@@ -17,10 +17,11 @@ use tokio::time::Instant;
 
 use super::RPC_TIMEOUT;
 
-/// The pause after writing entries, in multiples of that write's duration. The next heartbeat is due at once.
+/// The pause after writing entries, in multiples of that write's duration. It gives the leader time to receive the
+/// delayed answer, and to send the next heartbeat.
 const PAUSE_AFTER_ENTRIES: u32 = 1;
-/// The pause after writing a vote, in multiples of that write's duration. It covers the two remaining writes of the
-/// election, and one vote that the others gave to a rival.
+/// The pause after writing a vote, in multiples of that write's duration. After the candidate's own write, an
+/// election needs two more. A third covers voters that first store a vote for another candidate.
 const PAUSE_AFTER_VOTE: u32 = 3;
 
 /// Tracks the writes of a member that pause its elections. Clones share the state.
@@ -66,8 +67,8 @@ pub(in crate::coordination) struct PauseGuard {
 
 impl Drop for PauseGuard {
     fn drop(&mut self) {
-        // No peer waits longer for a response. Without this limit, a disk that was full for an hour would cause a pause
-        // of hours.
+        // A disk that was full for an hour must not cause a pause of hours. The limit is the time that a peer waits for a
+        // response.
         let duration = self.started.elapsed().min(RPC_TIMEOUT);
         let until = Instant::now() + duration * self.factor;
 

@@ -1,8 +1,8 @@
 //! Purges the entries that a durable snapshot covers.
 //!
 //! openraft sends no heartbeats while it waits for a purge. A purge syncs several times, which can outlast the election
-//! timeout on a slow disk. The entries therefore disappear at once, and a task deletes them from the disk. If the power
-//! fails before that, they return, and openraft purges them again.
+//! timeout on a slow disk. The store therefore hides the entries at once, and a task deletes them from the disk. If the
+//! power fails before that, the log still has the entries at the next start, and a later purge deletes them.
 //!
 //! A purge may also overtake earlier appends, because those may be waiting for the disk space that it frees.
 
@@ -60,6 +60,7 @@ impl Inner {
         }
     }
 
+    /// Waits for the `task` of a purge, if there is one.
     async fn join_purge(&self, task: Option<JoinHandle<()>>) {
         if let Some(task) = task
             && let Err(error) = task.await
@@ -68,8 +69,9 @@ impl Inner {
         }
     }
 
+    /// Deletes the files of the log that contain only entries up to `upto`.
     async fn delete_segments(self: &Arc<Self>, upto: LogId) -> io::Result<()> {
-        // A start would take missing entries for damage, so the purge is recorded first.
+        // The purge is recorded first. Otherwise the next start would report the missing entries as damage.
         self.store_purged(upto).await?;
 
         self.wait_for_queue().await?;
@@ -77,6 +79,7 @@ impl Inner {
         self.wait_for_writer(deleted).await.map(drop)
     }
 
+    /// Records on the disk that the log starts after `upto`.
     async fn store_purged(self: &Arc<Self>, upto: LogId) -> io::Result<()> {
         let inner = Arc::clone(self);
         self.disk_full.run(move || inner.purged_file.locked().store(&upto)).await.map_err(io_error)
