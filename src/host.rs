@@ -28,9 +28,6 @@ pub use kailash_host_runs::cluster::{Cluster, ClusterEvent};
 ///
 /// See [`kailash_host_base::config`].
 pub mod config {
-    #[doc(hidden)]
-    #[allow(deprecated, reason = "former names")]
-    pub use kailash_host_base::config::JournalPlace;
     pub use kailash_host_base::config::{
         ArtifactsSection, AuditSection, ClusterSection, ClusterTlsSection, Config, DataSection, DeviceKey,
         DevicesSection, DiscoverySection, DiskSection, DistributedSection, EdgeSection, Endpoint,
@@ -56,9 +53,6 @@ pub mod device {
 ///
 /// See [`kailash_host_runs::flows`].
 pub mod flows {
-    #[doc(hidden)]
-    #[allow(deprecated, reason = "former names")]
-    pub use kailash_host_runs::flows::{Elsewhere, Noted, Places, Standing};
     pub use kailash_host_runs::flows::{
         FlowLogEntry, FlowState, FlowStatus, Flows, Isolate, NodePlacement, RemoteNodes,
     };
@@ -124,9 +118,6 @@ pub mod rollouts {
 ///
 /// See [`kailash_host_runs::runs`].
 pub mod runs {
-    #[doc(hidden)]
-    #[allow(deprecated, reason = "former names")]
-    pub use kailash_host_runs::runs::{Ended, Executed, Head, Refused, Submitted};
     pub use kailash_host_runs::runs::{
         ExecutedRun, Filter, Request, RunOrigin, RunOutcome, RunSummary, Runs, SubmitError, SubmitKey,
         SubmittedRun,

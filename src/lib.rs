@@ -53,13 +53,9 @@ pub use crate::model::EdgeModel;
 #[cfg(feature = "serve")]
 pub use kailash_host::edge_runtime::{EdgeConfig, EdgeRuntime, RunProgress, RuntimeStatus};
 
-#[doc(hidden)]
-pub use crate::deprecated::root::*;
-
 #[cfg(feature = "cli")]
 pub mod cli;
 mod compose;
-mod deprecated;
 pub mod functions;
 #[cfg(feature = "serve")]
 pub mod host;

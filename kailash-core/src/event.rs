@@ -5,9 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ErrorKind, RunId, Text, exec::Timestamp};
 
-#[doc(hidden)]
-pub use crate::deprecated::event::*;
-
 /// The version of the event format. Readers ignore unknown event types and fields.
 pub const EVENT_VERSION: u32 = 1;
 

@@ -11,7 +11,6 @@
 pub mod artifact;
 pub mod columns;
 mod computed;
-mod deprecated;
 #[doc(hidden)]
 pub mod duration;
 pub mod error;
@@ -71,6 +70,3 @@ pub use value::{
 pub use value::{data_warnings, order_check};
 pub use version::FormatVersion;
 pub use workflow::{Workflow, WorkflowBuilder};
-
-#[doc(hidden)]
-pub use crate::deprecated::root::*;

@@ -2,8 +2,6 @@
 //!
 //! Both log under targets that start with `kailash_edge`, so one log filter covers them.
 
-mod deprecated;
-
 #[cfg(feature = "testing")]
 pub use kailash_cluster::testing;
 pub use kailash_cluster::{
@@ -13,14 +11,8 @@ pub use kailash_insights::{anomaly, forecast, resources, warming};
 #[doc(hidden)]
 pub use kailash_plant as plant;
 
-#[doc(hidden)]
-pub use crate::deprecated::root::*;
-
 /// Monitoring of edges: metrics, health, alerts, analytics, and failure detection.
 pub mod monitor {
-    #[doc(hidden)]
-    pub use crate::deprecated::monitor::*;
-
     pub use kailash_cluster::failure_detector;
     pub use kailash_insights::monitor::*;
 }

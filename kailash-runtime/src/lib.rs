@@ -77,7 +77,6 @@
 //!   returned task is delayed. Heartbeats only gain fields, so every release can read them.
 //! - A task carries the `traceparent` of its node's span (`trace.rs`; `host/base/src/trace` creates the spans).
 
-mod deprecated;
 #[cfg(feature = "redis")]
 mod distributed;
 mod flow;
@@ -129,6 +128,3 @@ pub use runtime::ParallelRuntime;
 pub use runtime::{LocalRuntime, Runtime, runtime_by_name};
 pub use system::{IntoItems, IntoSinkResult, Linker, NodeRef, System};
 pub use trace::{Tracer, Work};
-
-#[doc(hidden)]
-pub use crate::deprecated::root::*;

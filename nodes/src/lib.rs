@@ -12,7 +12,6 @@
 //! A crate may use those to its left. They also export names for each other; only the paths here are stable.
 
 mod cache;
-mod deprecated;
 pub mod examples;
 pub mod logic;
 pub mod ops;
@@ -56,8 +55,6 @@ pub use kailash_nodes_net::mqtt;
 #[doc(inline)]
 pub use kailash_nodes_wasm as wasm;
 
-#[doc(hidden)]
-pub use crate::deprecated::root::*;
 pub use crate::service_options::{ServiceOptions, default_services, default_services_in, services};
 
 /// Returns a registry of all built-in node types.
@@ -133,9 +130,9 @@ pub mod data {
 #[cfg(feature = "http")]
 pub mod http {
     pub use kailash_nodes_net::http::{
-        Auth, ClientCredentials, ConnectionPages, CredentialsIn, GraphQl, HttpClient, HttpRequest,
-        MessageFormat, OAuthTokens, OnFull, PageKind, Pagination, RateLimitedApi, RateLimits, ResponseFormat,
-        RestClient, SecretRef, Strategy, WebSocket, register,
+        ClientCredentials, ConnectionPages, CredentialsIn, GraphQl, HttpClient, HttpRequest, MessageFormat,
+        OAuthTokens, OnFull, PageKind, Pagination, RateLimitedApi, RateLimits, ResponseFormat, RestClient,
+        SecretRef, Strategy, WebSocket, register,
     };
 }
 

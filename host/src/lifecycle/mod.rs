@@ -1,7 +1,6 @@
 //! The [`Host`] type: its parts, and how it shuts down.
 
 mod assemble;
-mod deprecated;
 mod findings;
 mod start;
 #[cfg(test)]

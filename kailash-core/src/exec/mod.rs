@@ -24,6 +24,3 @@ pub use options::{FailurePolicy, NodeOptions, capability_queue, check_queue};
 pub use priority::{Priority, PriorityScheduler};
 pub use run_log::{Entry, MemoryRunLog, RunLog, TAKEN_OVER, check_record};
 pub use steady_time::{ClockReading, SteadyTime};
-
-#[doc(hidden)]
-pub use crate::deprecated::exec::*;

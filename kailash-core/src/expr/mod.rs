@@ -79,9 +79,6 @@ pub(crate) use self::{
 };
 use crate::{Error, ErrorKind, MAX_DEPTH, Map, Result, Text, Value, validate::Issue};
 
-#[doc(hidden)]
-pub use crate::deprecated::expr::*;
-
 /// The maximum number of instructions in one evaluation. A filter counts as one; [`MAX_STEPS`] bounds its work.
 pub const FUEL: u64 = 100_000;
 

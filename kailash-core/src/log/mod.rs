@@ -38,6 +38,3 @@ pub use salvage::{Damage, FoundRun, Salvage, Uncertainty, salvage_records};
 pub use segment_log::{Appended, LogSettings, SegmentLog};
 #[doc(hidden)]
 pub use write_meter::WriteMeter;
-
-#[doc(hidden)]
-pub use crate::deprecated::log::*;

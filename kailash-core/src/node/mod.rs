@@ -52,5 +52,3 @@ pub use warmup::Warmup;
 pub use crate::computed::TextSyntax;
 #[doc(hidden)]
 pub use crate::computed::{INNER_NODE, item_with_answer};
-#[doc(hidden)]
-pub use crate::deprecated::node::*;

@@ -11,10 +11,6 @@ use crate::{
     exec::{Grant, Lease, Token},
 };
 
-#[cfg(feature = "testing")]
-#[doc(hidden)]
-pub use crate::deprecated::testing_lease::*;
-
 /// A lease service without grants, and a way to advance its time.
 #[derive(Clone)]
 pub struct LeaseFixture {

@@ -34,7 +34,3 @@ pub use disk::SimulatedDisk;
 pub use node::{NodeTest, StreamOutput};
 #[doc(hidden)]
 pub use ports::reserve_address;
-
-#[cfg(feature = "testing")]
-#[doc(hidden)]
-pub use crate::deprecated::testing::*;

@@ -30,9 +30,6 @@ pub use super::{
 };
 use crate::{Error, Result, data_warnings::DataWarnings};
 
-#[doc(hidden)]
-pub use crate::deprecated::comparison::*;
-
 /// How text is compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

@@ -42,7 +42,6 @@
 
 pub mod coordination;
 pub mod data;
-mod deprecated;
 pub mod desired;
 pub mod directory;
 pub mod failure_detector;
@@ -56,6 +55,3 @@ mod task;
 pub mod testing;
 
 pub use kailash_sync as sync;
-
-#[doc(hidden)]
-pub use crate::deprecated::root::*;

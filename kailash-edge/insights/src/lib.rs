@@ -17,13 +17,9 @@
 //! `tests/checks/accuracy` scores the detector, the warming policy and the forecasts on public data.
 
 pub mod anomaly;
-mod deprecated;
 pub mod forecast;
 pub mod monitor;
 pub mod resources;
 #[doc(hidden)]
 pub mod state_file;
 pub mod warming;
-
-#[doc(hidden)]
-pub use crate::deprecated::root::*;

@@ -17,6 +17,7 @@ mod remote_links;
 mod replicas;
 mod shutdown;
 mod sources;
+mod stored_system;
 mod system;
 mod thread_placement;
 mod upstream;

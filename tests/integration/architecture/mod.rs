@@ -25,7 +25,6 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("first-run", &["kailash"]),
     ("kailash-benches", &["kailash", "kailash-core", "kailash-functions", "kailash-sync"]),
     ("guide-blocks", &["kailash"]),
-    ("released-api", &["kailash"]),
     ("kailash-core", &[]),
     ("kailash-derive", &[]),
     ("kailash-test-support", &["kailash-core"]),

@@ -46,8 +46,7 @@ fn statements_pack_no_bindings_into_a_tuple() {
     ];
     let mut packed = Vec::new();
     for (path, text) in trees.into_iter().flat_map(sources) {
-        // The program of a release stays as it was written.
-        if text.contains("let (") && !path.contains("tests/checks/released/api") {
+        if text.contains("let (") {
             let patterns = packed_bindings(text.parse().expect("Rust source"));
             packed.extend(patterns.iter().map(|pattern| format!("{path}: let {pattern}")));
         }

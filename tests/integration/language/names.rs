@@ -31,7 +31,7 @@ fn definitions_are_recognised() {
 #[test]
 fn no_type_has_a_banned_name() {
     let mut violations = Vec::new();
-    for (path, text) in files(&["rs"]).iter().filter(|(path, _)| !path.ends_with("/deprecated.rs")) {
+    for (path, text) in files(&["rs"]) {
         let names = text.lines().filter_map(defined_type);
         let banned = names.filter(|name| BANNED.split(' ').any(|banned| banned == *name));
         violations.extend(banned.map(|name| format!("{path}: {name}")));

@@ -10,8 +10,6 @@ mod artifacts;
 mod audit;
 mod cluster;
 mod data;
-#[doc(hidden)]
-mod deprecated;
 mod devices;
 mod discovery;
 mod disk;
@@ -65,6 +63,3 @@ pub use sections::{
     ResourcesSection, RunsSection, RuntimeName, TlsSection, WorkflowsSection,
 };
 pub use telemetry::{LogFormat, TelemetrySection};
-
-#[doc(hidden)]
-pub use self::deprecated::*;

@@ -1,7 +1,6 @@
 //! API keys and their scopes. The host stores only hashes of the secrets.
 
 mod cluster;
-mod deprecated;
 mod file;
 mod hash;
 mod loopback;

@@ -1,6 +1,5 @@
 //! The TLS certificate of a host, which is reloaded when its files change.
 
-mod deprecated;
 mod expiry;
 mod files;
 mod peers;

@@ -7,7 +7,6 @@
 //! worker                              └──> task (kailash::task)  unit, attempt, queue, duration, outcome
 //! ```
 
-mod deprecated;
 #[cfg(feature = "otlp")]
 mod export;
 mod propagation;

@@ -7,8 +7,6 @@
 //! ```
 
 mod changes;
-#[doc(hidden)]
-mod deprecated;
 mod disk_writes;
 mod launcher;
 mod metrics;
@@ -61,9 +59,6 @@ pub use self::{
     store::Isolate,
 };
 use crate::workflows::{DeployedVersion, Version, Workflows};
-
-#[doc(hidden)]
-pub use self::deprecated::*;
 
 /// How long a flow may take to stop before its work in flight is cancelled.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -54,8 +54,6 @@ mod cancel;
 mod cluster;
 mod commands;
 mod completion;
-#[doc(hidden)]
-mod deprecated;
 mod detached;
 mod drain;
 mod label;
@@ -131,9 +129,6 @@ pub use self::{
     table::{Filter, RunSummary, SubmitKey},
 };
 use crate::workflows::Workflows;
-
-#[doc(hidden)]
-pub use self::deprecated::*;
 
 /// A handle to the runs of a host.
 #[derive(Clone)]

@@ -59,6 +59,3 @@ pub use store::ChangedRuns;
 pub use survivor::SurvivingMember;
 pub use time::{ClusterTime, TimeReport, Times};
 pub use watch::Watch;
-
-#[doc(hidden)]
-pub use crate::deprecated::coordination::*;

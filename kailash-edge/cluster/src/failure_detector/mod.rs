@@ -8,6 +8,3 @@ mod detector;
 mod observed_clock;
 
 pub use detector::{FailureDetectorSettings, PhiAccrualDetector};
-
-#[doc(hidden)]
-pub use crate::deprecated::failure_detector::*;

@@ -13,6 +13,3 @@ mod state;
 
 pub use machine::{Lifecycle, LifecycleError};
 pub use state::{Signal, State};
-
-#[doc(hidden)]
-pub use crate::deprecated::lifecycle::*;

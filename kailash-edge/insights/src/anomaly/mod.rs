@@ -49,6 +49,3 @@ pub use detector::{Detector, DetectorQuality};
 pub use judgement::{ALARM, Judgement};
 pub use reason::Reason;
 pub use settings::DetectorSettings;
-
-#[doc(hidden)]
-pub use crate::deprecated::anomaly::*;

@@ -47,6 +47,3 @@ pub use metric::{MetricType, Severity};
 pub use queries::{Health, MetricValue, Metrics, Query, RecentValues, Summary};
 pub use state::{Measurement, Monitor, MonitorSettings};
 pub use thresholds::{NotFinite, Thresholds};
-
-#[doc(hidden)]
-pub use crate::deprecated::monitor::*;

@@ -53,6 +53,3 @@ pub use refit::{ModelReport, PriorOrigin, RefitComparison};
 pub use snapshot::{RestoreError, Snapshot};
 pub use target::{Warm, WarmOutcome, WarmReport};
 pub use tuning::Tuning;
-
-#[doc(hidden)]
-pub use crate::deprecated::warming::*;

@@ -8,7 +8,6 @@
 mod avi;
 mod camera;
 mod codec;
-mod deprecated;
 mod detection;
 mod detector;
 mod draw;
@@ -26,7 +25,6 @@ mod transform;
 
 pub use camera::MjpegCamera;
 pub(crate) use codec::CachingCodec;
-pub use deprecated::VideoReader;
 pub use detector::FaceDetector;
 pub use draw::DrawBoxes;
 use kailash_core::{Registry, Result, node::Setup, validate::Issue};

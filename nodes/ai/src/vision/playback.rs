@@ -250,7 +250,7 @@ mod tests {
 
     use super::{
         super::{
-            VideoReader,
+            VideoInput,
             testing::{example, pull},
         },
         *,
@@ -270,7 +270,7 @@ mod tests {
     #[tokio::test]
     async fn frames_are_complete_and_repeat_as_configured() {
         let config = value!({"file_path": (example("bunny_320x180_mjpeg.avi")), "fps": 0, "repeat": 2});
-        let node = NodeTest::new::<VideoReader>(config, &Services::default()).unwrap();
+        let node = NodeTest::new::<VideoInput>(config, &Services::default()).unwrap();
         let streamed = node.stream(value!({}), vec![]).await.unwrap();
         let (first, second) = streamed.items[0].split_at(63);
         assert_eq!((first, streamed.outputs.get("frames_read")), (second, Some(&value!(126))));
@@ -292,7 +292,7 @@ mod tests {
             let file = tempfile::NamedTempFile::new().unwrap();
             std::fs::write(&file, [whole, tail].concat()).unwrap();
             let config = value!({"file_path": (file.path().to_str()), "fps": 0, "repeat": 2});
-            let node = NodeTest::new::<VideoReader>(config, &Services::default()).unwrap();
+            let node = NodeTest::new::<VideoInput>(config, &Services::default()).unwrap();
 
             assert_eq!(node.stream(value!({}), vec![]).await.unwrap().items[0].len(), 4);
             assert_eq!(node.warnings()[0].1.code(), "video.damaged");

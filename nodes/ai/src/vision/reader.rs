@@ -62,10 +62,6 @@ impl Default for VideoInput {
 }
 
 impl VideoInput {
-    pub(super) fn of_file(fps: Option<f64>, repeat: u64) -> Self {
-        Self { fps, repeat, ..Self::default() }
-    }
-
     fn camera_address(&self) -> Result<Option<CameraAddress>> {
         if let Some(url) = &self.url {
             let url = parse_rtsp_url(url).map_err(|error| error.at("url"))?;

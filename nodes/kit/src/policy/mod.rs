@@ -9,7 +9,6 @@
 mod addresses;
 #[cfg(feature = "sql")]
 pub mod database;
-mod deprecated;
 mod documents;
 mod files;
 mod hosts;

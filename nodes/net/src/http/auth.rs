@@ -51,7 +51,7 @@ pub(super) enum AuthConfig {
     S3(S3Credentials),
 }
 
-pub(super) fn api_key_header() -> String {
+fn api_key_header() -> String {
     "X-API-Key".into()
 }
 

@@ -5,7 +5,6 @@ mod client;
 pub(crate) mod compression;
 mod config;
 mod credentials;
-mod deprecated;
 pub mod digest;
 pub mod error;
 pub mod exchange;
@@ -39,7 +38,6 @@ mod websocket;
 
 use auth::AuthConfig;
 pub use client::HttpClient;
-pub use deprecated::Auth;
 pub use graphql::{ConnectionPages, GraphQl};
 use kailash_core::{Registry, Result};
 pub use oauth::{ClientCredentials, CredentialsIn, OAuthTokens};

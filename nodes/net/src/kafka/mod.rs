@@ -18,7 +18,6 @@ mod source;
 mod tests;
 mod topic;
 
-pub use crate::messaging::MessageFormat;
 pub use consume::KafkaConsumer;
 use kailash_core::{Registry, Result};
 pub use producers::KafkaProducers;

@@ -6,7 +6,6 @@
 )]
 
 mod client_cache;
-mod deprecated;
 mod format;
 mod invalid;
 mod publisher;
@@ -14,7 +13,6 @@ mod publisher;
 mod publishing_body;
 
 pub(crate) use client_cache::{CachedClient, ClientCache, ClientGuard};
-pub use deprecated::MessageFormat;
 pub(crate) use format::encode;
 #[doc(hidden)]
 pub use format::{PayloadEncoding, PayloadFormat};

@@ -27,7 +27,6 @@ mod transport;
 mod v311;
 mod version;
 
-pub use crate::messaging::MessageFormat;
 pub use clients::MqttClients;
 use kailash_core::{Registry, Result};
 pub use publish::MqttPublish;

@@ -39,9 +39,6 @@ use hyper::body::Bytes;
 use kailash_core::{Error, Result};
 use serde::{Serialize, de::DeserializeOwned};
 
-#[doc(hidden)]
-pub use crate::deprecated::coordination_net::*;
-
 /// The maximum size of a message, in bytes. Snapshots may be larger, because they are streamed.
 pub const MAX_MESSAGE: usize = 64 << 20;
 

@@ -13,6 +13,3 @@ pub use types::{
     ApplyResult, EncodedProposal, Entry, LeaderTerm, LogId, Member, MemberId, Membership, Raft, Snapshot,
     SnapshotMeta, StoredMembership, Types, Vote,
 };
-
-#[doc(hidden)]
-pub use crate::deprecated::coordination_raft::*;

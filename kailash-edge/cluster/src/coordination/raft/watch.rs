@@ -16,9 +16,6 @@ use openraft::{
 };
 use tokio::sync::Notify;
 
-#[doc(hidden)]
-pub use crate::deprecated::coordination_raft_watch::*;
-
 /// The watch channel implementation for openraft.
 pub struct FifoWatch;
 

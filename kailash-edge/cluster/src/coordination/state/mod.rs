@@ -42,6 +42,3 @@ pub use map::Entry;
 pub use meta::{Meta, Timer, TimerKey};
 pub(super) use requests::SETTLED;
 pub use response::{CommandResponse, CommandResult, LeaseGrant, OrderedEvent, Refusal};
-
-#[doc(hidden)]
-pub use crate::deprecated::coordination_state::*;

@@ -38,9 +38,6 @@ pub use machine::MachineStore;
 pub use snapshot::SnapshotFile;
 pub(in crate::coordination) use timed_disk::TimedDisk;
 
-#[doc(hidden)]
-pub use crate::deprecated::coordination_store::*;
-
 /// Converts an error for openraft.
 fn io(error: Error) -> std::io::Error {
     std::io::Error::other(error)

@@ -15,6 +15,3 @@ mod store;
 pub use alert::{Alert, AlertResolution, Cause, Resolution};
 pub use outbox::{Event, Notification, Outbox};
 pub use store::{AlertFilter, AlertSettings, AlertStore, Finding};
-
-#[doc(hidden)]
-pub use crate::deprecated::monitor_alerts::*;

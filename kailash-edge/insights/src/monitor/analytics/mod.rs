@@ -19,6 +19,3 @@ pub use points::{MAX_POINTS, Point, points};
 pub use report::{Analytics, Evidence, Series, SeriesAnalysis, Statistics};
 pub use season::{Season, season};
 pub use trend::{Direction, Trend, trend};
-
-#[doc(hidden)]
-pub use crate::deprecated::monitor_analytics::*;

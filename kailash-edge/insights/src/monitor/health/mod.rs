@@ -4,6 +4,3 @@ mod flapping;
 mod tracker;
 
 pub use tracker::{HealthSettings, HealthStatus, HealthTracker};
-
-#[doc(hidden)]
-pub use crate::deprecated::monitor_health::*;

@@ -24,6 +24,3 @@ pub use writer::Flush;
 
 pub(crate) use replay::MIN_VALID_CLOCK;
 pub(super) use writer::JournalBuffer;
-
-#[doc(hidden)]
-pub use crate::deprecated::monitor_journal::*;

@@ -23,8 +23,5 @@ pub use key::{BadKey, SeriesKey};
 pub use select::{Selector, steps};
 pub use store::{RecordError, SeriesId, Store, StoreSettings, StoreStatus};
 
-#[doc(hidden)]
-pub use crate::deprecated::monitor_series::*;
-
 /// Allocator overhead per allocation, in bytes.
 const ALLOCATION_OVERHEAD: usize = 16;

@@ -31,6 +31,3 @@ pub use horizon::Horizon;
 pub use mixture::{LEVELS, pinball};
 pub use scaler::{SavedScaler, Scaler};
 pub use settings::ScalerSettings;
-
-#[doc(hidden)]
-pub use crate::deprecated::resources_scaling::*;

@@ -19,6 +19,3 @@ pub use location::GeoPoint;
 pub use prediction::{Prediction, PredictionQuery, Strategy, Usage};
 pub use predictor::{MAX_EDGES, Predictor};
 pub use score::Score;
-
-#[doc(hidden)]
-pub use crate::deprecated::warming_predict::*;
