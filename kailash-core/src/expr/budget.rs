@@ -1,7 +1,7 @@
-//! The per-evaluation budget of steps, memory and template output.
+//! The per-evaluation budget of fuel, steps, memory and template output.
 //!
-//! The engine's fuel counts instructions, regardless of their operands. Every operation whose cost depends on its
-//! operands is also charged here. The budget is thread-local, because the engine passes no state to the objects that it
+//! Fuel counts the instructions of a template, regardless of their operands. Every operation whose cost depends on its
+//! operands also spends steps. The budget is thread-local, because the engine passes no state to the objects that it
 //! reads. The first exceeded limit is sticky, so an operation that cannot return an error only has to stop early.
 
 use std::{
@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{MAX_MEMORY, MAX_STEPS, MAX_TEXT, pace};
+use super::{MAX_MEMORY, MAX_STEPS, MAX_TEXT, SPLIT_REMEDY, pace};
 use crate::{Error, ErrorKind, MAX_DEPTH, Retry, SizeCache, Value};
 
 /// The budget increase for large inputs: steps and bytes per input value, and bytes per input byte.
@@ -23,6 +23,8 @@ const MAX_ADDED_STEPS: u64 = 4_000_000_000;
 const DEFAULT_MEMORY_CEILING: u64 = 2 << 30;
 /// The maximum output of a template, including its `set` and `filter` blocks.
 const MAX_WRITTEN_BYTES: u64 = 4 * MAX_TEXT as u64;
+/// The maximum number of instructions in the loops and macros of a template.
+const FUEL: u64 = 1_000_000;
 /// The maximum depth of nested filter calls, as in `map('map', 'map', ..)`.
 const MAX_CALL_DEPTH: u64 = 16;
 /// Strings of at least this length are charged individually. Shorter ones are charged with the list or map that holds
@@ -37,6 +39,7 @@ const STEPS_BETWEEN_LOOKS: u64 = 1 << 16;
 /// A limit of an evaluation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BudgetLimit {
+    Fuel,
     Steps(u64),
     Memory(u64),
     Text(u64),
@@ -53,6 +56,11 @@ impl BudgetLimit {
             Self::Memory(max) => ("memory", format!("{subject} needs more than {} MiB of memory", max >> 20)),
             Self::Text(max) => ("text", format!("{subject}: the text would have more than {max} bytes")),
             Self::Depth => ("depth", format!("{subject} is nested more than {MAX_DEPTH} levels deep")),
+            Self::Fuel => {
+                let message = format!("{subject} takes more than {FUEL} steps");
+                let error = Error::new(ErrorKind::Limit, "template.fuel", message).with_retry(Retry::Never);
+                return error.with_fixed_limit(SPLIT_REMEDY);
+            }
             Self::Time => {
                 let timed_out = Error::new(ErrorKind::Timeout, "node.timeout", "the node timed out");
                 return pace::check_call().err().unwrap_or(timed_out);
@@ -69,6 +77,7 @@ impl BudgetLimit {
 struct EvalBudget {
     /// Whether an evaluation is running. Outside of one, charges do not accumulate and are checked individually.
     active: Cell<bool>,
+    instructions: Cell<u64>,
     steps: Cell<u64>,
     max_steps: Cell<u64>,
     /// The steps of all earlier evaluations of the thread, and the value of `steps` at which it looks up next.
@@ -97,6 +106,7 @@ thread_local! {
     static BUDGET: EvalBudget = const {
         EvalBudget {
             active: Cell::new(false),
+            instructions: Cell::new(0),
             steps: Cell::new(0),
             max_steps: Cell::new(MAX_STEPS),
             earlier_steps: Cell::new(0),
@@ -198,7 +208,14 @@ impl EvalBudget {
         add(&self.earlier_steps, spent);
         self.look_at.set(self.look_at.get().saturating_sub(spent).min(STEPS_BETWEEN_LOOKS));
 
-        for counter in [&self.steps, &self.live_bytes, &self.scratch, &self.written, &self.call_depth] {
+        for counter in [
+            &self.instructions,
+            &self.steps,
+            &self.live_bytes,
+            &self.scratch,
+            &self.written,
+            &self.call_depth,
+        ] {
             counter.set(0);
         }
         let (steps, bytes) = self.base.get();
@@ -285,6 +302,17 @@ pub(super) fn is_active() -> bool {
 #[inline]
 pub(super) fn is_exceeded() -> bool {
     BUDGET.with(|budget| budget.exceeded.get().is_some())
+}
+
+/// Charges the fuel for `instructions`.
+pub(super) fn burn(instructions: u64) -> ChargeResult {
+    BUDGET.with(|budget| {
+        add(&budget.instructions, instructions);
+        if budget.instructions.get() > FUEL {
+            return Err(exceed(BudgetLimit::Fuel));
+        }
+        Ok(())
+    })
 }
 
 /// Charges `steps`. One step is about the work of visiting one item.

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Expr, Template, budget};
+use super::{Expr, SourceKind, Template, budget, nesting, syntax::tests::assert_same_verdict};
 use crate::{Array, Map, Numbers, Value, value};
 
 /// Set in the child process.
@@ -146,6 +146,12 @@ fn run_cases(first: u64, cases: u64) {
         let source = generator.source();
         let start = Instant::now();
         println!("seed {seed}");
+
+        let kind = if generator.is_template { SourceKind::Template } else { SourceKind::Expression };
+        if nesting::check(&source, kind).is_ok() {
+            assert_same_verdict(&source, kind);
+        }
+
         let outcome = match generator.is_template {
             true => Template::compile(&source).and_then(|template| template.render(inputs.clone())).map(drop),
             false => Expr::compile(&source).and_then(|expr| expr.eval(inputs.clone())).map(drop),

@@ -17,7 +17,7 @@ use super::{
 /// [`comparison`](crate::comparison), and each operation is bounded. `range` produces at most 10,000 numbers; `pprint`
 /// and `debug` are removed. Only [`Expr`](super::Expr) and [`Template`](super::Template) also bound the total cost of
 /// all operations.
-pub fn confine(environment: &mut Environment<'_>) {
+pub(super) fn confine(environment: &mut Environment<'_>) {
     operators::install(environment);
     guard::install(environment);
     environment.remove_filter("pprint");

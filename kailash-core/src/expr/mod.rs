@@ -1,8 +1,8 @@
 //! Python-like expressions and templates for conditions and computed values, with resource limits.
 //!
-//! The language is that of Jinja2 expressions: `error < 0.01 and iteration > 2`. minijinja evaluates it, after
-//! `rewrite` has replaced its operators with ones that follow the [comparison rule](crate::comparison) for text and
-//! numbers. An undefined name is an error, except with `is defined` and `default(..)`.
+//! The language is that of Jinja2 expressions: `error < 0.01 and iteration > 2`. `syntax` parses it, and
+//! `rewrite` replaces its operators with ones that follow the [comparison rule](crate::comparison) for text and numbers.
+//! minijinja evaluates the result. An undefined name is an error, except with `is defined` and `default(..)`.
 //! The most common forms are also translated for `direct`, which gives the same results faster.
 
 mod absent;
@@ -13,6 +13,8 @@ mod catalog;
 mod clock;
 mod convert;
 mod direct;
+#[cfg(test)]
+mod fuel_tests;
 #[cfg(test)]
 mod fuzz_tests;
 mod guard;
@@ -28,6 +30,7 @@ mod path;
 mod program;
 mod rewrite;
 mod sorting;
+mod syntax;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -46,10 +49,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use minijinja::{
-    Environment, Expression, UndefinedBehavior,
-    machinery::{ast, parse_expr},
-};
+use minijinja::{Environment, Expression, UndefinedBehavior};
 
 pub(crate) use self::budget::steps_so_far;
 #[doc(hidden)]
@@ -61,16 +61,16 @@ pub use self::{
     clock::EvaluationTime,
     convert::{from_jinja, to_jinja},
     direct::ColumnExpr,
-    limits::confine,
     partial::PartialExpr,
-    rewrite::template as rewrite_template,
     template::Template,
     variables::Variable,
 };
 use self::{
     convert::Bindings,
     direct::DirectExpr,
+    limits::confine,
     program::LazyProgram,
+    syntax::{SourceKind, SyntaxError, parse_expression, tree},
     undefined::{FailedEvaluation, Symptom},
 };
 pub(crate) use self::{
@@ -78,9 +78,6 @@ pub(crate) use self::{
     url::{encode_url_part, has_unescaped_value},
 };
 use crate::{Error, ErrorKind, MAX_DEPTH, Map, Result, Text, Value, validate::Issue};
-
-/// The maximum number of instructions in one evaluation. A filter counts as one; [`MAX_STEPS`] bounds its work.
-pub const FUEL: u64 = 100_000;
 
 /// The maximum number of steps in one evaluation: about one for each item that a filter or operator visits. Large
 /// inputs raise the limit in proportion to their size.
@@ -100,7 +97,6 @@ const SPLIT_REMEDY: &str = "split the work over several nodes, and pass large co
 
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut environment = Environment::empty();
-    environment.set_fuel(Some(FUEL));
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     confine(&mut environment);
     environment
@@ -124,9 +120,9 @@ pub fn check_operators(source: &str, max: usize) -> Result<()> {
         .with_fixed_limit(SPLIT_REMEDY))
 }
 
-fn syntax_error(source: &str, error: &minijinja::Error) -> Error {
-    let detail = error.detail().unwrap_or("not an expression");
-    catalog::with_syntax_hint(Error::invalid("expression.syntax", format!("`{source}`: {detail}")), source)
+fn syntax_error(source: &str, error: &SyntaxError) -> Error {
+    let message = format!("`{source}`: {}", error.message);
+    catalog::with_syntax_hint(Error::invalid("expression.syntax", message), source)
 }
 
 /// A compiled expression.
@@ -154,16 +150,16 @@ impl Expr {
                 .with_fixed_limit(SPLIT_REMEDY));
         }
         check_operators(source, MAX_OPERATORS)?;
-        nesting::check(source, true)?;
-        let parsed = parse_expr(source).map_err(|error| syntax_error(source, &error))?;
+        nesting::check(source, SourceKind::Expression)?;
+        let parsed = parse_expression(source).map_err(|error| syntax_error(source, &error))?;
         Self::of_tree(source, &parsed, path::parse(source))
     }
 
     /// Compiles the syntax tree of `source`, or a branch of it.
-    fn of_tree(source: &str, tree: &ast::Expr<'_>, path: Option<Box<[Text]>>) -> Result<Self> {
+    fn of_tree(source: &str, tree: &tree::Expr<'_>, path: Option<Box<[Text]>>) -> Result<Self> {
         let compile = |source| ENVIRONMENT.compile_expression_owned(source);
         let program = LazyProgram::new(rewrite::expression(tree), compile)
-            .map_err(|error| syntax_error(source, &error))?;
+            .map_err(|error| syntax_error(source, &error.into()))?;
         let direct = DirectExpr::new(tree).map(Arc::new);
         Ok(Self { source: source.into(), path, direct, program, names: variables::of_expression(tree) })
     }
@@ -197,9 +193,8 @@ impl Expr {
     /// Evaluates the expression with `variables` in scope.
     ///
     /// # Errors
-    /// Kind `Limit`, code `expression.fuel`, if it takes more than [`FUEL`] instructions; `expression.steps`,
-    /// `expression.memory`, `expression.text` or `value.depth` beyond the other limits. Kind `Invalid`, code
-    /// `expression.eval`, for an undefined name or incompatible operands.
+    /// Kind `Limit`, code `expression.steps`, `expression.memory`, `expression.text` or `value.depth`, beyond a limit.
+    /// Kind `Invalid`, code `expression.eval`, for an undefined name or incompatible operands.
     pub fn eval(&self, variables: impl Into<Arc<Map>>) -> Result<Value> {
         self.run(Bindings::Variables(&variables.into()))
     }
@@ -290,12 +285,6 @@ impl Expr {
     }
 
     fn convert_error(&self, error: &minijinja::Error) -> Error {
-        if error.kind() == minijinja::ErrorKind::OutOfFuel {
-            let message = format!("`{}` takes more than {FUEL} steps", self.source);
-            return Error::new(ErrorKind::Limit, "expression.fuel", message)
-                .with_retry(crate::Retry::Never)
-                .with_fixed_limit(SPLIT_REMEDY);
-        }
         if matches!(Symptom::of(error), Some(Symptom::Undefined)) {
             return Error::invalid("expression.eval", format!("`{}` has no value", self.source)).with_hint(
                 "a part of it is missing: test for it with `x.y is defined`, or replace it with `x.y|default(0)`",

@@ -1,13 +1,9 @@
 //! Rejects a source that would nest too deeply, before it is parsed.
 //!
-//! The engine's parser bounds brackets and blocks, but not chains such as `a[0][0][0]`, `- - - a` or `elif`. Each link is
-//! one more level of recursion when the tree is built, compiled and dropped.
+//! The parsers bound brackets and blocks, but not chains such as `a[0][0][0]`, `- - - a` or `elif`. Each link is one more
+//! level of recursion when a tree is built, compiled and dropped, here or in the engine.
 
-use minijinja::{
-    machinery::{Token, tokenize},
-    syntax::SyntaxConfig,
-};
-
+use super::syntax::{Lexer, SourceKind, Token};
 use crate::{Error, ErrorKind, Result, Retry};
 
 /// The maximum combined depth of operators, brackets and `elif` branches.
@@ -36,56 +32,53 @@ impl BracketDepth {
 }
 
 /// Checks an expression or a template. Syntax errors are left to the parser, which stops at the same point as the
-/// tokenizer.
+/// lexer.
 ///
 /// # Errors
 /// Kind `Limit`, code `expression.nesting`.
-pub(super) fn check(source: &str, is_expression: bool) -> Result<()> {
+pub(super) fn check(source: &str, kind: SourceKind) -> Result<()> {
     let mut open = Vec::new();
     let mut current = BracketDepth::default();
     // The `elif` branches of each open `if`.
     let mut branches = Vec::<usize>::new();
     let mut tags = 0;
     let mut starts_tag = false;
-    for (token, _) in tokenize(source, is_expression, SyntaxConfig::default()).map_while(Result::ok) {
+    let mut lexer = Lexer::new(source, kind);
+    while let Ok(token) = lexer.next_token() {
         let is_keyword = std::mem::replace(&mut starts_tag, matches!(token, Token::BlockStart));
         match token {
-            Token::BlockStart | Token::VariableStart => {
+            Token::End => break,
+            Token::BlockStart | Token::OutputStart => {
                 tags += usize::from(starts_tag);
                 open.clear();
                 current = BracketDepth::default();
             }
-            Token::Ident(name) if name.len() > MAX_NAME_BYTES => {
+            Token::Name(name) if name.len() > MAX_NAME_BYTES => {
                 return nesting_error("bytes in a name", MAX_NAME_BYTES);
             }
-            Token::Ident("if") if is_keyword => branches.push(0),
-            Token::Ident("elif") if is_keyword => {
+            Token::Name("if") if is_keyword => branches.push(0),
+            Token::Name("elif") if is_keyword => {
                 branches.last_mut().into_iter().for_each(|count| *count += 1);
             }
-            Token::Ident("endif") if is_keyword => branches.truncate(branches.len().saturating_sub(1)),
-            Token::BracketOpen | Token::ParenOpen | Token::BraceOpen => {
+            Token::Name("endif") if is_keyword => branches.truncate(branches.len().saturating_sub(1)),
+            Token::Symbol("[" | "(" | "{") => {
                 current.operators += 1;
                 open.push(std::mem::take(&mut current));
             }
-            Token::BracketClose | Token::ParenClose | Token::BraceClose => {
+            Token::Symbol("]" | ")" | "}") => {
                 let levels = current.levels();
                 current = open.pop().unwrap_or_default();
                 current.inner = current.inner.max(levels);
             }
-            Token::Comma => current = BracketDepth { deepest: current.levels(), ..BracketDepth::default() },
-            Token::Ident("not" | "and" | "or" | "in" | "is" | "if")
-            | Token::Plus
-            | Token::Minus
-            | Token::Mul
-            | Token::Div
-            | Token::FloorDiv
-            | Token::Pow
-            | Token::Mod
-            | Token::Dot
-            | Token::Tilde
-            | Token::Pipe => current.operators += 1,
+            Token::Symbol(",") => {
+                current = BracketDepth { deepest: current.levels(), ..BracketDepth::default() }
+            }
+            Token::Name("not" | "and" | "or" | "in" | "is" | "if")
+            | Token::Symbol("+" | "-" | "*" | "/" | "//" | "**" | "%" | "." | "~" | "|") => {
+                current.operators += 1;
+            }
             // The rewriter turns a chain of comparisons into a chain of `and`.
-            Token::Eq | Token::Ne | Token::Lt | Token::Lte | Token::Gt | Token::Gte => current.operators += 1,
+            Token::Symbol("==" | "!=" | "<" | "<=" | ">" | ">=") => current.operators += 1,
             _ => continue,
         }
         if open.len() > MAX_BRACKETS || branches.len() > MAX_LEVELS {

@@ -6,12 +6,11 @@
 //! ```
 //! `and`, `or` and `not` follow the three-valued logic of SQL.
 
-use minijinja::machinery::{
-    ast::{self, BinOpKind, CallArg, UnaryOpKind},
-    parse_expr,
+use super::{
+    Expr, parse_expression,
+    syntax::tree::{self, BinOpKind, CallArg, UnaryOpKind},
+    syntax_error,
 };
-
-use super::{Expr, syntax_error};
 use crate::{Result, Text, Value};
 
 /// The tests and filters with which an expression asks whether a value is there.
@@ -55,7 +54,7 @@ impl PartialExpr {
     /// As [`Expr::compile`].
     pub fn value(source: &str) -> Result<Self> {
         let expression = Expr::compile(source)?;
-        let tree = parse_expr(source).map_err(|error| syntax_error(source, &error))?;
+        let tree = parse_expression(source).map_err(|error| syntax_error(source, &error))?;
         Ok(Self { whole: Operand { expression, needs: needs_of(&tree) }, logic: None })
     }
 
@@ -65,7 +64,7 @@ impl PartialExpr {
     /// As [`Expr::compile`].
     pub fn condition(source: &str) -> Result<Self> {
         let expression = Expr::compile(source)?;
-        let tree = parse_expr(source).map_err(|error| syntax_error(source, &error))?;
+        let tree = parse_expression(source).map_err(|error| syntax_error(source, &error))?;
 
         let mut needs = Vec::new();
         let logic = Logic::new(source, &tree, &mut needs)?;
@@ -118,15 +117,15 @@ impl Operand {
 
 impl Logic {
     /// Adds what each operand needs to `all_needs`.
-    fn new(source: &str, tree: &ast::Expr<'_>, all_needs: &mut Vec<Lookup>) -> Result<Self> {
+    fn new(source: &str, tree: &tree::Expr<'_>, all_needs: &mut Vec<Lookup>) -> Result<Self> {
         match tree {
-            ast::Expr::UnaryOp(unary) if matches!(unary.op, UnaryOpKind::Not) => {
+            tree::Expr::UnaryOp(unary) if matches!(unary.op, UnaryOpKind::Not) => {
                 Ok(Self::Not(Box::new(Self::new(source, &unary.expr, all_needs)?)))
             }
-            ast::Expr::BinOp(binary) if matches!(binary.op, BinOpKind::ScAnd | BinOpKind::ScOr) => {
+            tree::Expr::BinOp(binary) if matches!(binary.op, BinOpKind::And | BinOpKind::Or) => {
                 let left = Self::new(source, &binary.left, all_needs)?;
                 let right = Self::new(source, &binary.right, all_needs)?;
-                let decisive = matches!(binary.op, BinOpKind::ScOr);
+                let decisive = matches!(binary.op, BinOpKind::Or);
                 Ok(Self::Junction { sides: Box::new([left, right]), decisive })
             }
             _ => {
@@ -165,7 +164,7 @@ impl Logic {
 }
 
 /// Returns the lookups of `tree`, without those of which it asks whether they are there.
-fn needs_of(tree: &ast::Expr<'_>) -> Vec<Lookup> {
+fn needs_of(tree: &tree::Expr<'_>) -> Vec<Lookup> {
     let mut lookups = Lookups::default();
     lookups.visit(tree, false);
 
@@ -182,7 +181,7 @@ struct Lookups {
 
 impl Lookups {
     /// `is_asked` tells whether the parent of `tree` looks at whether it has a value.
-    fn visit(&mut self, tree: &ast::Expr<'_>, is_asked: bool) {
+    fn visit(&mut self, tree: &tree::Expr<'_>, is_asked: bool) {
         if let Some(lookup) = lookup_of(tree) {
             let list = if is_asked { &mut self.asked } else { &mut self.used };
             list.push(lookup);
@@ -190,51 +189,50 @@ impl Lookups {
         }
 
         match tree {
-            ast::Expr::Var(_) | ast::Expr::Const(_) => {}
-            ast::Expr::UnaryOp(unary) => {
+            tree::Expr::Var(_) | tree::Expr::Const(_) => {}
+            tree::Expr::UnaryOp(unary) => {
                 self.visit(&unary.expr, is_asked && matches!(unary.op, UnaryOpKind::Not));
             }
-            ast::Expr::BinOp(binary) => {
+            tree::Expr::BinOp(binary) => {
                 let is_equality = matches!(binary.op, BinOpKind::Eq | BinOpKind::Ne | BinOpKind::In);
-                let has_fallback = matches!(binary.op, BinOpKind::ScOr);
+                let has_fallback = matches!(binary.op, BinOpKind::Or);
                 self.visit(&binary.left, has_fallback || is_equality && names_gap(&binary.right));
                 self.visit(&binary.right, is_equality && names_gap(&binary.left));
             }
-            ast::Expr::Compare(chain) => {
+            tree::Expr::Compare(chain) => {
                 self.visit(&chain.expr, chain.ops.iter().any(|step| names_gap(&step.expr)));
                 self.visit_all(chain.ops.iter().map(|step| &step.expr));
             }
-            ast::Expr::IfExpr(choice) => {
+            tree::Expr::Choice(choice) => {
                 self.visit(&choice.test_expr, true);
                 self.visit_all([&choice.true_expr].into_iter().chain(&choice.false_expr));
             }
-            ast::Expr::Filter(filter) => {
+            tree::Expr::Filter(filter) => {
                 if let Some(operand) = &filter.expr {
                     self.visit(operand, is_asked || PRESENCE_FILTERS.contains(&filter.name));
                 }
                 self.visit_arguments(&filter.args);
             }
-            ast::Expr::Test(test) => {
+            tree::Expr::Test(test) => {
                 self.visit(&test.expr, PRESENCE_TESTS.contains(&test.name));
                 self.visit_arguments(&test.args);
             }
-            ast::Expr::Call(call) => {
+            tree::Expr::Call(call) => {
                 // The name of a function or of a method is no value of the item.
-                if let ast::Expr::GetAttr(method) = &call.expr {
+                if let tree::Expr::GetAttr(method) = &call.expr {
                     self.visit(&method.expr, is_asked);
                 }
                 self.visit_arguments(&call.args);
             }
-            ast::Expr::GetAttr(attribute) => self.visit(&attribute.expr, false),
-            ast::Expr::GetItem(item) => self.visit_all([&item.expr, &item.subscript_expr]),
-            ast::Expr::Slice(slice) => self.visit(&slice.expr, false),
-            ast::Expr::List(list) => self.visit_all(&list.items),
-            ast::Expr::Tuple(tuple) => self.visit_all(&tuple.items),
-            ast::Expr::Map(map) => self.visit_all(&map.values),
+            tree::Expr::GetAttr(attribute) => self.visit(&attribute.expr, false),
+            tree::Expr::GetItem(item) => self.visit_all([&item.expr, &item.subscript_expr]),
+            tree::Expr::Slice(slice) => self.visit(&slice.expr, false),
+            tree::Expr::List(items) | tree::Expr::Tuple(items) => self.visit_all(items),
+            tree::Expr::Map(map) => self.visit_all(&map.values),
         }
     }
 
-    fn visit_all<'t, 's: 't>(&mut self, trees: impl IntoIterator<Item = &'t ast::Expr<'s>>) {
+    fn visit_all<'t, 's: 't>(&mut self, trees: impl IntoIterator<Item = &'t tree::Expr<'s>>) {
         for tree in trees {
             self.visit(tree, false);
         }
@@ -252,13 +250,13 @@ impl Lookups {
 }
 
 /// Returns the steps of `tree` if it is a lookup such as `oil.bar`, `item['oil pressure']` or `values[0]`.
-fn lookup_of(tree: &ast::Expr<'_>) -> Option<Lookup> {
+fn lookup_of(tree: &tree::Expr<'_>) -> Option<Lookup> {
     let (parent, step) = match tree {
-        ast::Expr::Var(variable) => return Some(vec![variable.id.into()]),
-        ast::Expr::GetAttr(attribute) => (&attribute.expr, attribute.name.into()),
-        ast::Expr::GetItem(item) => {
-            let ast::Expr::Const(subscript) = &item.subscript_expr else { return None };
-            (&item.expr, subscript.value.to_string().into())
+        tree::Expr::Var(variable) => return Some(vec![variable.id.into()]),
+        tree::Expr::GetAttr(attribute) => (&attribute.expr, attribute.name.into()),
+        tree::Expr::GetItem(item) => {
+            let tree::Expr::Const(subscript) = &item.subscript_expr else { return None };
+            (&item.expr, subscript.to_string().into())
         }
         _ => return None,
     };
@@ -269,11 +267,10 @@ fn lookup_of(tree: &ast::Expr<'_>) -> Option<Lookup> {
 }
 
 /// Returns whether `tree` is `none` or an empty text, or lists one of them.
-fn names_gap(tree: &ast::Expr<'_>) -> bool {
+fn names_gap(tree: &tree::Expr<'_>) -> bool {
     match tree {
-        ast::Expr::Const(constant) => constant.value.is_none() || constant.value.as_str() == Some(""),
-        ast::Expr::List(list) => list.items.iter().any(names_gap),
-        ast::Expr::Tuple(tuple) => tuple.items.iter().any(names_gap),
+        tree::Expr::Const(constant) => constant.is_none() || constant.as_str() == Some(""),
+        tree::Expr::List(items) | tree::Expr::Tuple(items) => items.iter().any(names_gap),
         _ => false,
     }
 }

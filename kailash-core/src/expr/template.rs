@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use minijinja::{Environment, UndefinedBehavior};
+use minijinja::{Environment, UndefinedBehavior, Value};
 
 use super::{
     SPLIT_REMEDY, Variable, budget, catalog, check_operators, confine,
@@ -14,6 +14,7 @@ use super::{
     guard, nesting,
     program::LazyProgram,
     rewrite,
+    syntax::{SourceKind, SyntaxError, parse_template},
     undefined::{Diagnosis, FailedEvaluation, Symptom},
     variables,
 };
@@ -23,8 +24,6 @@ use crate::{Error, ErrorKind, Map, Result, Retry, validate::Issue};
 const MAX_TEMPLATE_BYTES: usize = 1 << 20;
 /// The maximum total number of operators in the tags of a template.
 const MAX_OPERATORS: usize = 3000;
-/// The maximum number of instructions in one rendering.
-const FUEL: u64 = 1_000_000;
 /// The engine's recursion limit for a template with macros, whose calls use the native stack. A call counts six.
 const MACRO_RECURSION_LIMIT: usize = 130;
 /// The name of the only template in its environment.
@@ -33,9 +32,10 @@ const TEMPLATE_NAME: &str = "template";
 /// The base environment, which each template clones. The clones share the filters.
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut environment = Environment::empty();
-    environment.set_fuel(Some(FUEL));
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     confine(&mut environment);
+    environment
+        .add_filter("_ran", |value: Value, instructions: u64| budget::burn(instructions).map(|()| value));
     environment
 });
 
@@ -60,19 +60,21 @@ impl Template {
                 .with_fixed_limit(SPLIT_REMEDY));
         }
         check_operators(&tag_contents(source), MAX_OPERATORS)?;
-        nesting::check(source, false)?;
-        let syntax_error = |error: minijinja::Error| {
-            let detail = error.detail().unwrap_or("not a template");
-            let message = match error.line() {
-                Some(line) => format!("line {line}: {detail}"),
-                None => detail.to_owned(),
+        nesting::check(source, SourceKind::Template)?;
+
+        let syntax_error = |error: SyntaxError| {
+            let message = match error.line {
+                Some(line) => format!("line {line}: {}", error.message),
+                None => error.message,
             };
             catalog::with_syntax_hint(Error::invalid("template.syntax", message), &tag_contents(source))
         };
-        let parsed = rewrite::parse_template(source).map_err(syntax_error)?;
-        let rewritten = rewrite::parsed_template(&parsed).map_err(syntax_error)?;
-        let program = LazyProgram::new(rewritten, environment_with).map_err(syntax_error)?;
-        Ok(Self { program, names: variables::of_template(&parsed) })
+        let statements = parse_template(source).map_err(syntax_error)?;
+        let names = variables::of_template(&statements);
+        let rewritten = rewrite::template(&statements, &names.macros).map_err(syntax_error)?;
+        let program =
+            LazyProgram::new(rewritten, environment_with).map_err(|error| syntax_error(error.into()))?;
+        Ok(Self { program, names })
     }
 
     /// The names that the template reads and does not assign before, sorted.
@@ -192,19 +194,13 @@ fn with_diagnosis(failure: &Error, diagnosis: Diagnosis) -> Error {
 }
 
 fn convert_error(error: &minijinja::Error) -> Error {
-    let converted = if error.kind() == minijinja::ErrorKind::OutOfFuel {
-        Error::new(ErrorKind::Limit, "template.fuel", format!("the template takes more than {FUEL} steps"))
-            .with_retry(Retry::Never)
-            .with_fixed_limit(SPLIT_REMEDY)
-    } else {
-        let detail = error.detail().map_or_else(|| error.kind().to_string(), str::to_owned);
-        let converted = Error::invalid("template.eval", detail);
-        match error.kind() {
-            minijinja::ErrorKind::UndefinedError => converted
-                .with_hint("connect or set every name that the template uses, or use the filter `default`"),
-            _ => converted,
-        }
-    };
+    let detail = error.detail().map_or_else(|| error.kind().to_string(), str::to_owned);
+    let mut converted = Error::invalid("template.eval", detail);
+    if error.kind() == minijinja::ErrorKind::UndefinedError {
+        converted = converted
+            .with_hint("connect or set every name that the template uses, or use the filter `default`");
+    }
+
     match error.line() {
         Some(line) => converted.at(format!("template line {line}")),
         None => converted,

@@ -1,12 +1,15 @@
 //! Values in the URLs that templates build: the filter `urlpart`, and the search for values that lack it.
 
-use minijinja::{
-    Error, Value,
-    machinery::ast::{Expr, Stmt},
-    value::ValueKind,
-};
+use minijinja::{Error, Value, value::ValueKind};
 
-use super::{operators::invalid_operation, output::urlencode, rewrite};
+use super::{
+    operators::invalid_operation,
+    output::urlencode,
+    syntax::{
+        parse_template,
+        tree::{Expr, Stmt, StmtKind},
+    },
+};
 
 /// The filters whose result stays within any part of a URL, and `safe`, with which an author trusts a value.
 const ESCAPING_FILTERS: [&str; 6] = ["count", "float", "int", "length", "safe", "urlpart"];
@@ -23,20 +26,19 @@ pub(super) fn urlpart(value: &Value) -> Result<String, Error> {
 
 /// Returns whether a value can change the structure of the URL that the valid template `source` builds.
 pub(crate) fn has_unescaped_value(source: &str) -> bool {
-    let Ok(root) = rewrite::parse_template(source) else { return false };
+    let Ok(statements) = parse_template(source) else { return false };
     let mut is_in_query = false;
-    let mut pending = vec![&root];
+    let mut pending: Vec<&Stmt<'_>> = statements.iter().rev().collect();
     while let Some(statement) = pending.pop() {
-        match statement {
-            Stmt::EmitRaw(text) => is_in_query |= text.raw.contains('?'),
-            Stmt::EmitExpr(emit) if !is_escaped(&emit.expr, is_in_query) => return true,
-            Stmt::Template(template) => pending.extend(template.children.iter().rev()),
-            Stmt::ForLoop(block) => pending.extend(block.body.iter().chain(&block.else_body).rev()),
-            Stmt::IfCond(block) => pending.extend(block.true_body.iter().chain(&block.false_body).rev()),
-            Stmt::WithBlock(block) => pending.extend(block.body.iter().rev()),
-            Stmt::AutoEscape(block) => pending.extend(block.body.iter().rev()),
-            Stmt::FilterBlock(block) => pending.extend(block.body.iter().rev()),
-            Stmt::CallBlock(_) => return true,
+        match &statement.kind {
+            StmtKind::Text(text) => is_in_query |= text.contains('?'),
+            StmtKind::Output(expr) if !is_escaped(expr, is_in_query) => return true,
+            StmtKind::For(block) => pending.extend(block.body.iter().chain(&block.else_body).rev()),
+            StmtKind::If(block) => pending.extend(block.bodies().flatten().rev()),
+            StmtKind::With(block) => pending.extend(block.body.iter().rev()),
+            StmtKind::AutoEscape(block) => pending.extend(block.body.iter().rev()),
+            StmtKind::FilterBlock(block) => pending.extend(block.body.iter().rev()),
+            StmtKind::CallBlock(_) => return true,
             _ => {}
         }
     }

@@ -2,9 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use minijinja::{Environment, UndefinedBehavior};
-
-use super::{Expr, confine, rewrite, rewrite_template, to_jinja};
+use super::{Expr, Template, parse_expression, rewrite};
 use crate::{Value, value};
 
 fn row() -> Value {
@@ -22,11 +20,8 @@ fn eval(source: &str) -> Result<Value, String> {
 }
 
 fn render(template: &str) -> Result<String, String> {
-    let mut environment = Environment::new();
-    environment.set_undefined_behavior(UndefinedBehavior::Strict);
-    confine(&mut environment);
-    let source = rewrite_template(template).unwrap();
-    environment.render_str(&source, to_jinja(&row())).map_err(|error| error.to_string())
+    let result = Template::compile(template).and_then(|template| template.render(row().into_map().unwrap()));
+    result.map_err(|error| error.to_string())
 }
 
 #[test]
@@ -35,6 +30,7 @@ fn typical_expressions_return_the_expected_values() {
         // Names and codes.
         ("first + ' ' + last", value!("Ada Lovelace")),
         ("first ~ last", value!("AdaLovelace")),
+        ("[first, none]|map('reverse')|list", value!(["adA", null])),
         ("first[0] + '. ' + last|upper", value!("A. LOVELACE")),
         ("(title + ' ' if title else '') + first", value!("Ada")),
         ("(code if code else '') + zip", value!("4201067")),
@@ -142,7 +138,7 @@ fn long_chains_compile_quickly() {
         let source = part.repeat(499) + "a";
         let measure = || {
             let start = Instant::now();
-            rewrite::expression(&minijinja::machinery::parse_expr(&source).unwrap());
+            rewrite::expression(&parse_expression(&source).unwrap());
             start.elapsed()
         };
         // Use the fastest of several runs, to exclude other load on the machine.

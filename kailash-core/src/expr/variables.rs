@@ -6,9 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use minijinja::machinery::ast::{self, BinOpKind, Call, CallArg, Expr, IfCond, Stmt};
-
-use super::catalog::{self, CallKind};
+use super::{
+    catalog::{self, CallKind},
+    syntax::tree::{self, BinOpKind, Call, CallArg, Expr, Stmt, StmtKind},
+};
 use crate::{Text, validate::Issue};
 
 /// The engine's built-in global names.
@@ -64,9 +65,9 @@ pub(super) fn of_expression(root: &Expr<'_>) -> NameUsage {
     collector.finish()
 }
 
-pub(super) fn of_template(root: &Stmt<'_>) -> NameUsage {
+pub(super) fn of_template(statements: &[Stmt<'_>]) -> NameUsage {
     let mut collector = VariableCollector::default();
-    collector.statement(root);
+    collector.statements(statements);
     collector.finish()
 }
 
@@ -131,7 +132,7 @@ impl<'s> VariableCollector<'s> {
             Expr::BinOp(op) => {
                 self.expr(&op.left, Demand::Value);
                 match op.op {
-                    BinOpKind::ScAnd | BinOpKind::ScOr => self.branches([&op.right]),
+                    BinOpKind::And | BinOpKind::Or => self.branches([&op.right]),
                     _ => self.expr(&op.right, Demand::Value),
                 }
             }
@@ -142,7 +143,7 @@ impl<'s> VariableCollector<'s> {
                 self.each(operands.next(), Demand::Value);
                 self.branches(operands);
             }
-            Expr::IfExpr(choice) => {
+            Expr::Choice(choice) => {
                 self.expr(&choice.test_expr, Demand::Value);
                 self.branches([&choice.true_expr].into_iter().chain(&choice.false_expr));
             }
@@ -167,8 +168,7 @@ impl<'s> VariableCollector<'s> {
                 self.each([&slice.start, &slice.stop, &slice.step].into_iter().flatten(), Demand::Nothing);
             }
             Expr::Call(call) => self.call(call),
-            Expr::List(list) => self.each(&list.items, item_demand(demand)),
-            Expr::Tuple(tuple) => self.each(&tuple.items, item_demand(demand)),
+            Expr::List(items) | Expr::Tuple(items) => self.each(items, item_demand(demand)),
             Expr::Map(map) => {
                 let keeps_all = demand == Demand::Data && has_distinct_keys(map);
                 self.each(&map.keys, Demand::Nothing);
@@ -223,12 +223,10 @@ impl<'s> VariableCollector<'s> {
     }
 
     fn statement(&mut self, statement: &Stmt<'s>) {
-        match statement {
-            Stmt::Template(template) => self.statements(&template.children),
-            Stmt::EmitExpr(emit) => self.expr(&emit.expr, Demand::Value),
-            Stmt::EmitRaw(_) | Stmt::Continue(_) | Stmt::Break(_) => {}
-            Stmt::Block(_) | Stmt::Extends(_) | Stmt::Include(_) | Stmt::Import(_) | Stmt::FromImport(_) => {}
-            Stmt::ForLoop(for_loop) => {
+        match &statement.kind {
+            StmtKind::Output(expr) => self.expr(expr, Demand::Value),
+            StmtKind::Text(_) | StmtKind::Continue | StmtKind::Break => {}
+            StmtKind::For(for_loop) => {
                 self.expr(&for_loop.iter, Demand::Value);
                 self.conditionally(|this| {
                     this.in_scope(|this| {
@@ -240,73 +238,69 @@ impl<'s> VariableCollector<'s> {
                     this.statements(&for_loop.else_body);
                 });
             }
-            Stmt::IfCond(condition) => {
-                self.expr(&condition.expr, Demand::Value);
-                self.conditionally(|this| this.if_branches(condition));
+            StmtKind::If(block) => {
+                self.expr(&block.first.condition, Demand::Value);
+                self.conditionally(|this| {
+                    this.statements(&block.first.body);
+                    for branch in &block.elifs {
+                        this.expr(&branch.condition, Demand::Value);
+                        this.statements(&branch.body);
+                    }
+                    this.statements(&block.else_body);
+                });
             }
-            Stmt::WithBlock(with) => self.in_scope(|this| {
-                for (target, value) in &with.assignments {
-                    this.expr(value, Demand::Nothing);
-                    this.assign(target);
+            StmtKind::With(with) => self.in_scope(|this| {
+                for set in &with.assignments {
+                    this.expr(&set.expr, Demand::Nothing);
+                    this.assign(&set.target);
                 }
                 this.statements(&with.body);
             }),
-            Stmt::Set(set) => {
+            StmtKind::Set(set) => {
                 self.expr(&set.expr, Demand::Nothing);
                 self.assign(&set.target);
             }
-            Stmt::SetBlock(set) => {
+            StmtKind::SetBlock(set) => {
                 self.statements(&set.body);
                 self.each(&set.filter, Demand::Nothing);
                 self.assign(&set.target);
             }
-            Stmt::AutoEscape(escape) => {
+            StmtKind::AutoEscape(escape) => {
                 self.expr(&escape.enabled, Demand::Nothing);
                 self.statements(&escape.body);
             }
-            Stmt::FilterBlock(block) => {
+            StmtKind::FilterBlock(block) => {
                 self.statements(&block.body);
                 self.expr(&block.filter, Demand::Nothing);
             }
-            Stmt::Do(call) => self.call(&call.call),
-            Stmt::Macro(definition) => {
+            StmtKind::Do(call) => self.call(call),
+            StmtKind::Macro(definition) => {
                 self.assign_name(definition.name);
                 self.macros.push(definition.name.to_owned());
                 self.macro_body(definition);
             }
-            Stmt::CallBlock(block) => {
+            StmtKind::CallBlock(block) => {
                 self.call(&block.call);
-                self.macro_body(&block.macro_decl);
+                self.macro_body(&block.caller);
             }
         }
     }
 
-    fn macro_body(&mut self, definition: &ast::Macro<'s>) {
+    fn macro_body(&mut self, definition: &tree::Macro<'s>) {
         self.in_scope(|this| {
             this.assign_name("caller");
-            definition.args.iter().for_each(|name| this.assign(name));
-            this.branches(&definition.defaults);
+            for parameter in &definition.parameters {
+                this.assign(&parameter.name);
+            }
+            this.branches(definition.parameters.iter().filter_map(|parameter| parameter.default.as_ref()));
             this.conditionally(|this| this.statements(&definition.body));
         });
-    }
-
-    /// Visits the branches of an `if`. A loop follows the `elif`s, because their number is not limited like nesting.
-    fn if_branches(&mut self, mut condition: &IfCond<'s>) {
-        loop {
-            self.statements(&condition.true_body);
-            let [Stmt::IfCond(next)] = &condition.false_body[..] else {
-                return self.statements(&condition.false_body);
-            };
-            self.expr(&next.expr, Demand::Value);
-            condition = next;
-        }
     }
 
     fn assign(&mut self, target: &Expr<'s>) {
         match target {
             Expr::Var(var) => self.assign_name(var.id),
-            Expr::List(list) => list.items.iter().for_each(|item| self.assign(item)),
-            Expr::Tuple(tuple) => tuple.items.iter().for_each(|item| self.assign(item)),
+            Expr::List(items) => items.iter().for_each(|item| self.assign(item)),
             attribute => self.branches([attribute]),
         }
     }
@@ -319,7 +313,7 @@ impl<'s> VariableCollector<'s> {
 }
 
 /// Returns the filter or test that `filter` names in an argument, as in `map('upper')`.
-fn indirect_call(filter: &ast::Filter<'_>) -> Option<(CallKind, String)> {
+fn indirect_call(filter: &tree::Filter<'_>) -> Option<(CallKind, String)> {
     let (kind, position) = match filter.name {
         "map" => (CallKind::Filter, 0),
         "select" | "reject" => (CallKind::Test, 0),
@@ -327,7 +321,7 @@ fn indirect_call(filter: &ast::Filter<'_>) -> Option<(CallKind, String)> {
         _ => return None,
     };
     let CallArg::Pos(Expr::Const(name)) = filter.args.get(position)? else { return None };
-    Some((kind, name.value.as_str()?.to_owned()))
+    Some((kind, name.as_str()?.to_owned()))
 }
 
 fn filter_demand(name: &str) -> Demand {
@@ -349,10 +343,10 @@ fn item_demand(list_demand: Demand) -> Demand {
 }
 
 /// Whether no entry of a map literal can replace another.
-fn has_distinct_keys(map: &ast::Map<'_>) -> bool {
+fn has_distinct_keys(map: &tree::Map<'_>) -> bool {
     let mut seen = BTreeSet::new();
     map.keys.iter().all(|key| match key {
-        Expr::Const(constant) => constant.value.as_str().is_some_and(|text| seen.insert(text)),
+        Expr::Const(constant) => constant.as_str().is_some_and(|text| seen.insert(text)),
         _ => false,
     })
 }

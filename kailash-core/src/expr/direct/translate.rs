@@ -1,12 +1,9 @@
-//! Translates the engine's syntax tree to [`ExprNode`]s. `None` always means that the expression is outside the
+//! Translates a syntax tree to [`ExprNode`]s. `None` always means that the expression is outside the
 //! supported subset.
 
 use std::cmp::Ordering;
 
-use minijinja::{
-    machinery::ast::{BinOpKind, CallArg, CompareOpKind, Expr, Filter, UnaryOpKind},
-    value::ValueKind,
-};
+use minijinja::value::ValueKind;
 
 use super::{
     DirectExpr, Lookup, Shape, Step,
@@ -14,7 +11,12 @@ use super::{
 };
 use crate::{
     Text, Value,
-    expr::{budget::LARGE_TEXT_BYTES, library::time, variables::GLOBALS},
+    expr::{
+        budget::LARGE_TEXT_BYTES,
+        library::time,
+        syntax::tree::{BinOpKind, CallArg, CompareOpKind, Expr, Filter, UnaryOpKind},
+        variables::GLOBALS,
+    },
 };
 
 /// Bounds the recursion of an evaluation.
@@ -55,9 +57,9 @@ impl Translator {
                 }
                 Shape::Record(entries)
             }
-            Expr::List(list) => {
+            Expr::List(items) => {
                 let levels = levels.checked_sub(1)?;
-                Shape::List(list.items.iter().map(|item| self.shape(item, levels)).collect::<Option<_>>()?)
+                Shape::List(items.iter().map(|item| self.shape(item, levels)).collect::<Option<_>>()?)
             }
             Expr::BinOp(op) if matches!(op.op, BinOpKind::Concat) => Shape::Joined(self.joined_parts(expr)?),
             other => Shape::Scalar(self.node(other)?),
@@ -92,7 +94,7 @@ impl Translator {
 
     fn translate(&mut self, expr: &Expr<'_>) -> Option<ExprNode> {
         Some(match expr {
-            Expr::Const(constant) => ExprNode::Constant(scalar(&constant.value)?),
+            Expr::Const(constant) => ExprNode::Constant(scalar(constant)?),
             Expr::Var(_) | Expr::GetAttr(_) | Expr::GetItem(_) => {
                 ExprNode::Field(self.field(lookup_of(expr)?))
             }
@@ -110,7 +112,7 @@ impl Translator {
                 }
                 ExprNode::All(parts)
             }
-            Expr::IfExpr(choice) => {
+            Expr::Choice(choice) => {
                 let otherwise = self.node(choice.false_expr.as_ref()?)?;
                 ExprNode::If(Box::new([
                     self.node(&choice.test_expr)?,
@@ -171,8 +173,8 @@ impl Translator {
             BinOpKind::Gt => return self.comparison(CompareOpKind::Gt, left, right),
             BinOpKind::Gte => return self.comparison(CompareOpKind::Gte, left, right),
             BinOpKind::In => return self.comparison(CompareOpKind::In, left, right),
-            BinOpKind::ScAnd => return Some(ExprNode::And(Box::new([self.node(left)?, self.node(right)?]))),
-            BinOpKind::ScOr => return Some(ExprNode::Or(Box::new([self.node(left)?, self.node(right)?]))),
+            BinOpKind::And => return Some(ExprNode::And(Box::new([self.node(left)?, self.node(right)?]))),
+            BinOpKind::Or => return Some(ExprNode::Or(Box::new([self.node(left)?, self.node(right)?]))),
             BinOpKind::Add => ArithmeticOperator::Add,
             BinOpKind::Sub => ArithmeticOperator::Subtract,
             BinOpKind::Mul => ArithmeticOperator::Multiply,
@@ -202,10 +204,8 @@ impl Translator {
     }
 
     fn membership(&mut self, needle: &Expr<'_>, haystack: &Expr<'_>) -> Option<ExprNode> {
-        let items = match haystack {
-            Expr::List(list) => &list.items,
-            Expr::Tuple(tuple) => &tuple.items,
-            _ => return self.binary_node(BinaryOperator::InText, needle, haystack),
+        let (Expr::List(items) | Expr::Tuple(items)) = haystack else {
+            return self.binary_node(BinaryOperator::InText, needle, haystack);
         };
         let items = items.iter().map(|item| self.node(item)).collect::<Option<_>>()?;
         Some(ExprNode::In(Box::new(self.node(needle)?), items))
@@ -273,7 +273,7 @@ fn optional_lookup_of(expr: &Expr<'_>) -> Option<Lookup> {
 
 fn index_literal(expr: &Expr<'_>) -> Option<usize> {
     match expr {
-        Expr::Const(constant) if constant.value.is_integer() => constant.value.as_usize(),
+        Expr::Const(constant) if constant.is_integer() => constant.as_usize(),
         _ => None,
     }
 }
@@ -284,7 +284,7 @@ fn unary(op: UnaryOperator, operand: ExprNode) -> ExprNode {
 
 fn string_literal<'e>(expr: &'e Expr<'_>) -> Option<&'e str> {
     match expr {
-        Expr::Const(constant) => constant.value.as_str(),
+        Expr::Const(constant) => constant.as_str(),
         _ => None,
     }
 }

@@ -37,8 +37,8 @@ pub(super) use table;
 pub(super) fn install(environment: &mut Environment<'_>) {
     for (names, cost, filter) in table! {
         CallCost::Scan => {
-            "length" | "len" | "count": filters::length, "int": numbers::int, "float": numbers::float,
-            "first": filters::first, "last": filters::last, "iif": lists::iif, "pluralize": numbers::pluralize,
+            "length" | "len" | "count": lists::length, "int": numbers::int, "float": numbers::float,
+            "first": lists::first, "last": lists::last, "iif": lists::iif, "pluralize": numbers::pluralize,
             "bool": text::bool, "ord": |c: char| u32::from(c), "chr": text::chr, "unpack": bytes::unpack,
         }
         CallCost::Scan => {
@@ -78,7 +78,7 @@ pub(super) fn install(environment: &mut Environment<'_>) {
         CallCost::Text(8) => { "escape" | "e": filters::escape, "truncate": text::truncate }
         CallCost::Text(64) => { "wordwrap": text::wordwrap }
         CallCost::Items(0) => {
-            "list": lists::list, "items": filters::items, "batch": output::batch, "slice": output::slice,
+            "list": lists::list, "items": lists::entries, "batch": output::batch, "slice": output::slice,
             "sum": operators::sum, "sort" | "sorted": sorting::sort, "dictsort": sorting::dictsort,
             "unique": sorting::unique, "groupby": sorting::groupby, "min": sorting::min, "max": sorting::max,
             "any": lists::any, "all": lists::all, "enumerate": lists::enumerate, "flatten": lists::flatten,
@@ -88,7 +88,7 @@ pub(super) fn install(environment: &mut Environment<'_>) {
         CallCost::Items(2) => { "selectattr": filters::selectattr, "rejectattr": filters::rejectattr }
         CallCost::AllItems => { "chain": filters::chain, "zip": filters::zip, "combine": lists::combine }
         CallCost::Custom(charge_join) => { "join": limits::join }
-        CallCost::Custom(charge_reverse) => { "reverse" | "reversed": filters::reverse }
+        CallCost::Custom(charge_reverse) => { "reverse" | "reversed": lists::reverse }
         CallCost::Custom(charge_trim) => { "trim": filters::trim }
         CallCost::Custom(charge_split) => { "split": filters::split }
         CallCost::Custom(charge_lines) => { "lines": filters::lines }

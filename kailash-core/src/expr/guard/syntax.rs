@@ -128,7 +128,7 @@ fn spread(arguments: Value) -> Result<Value, Error> {
     walk(&arguments)?;
     let count = arguments.len().unwrap_or(0);
     budget::spend(count)?;
-    // The engine does not report when the call returns. Its fuel bounds short lists.
+    // The engine does not report when the call returns. The fuel bounds short lists.
     budget::hold(count.saturating_sub(8).saturating_mul(4 * ITEM_BYTES))?;
     Ok(arguments)
 }

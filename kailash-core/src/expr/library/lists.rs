@@ -18,6 +18,29 @@ pub(in crate::expr) fn list(state: &State<'_, '_>, value: Value) -> Result<Value
     }
 }
 
+// The engine's functions for the next four filters take an undefined value for an empty one.
+
+pub(in crate::expr) fn length(value: &Value) -> Result<usize, Error> {
+    filters::length(defined(value)?)
+}
+
+pub(in crate::expr) fn first(value: &Value) -> Result<Value, Error> {
+    filters::first(defined(value)?)
+}
+
+pub(in crate::expr) fn last(value: &Value) -> Result<Value, Error> {
+    filters::last(defined(value)?.clone())
+}
+
+pub(in crate::expr) fn entries(map: &Value) -> Result<Value, Error> {
+    filters::items(defined(map)?)
+}
+
+/// Null stays null. The engine would refuse it.
+pub(in crate::expr) fn reverse(value: &Value) -> Result<Value, Error> {
+    if value.is_none() { Ok(value.clone()) } else { filters::reverse(value) }
+}
+
 pub(in crate::expr) fn any(list: &Value) -> Result<bool, Error> {
     Ok(items(list)?.iter().any(Value::is_true))
 }

@@ -4,31 +4,26 @@
 //! a ~ xs[i]     ->     a|_concat(xs|_item(i))
 //! ```
 
-use minijinja::machinery::ast::{BinOpKind, Call, CallArg, Expr, Slice};
-
 use super::{SourcePrinter, precedence};
-use crate::expr::nesting::MAX_NAME_BYTES;
+use crate::expr::{
+    nesting::MAX_NAME_BYTES,
+    syntax::tree::{BinOpKind, Call, CallArg, Expr, Slice},
+};
 
-/// The maximum length of text between tags that is not charged. The engine's fuel bounds how often it is written.
+/// The maximum length of text between tags that is not charged. The fuel bounds how often it is written.
 const MAX_UNCHARGED_TEXT_BYTES: usize = 32;
 
 /// Whether looking up `key` takes constant time, in a map and in text.
 pub(super) fn is_cheap_key(key: &Expr<'_>) -> bool {
     let Expr::Const(constant) = key else { return false };
-    constant
-        .value
-        .as_str()
-        .map(str::len)
-        .or_else(|| constant.value.as_usize())
-        .is_some_and(|n| n <= MAX_NAME_BYTES)
+    constant.as_str().map(str::len).or_else(|| constant.as_usize()).is_some_and(|n| n <= MAX_NAME_BYTES)
 }
 
 /// Whether `literal` has only constants, so that the engine builds it once.
 pub(super) fn is_constant(literal: &Expr<'_>) -> bool {
     let all = |items: &[Expr<'_>]| items.iter().all(|item| matches!(item, Expr::Const(_)));
     match literal {
-        Expr::List(list) => all(&list.items),
-        Expr::Tuple(tuple) => all(&tuple.items),
+        Expr::List(items) | Expr::Tuple(items) => all(items),
         Expr::Map(map) => map.keys.iter().all(is_cheap_key) && all(&map.values),
         _ => false,
     }
@@ -37,7 +32,7 @@ pub(super) fn is_constant(literal: &Expr<'_>) -> bool {
 /// Whether `target` assigns to an attribute of a namespace.
 pub(super) fn is_attribute(target: &Expr<'_>) -> bool {
     match target {
-        Expr::List(list) => list.items.iter().any(is_attribute),
+        Expr::List(items) => items.iter().any(is_attribute),
         other => matches!(other, Expr::GetAttr(_)),
     }
 }
@@ -83,9 +78,9 @@ impl SourcePrinter {
     /// Writes a list, tuple or map. Only a template can nest them repeatedly, so only there is the result charged.
     pub(super) fn literal(&mut self, literal: &Expr<'_>) {
         match literal {
-            Expr::List(list) => self.list("[", &list.items, "]"),
-            Expr::Tuple(tuple) => {
-                self.list("(", &tuple.items, if tuple.items.len() == 1 { ",)" } else { ")" });
+            Expr::List(items) => self.list("[", items, "]"),
+            Expr::Tuple(items) => {
+                self.list("(", items, if items.len() == 1 { ",)" } else { ")" });
             }
             Expr::Map(map) => {
                 self.push("{");

@@ -8,22 +8,26 @@
 //! can. Operators whose cost depends on their operands also become calls: see `bounded`.
 
 mod bounded;
+mod fuel;
 mod origin;
 mod precedence;
 mod template;
 
 use std::fmt::Write;
 
-use minijinja::{
-    Value as Jinja,
-    machinery::ast::{BinOpKind, Compare, CompareOpKind, Expr, UnaryOpKind},
-    value::ValueKind,
-};
+use minijinja::{Value as Jinja, value::ValueKind};
 
-use self::origin::{OperandOrigin, OriginCache};
-pub use self::template::template;
-pub(super) use self::template::{parse_template, parsed_template};
-use super::{catalog::CallKind, library::time, variables::GLOBALS};
+pub(super) use self::template::template;
+use self::{
+    fuel::FuelMeter,
+    origin::{OperandOrigin, OriginCache},
+};
+use super::{
+    catalog::CallKind,
+    library::time,
+    syntax::tree::{BinOpKind, Compare, CompareOpKind, Expr, UnaryOpKind},
+    variables::GLOBALS,
+};
 
 /// Returns the source of `parsed`, rewritten to follow the comparison rule for text and numbers.
 pub(super) fn expression(parsed: &Expr<'_>) -> String {
@@ -37,12 +41,13 @@ struct SourcePrinter {
     out: String,
     line: usize,
     origins: OriginCache,
+    fuel: FuelMeter,
     /// The number of enclosing blocks that may capture their output in memory.
     captures: usize,
     /// The macros of the template, which hide functions of the same name.
     macros: Vec<String>,
     may_leave_loop: bool,
-    /// The reason why the template is refused, although the engine parses it.
+    /// The reason why the template is refused, although it parses.
     unsupported: Option<&'static str>,
 }
 
@@ -52,6 +57,7 @@ impl Default for SourcePrinter {
             out: String::new(),
             line: 1,
             origins: OriginCache::default(),
+            fuel: FuelMeter::default(),
             captures: 0,
             macros: Vec::new(),
             may_leave_loop: false,
@@ -66,8 +72,8 @@ impl SourcePrinter {
     }
 
     /// Advances to line `line` of the source, so that errors report the original line.
-    fn advance_to_line(&mut self, line: u16) {
-        for _ in self.line..usize::from(line) {
+    fn advance_to_line(&mut self, line: usize) {
+        for _ in self.line..line {
             self.out.push('\n');
             self.line += 1;
         }
@@ -86,12 +92,13 @@ impl SourcePrinter {
     }
 
     fn unparenthesized(&mut self, expr: &Expr<'_>) {
+        self.fuel.count_instruction();
         match expr {
             Expr::Var(var) => {
-                self.advance_to_line(var.span().start_line);
+                self.advance_to_line(var.line);
                 self.push(var.id);
             }
-            Expr::Const(constant) => self.constant(&constant.value),
+            Expr::Const(constant) => self.constant(constant),
             Expr::Slice(slice) => self.slice(slice),
             Expr::UnaryOp(op) => match op.op {
                 UnaryOpKind::Not => {
@@ -133,13 +140,13 @@ impl SourcePrinter {
                 _ => self.binary(op.op, &op.left, &op.right),
             },
             Expr::Compare(compare) => self.chain(compare),
-            Expr::IfExpr(choice) => {
-                self.expr(&choice.true_expr, precedence::OR);
+            Expr::Choice(choice) => {
+                self.skippable(&choice.true_expr, precedence::OR);
                 self.push(" if ");
                 self.expr(&choice.test_expr, precedence::OR);
                 if let Some(other) = &choice.false_expr {
                     self.push(" else ");
-                    self.expr(other, precedence::IF);
+                    self.skippable(other, precedence::IF);
                 }
             }
             Expr::Filter(filter) => {
@@ -147,7 +154,7 @@ impl SourcePrinter {
                     self.expr(expr, precedence::FILTERED);
                     self.push(if ["abs", "round"].contains(&filter.name) { "|_num()|" } else { "|" });
                 }
-                self.advance_to_line(filter.span().start_line);
+                self.advance_to_line(filter.line);
                 self.push(filter.name);
                 self.arguments(&filter.args);
             }
@@ -172,13 +179,17 @@ impl SourcePrinter {
             Expr::GetItem(item) => self.binary_filter(&item.expr, "_item(", &item.subscript_expr),
             Expr::Call(call) => match &call.expr {
                 Expr::Var(function) if self.is_filter_function(function.id) => {
-                    self.advance_to_line(function.span().start_line);
+                    self.advance_to_line(function.line);
                     self.push(&format!("(\"{}\"|_call", function.id));
                     self.arguments(&call.args);
                     self.push(")");
                 }
                 _ => self.invocation(call),
             },
+            // The engine builds a constant once, however many items it has.
+            Expr::List(_) | Expr::Tuple(_) | Expr::Map(_) if bounded::is_constant(expr) => {
+                self.measured(|printer| printer.literal(expr));
+            }
             Expr::List(_) | Expr::Tuple(_) | Expr::Map(_) => self.literal(expr),
         }
     }
@@ -243,8 +254,8 @@ impl SourcePrinter {
             BinOpKind::Gt => return self.test(left, "_gt", right),
             BinOpKind::Gte => return self.test(left, "_ge", right),
             BinOpKind::In => return self.test(left, "_in", right),
-            BinOpKind::ScAnd => (" and ", precedence::AND),
-            BinOpKind::ScOr => (" or ", precedence::OR),
+            BinOpKind::And => (" and ", precedence::AND),
+            BinOpKind::Or => (" or ", precedence::OR),
             BinOpKind::Concat => return self.concat(left, right),
             BinOpKind::Add => return self.arithmetic(left, " + ", right, precedence::SUM),
             BinOpKind::Sub => return self.arithmetic(left, " - ", right, precedence::SUM),
@@ -256,7 +267,7 @@ impl SourcePrinter {
         };
         self.expr(left, precedence);
         self.push(symbol);
-        self.expr(right, precedence + 1);
+        self.skippable(right, precedence + 1);
     }
 
     /// Writes a sum of strings. Literal text anywhere in `year + month + '-01'` turns the whole chain into a
@@ -358,9 +369,8 @@ fn test_name(op: CompareOpKind) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use minijinja::machinery::parse_expr;
-
     use super::expression;
+    use crate::expr::syntax::parse_expression;
 
     #[test]
     fn operators_become_calls_where_data_may_be_text() {
@@ -387,7 +397,7 @@ mod tests {
             ("(a and b) is _lt(3)", "(a and b) is _lt(3)"),
             ("{'a': 1.0, \"b\\n\": [(1,), ()]}", "{\"a\": 1.0, \"b\\n\": [(1,), ()], }"),
         ] {
-            assert_eq!(expression(&parse_expr(source).unwrap()), expected, "{source}");
+            assert_eq!(expression(&parse_expression(source).unwrap()), expected, "{source}");
         }
     }
 }

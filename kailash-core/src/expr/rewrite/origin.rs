@@ -2,10 +2,9 @@
 
 use std::collections::HashMap;
 
-use minijinja::{
-    machinery::ast::{BinOpKind, Expr},
-    value::ValueKind,
-};
+use minijinja::value::ValueKind;
+
+use crate::expr::syntax::tree::{BinOpKind, Expr};
 
 /// The origin of the value of an expression, as far as it can be inferred from the syntax.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +54,7 @@ impl OriginCache {
             return *cached;
         }
         let is_number = match expr {
-            Expr::Const(constant) => constant.value.is_number(),
+            Expr::Const(constant) => constant.is_number(),
             Expr::UnaryOp(_) => true,
             // With an argument, `int` and `float` may return their default.
             Expr::Filter(filter) => match filter.name {
@@ -113,7 +112,7 @@ impl OriginCache {
 
     fn infer(&mut self, expr: &Expr<'_>) -> OperandOrigin {
         match expr {
-            Expr::Const(constant) if constant.value.kind() == ValueKind::String => OperandOrigin::Literal,
+            Expr::Const(constant) if constant.kind() == ValueKind::String => OperandOrigin::Literal,
             Expr::Const(_) | Expr::List(_) | Expr::Map(_) | Expr::Tuple(_) => OperandOrigin::NonText,
             Expr::Test(_) | Expr::Compare(_) | Expr::UnaryOp(_) => OperandOrigin::NonText,
             Expr::Var(var) => self.names.get(var.id).copied().unwrap_or(OperandOrigin::Data),
@@ -123,14 +122,14 @@ impl OriginCache {
                 Expr::GetAttr(method) => of_result(method.name),
                 _ => OperandOrigin::Data,
             },
-            Expr::IfExpr(choice) => {
+            Expr::Choice(choice) => {
                 let then_origin = self.of(&choice.true_expr);
                 let else_origin =
                     choice.false_expr.as_ref().map_or(then_origin, |else_origin| self.of(else_origin));
                 either(then_origin, else_origin)
             }
             Expr::BinOp(op) => match op.op {
-                BinOpKind::ScAnd | BinOpKind::ScOr => OperandOrigin::Data,
+                BinOpKind::And | BinOpKind::Or => OperandOrigin::Data,
                 BinOpKind::Concat => OperandOrigin::Literal,
                 BinOpKind::Add => sum(self.of(&op.left), self.of(&op.right)),
                 BinOpKind::Rem if self.of(&op.left) == OperandOrigin::Literal => OperandOrigin::MaybeLiteral,

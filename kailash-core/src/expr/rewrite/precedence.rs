@@ -1,14 +1,12 @@
 //! Operator precedence in the engine's grammar, from lowest to highest.
 
-use minijinja::{
-    machinery::ast::{BinOpKind, Compare, Expr, UnaryOpKind},
-    value::ValueKind,
-};
+use minijinja::value::ValueKind;
 
 use super::{
     bounded,
     origin::{OperandOrigin, OriginCache},
 };
+use crate::expr::syntax::tree::{BinOpKind, Compare, Expr, UnaryOpKind};
 
 pub(super) const IF: u8 = 0;
 pub(super) const OR: u8 = 1;
@@ -25,7 +23,7 @@ pub(super) const PRIMARY: u8 = 9;
 /// Returns the precedence of `expr` after rewriting.
 pub(super) fn of(expr: &Expr<'_>, origins: &mut OriginCache) -> u8 {
     match expr {
-        Expr::IfExpr(_) => IF,
+        Expr::Choice(_) => IF,
         Expr::UnaryOp(op) => match op.op {
             UnaryOpKind::Not => NOT,
             UnaryOpKind::Neg => FILTERED,
@@ -38,8 +36,8 @@ pub(super) fn of(expr: &Expr<'_>, origins: &mut OriginCache) -> u8 {
             }
         }
         Expr::BinOp(op) => match op.op {
-            BinOpKind::ScOr => OR,
-            BinOpKind::ScAnd => AND,
+            BinOpKind::Or => OR,
+            BinOpKind::And => AND,
             BinOpKind::Sub if origins.is_number(expr) => SUM,
             BinOpKind::Div | BinOpKind::FloorDiv => PRODUCT,
             BinOpKind::Rem if origins.is_number(expr) => PRODUCT,
@@ -58,7 +56,7 @@ pub(super) fn of(expr: &Expr<'_>, origins: &mut OriginCache) -> u8 {
         {
             FILTERED
         }
-        Expr::Const(constant) if constant.value.kind() != ValueKind::String => FILTERED,
+        Expr::Const(constant) if constant.kind() != ValueKind::String => FILTERED,
         _ => PRIMARY,
     }
 }

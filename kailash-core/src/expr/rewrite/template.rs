@@ -1,39 +1,26 @@
 //! Rewrites the expressions of a template, statement by statement.
 
-use minijinja::machinery::{
-    ast::{Expr, Macro, Stmt},
-    parse,
-};
-
 use super::{
     SourcePrinter, bounded,
     origin::{OperandOrigin, OriginCache, merge_branches},
     precedence,
 };
-use crate::expr::variables;
+use crate::expr::syntax::{
+    SyntaxError,
+    tree::{Branch, Expr, ForLoop, IfBlock, Parameter, Stmt, StmtKind},
+};
 
-/// Rewrites the template `source` to follow the comparison rule for text and numbers. Line numbers are preserved.
-///
-/// # Errors
-/// Fails if `source` is not a valid template.
-pub fn template(source: &str) -> Result<String, minijinja::Error> {
-    parsed_template(&parse_template(source)?)
-}
-
-pub(in crate::expr) fn parse_template(source: &str) -> Result<Stmt<'_>, minijinja::Error> {
-    parse(source, "template", minijinja::syntax::SyntaxConfig::default())
-}
-
-/// As [`template`], for a template that is already parsed.
-pub(in crate::expr) fn parsed_template(parsed: &Stmt<'_>) -> Result<String, minijinja::Error> {
-    let macros = variables::of_template(parsed).macros;
-    let mut printer =
-        SourcePrinter { macros, origins: OriginCache::for_template(), ..SourcePrinter::default() };
-    printer.statement(parsed);
+/// Returns the source of a template that defines `macros`, rewritten to follow the comparison rule for text and numbers.
+/// Line numbers are preserved.
+pub(in crate::expr) fn template(statements: &[Stmt<'_>], macros: &[String]) -> Result<String, SyntaxError> {
+    let origins = OriginCache::for_template();
+    let mut printer = SourcePrinter { macros: macros.to_vec(), origins, ..SourcePrinter::default() };
+    printer.statements(statements);
     if let Some(message) = printer.unsupported {
-        return Err(minijinja::Error::new(minijinja::ErrorKind::SyntaxError, message));
+        return Err(SyntaxError { message: message.to_owned(), line: None });
     }
-    // The engine strips one trailing newline on every parse, and has already stripped one here.
+
+    // The engine strips one trailing newline, although the lexer has already stripped one.
     match printer.out.as_bytes().last() {
         Some(b'\n') => printer.push("\n"),
         Some(b'\r') => printer.push("\r\n"),
@@ -43,7 +30,7 @@ pub(in crate::expr) fn parsed_template(parsed: &Stmt<'_>) -> Result<String, mini
 }
 
 impl SourcePrinter {
-    fn statements(&mut self, statements: &[Stmt<'_>]) {
+    pub(super) fn statements(&mut self, statements: &[Stmt<'_>]) {
         for statement in statements {
             self.statement(statement);
         }
@@ -59,90 +46,43 @@ impl SourcePrinter {
     fn statement(&mut self, statement: &Stmt<'_>) {
         let outside = self.may_leave_loop;
         // The engine would jump out of any other block without closing it.
-        self.may_leave_loop &= matches!(statement, Stmt::IfCond(_) | Stmt::Continue(_) | Stmt::Break(_));
+        self.may_leave_loop &=
+            matches!(statement.kind, StmtKind::If(_) | StmtKind::Continue | StmtKind::Break);
+        // The target of `set` counts instead.
+        if !matches!(statement.kind, StmtKind::Set(_)) {
+            self.fuel.count_instruction();
+        }
         self.write_statement(statement);
         self.may_leave_loop = outside;
     }
 
     fn write_statement(&mut self, statement: &Stmt<'_>) {
-        match statement {
-            Stmt::Template(template) => self.statements(&template.children),
-            Stmt::EmitExpr(emit) => {
+        match &statement.kind {
+            StmtKind::Output(expr) => {
                 self.push("{{ ");
-                self.advance_to_line(emit.span().start_line);
-                self.expr(&emit.expr, precedence::IF);
+                self.advance_to_line(statement.line);
+                self.expr(expr, precedence::IF);
                 self.push(" }}");
             }
-            Stmt::EmitRaw(raw) => self.raw(raw.raw),
-            Stmt::ForLoop(for_loop) => {
+            StmtKind::Text(text) => self.raw(text),
+            StmtKind::For(for_loop) => self.for_loop(for_loop, statement.line),
+            StmtKind::If(block) => self.if_block(block),
+            StmtKind::With(with) => {
                 let outside = self.origins.names();
-                self.open_tag("for ", for_loop.span().start_line);
-                self.target(&for_loop.target);
-                self.push(" in ");
-                self.expr(&for_loop.iter, precedence::OR);
-                if let Some(filter) = &for_loop.filter_expr {
-                    self.push(" if ");
-                    self.expr(filter, precedence::IF);
-                }
-                self.push(if for_loop.recursive { " recursive %}" } else { " %}" });
-                // `loop(..)` in an expression captures the output of the inner loop.
-                self.captures += usize::from(for_loop.recursive);
-                self.may_leave_loop = true;
-                self.statements(&for_loop.body);
-                self.may_leave_loop = false;
-                if !for_loop.else_body.is_empty() {
-                    self.push("{% else %}");
-                    self.statements(&for_loop.else_body);
-                }
-                self.captures -= usize::from(for_loop.recursive);
-                self.push("{% endfor %}");
-                self.origins.replace_names(outside);
-            }
-            Stmt::IfCond(condition) => {
-                let mut condition = condition;
-                let before = self.origins.names();
-                let mut branches = Vec::new();
-                self.open_tag("if ", condition.span().start_line);
-                loop {
-                    self.expr(&condition.expr, precedence::OR);
-                    self.push(" %}");
-                    self.statements(&condition.true_body);
-                    branches.push(self.origins.replace_names(before.clone()));
-                    match &condition.false_body[..] {
-                        [] => break,
-                        [Stmt::IfCond(next)] => {
-                            self.open_tag("elif ", next.span().start_line);
-                            condition = next;
-                        }
-                        other => {
-                            self.push("{% else %}");
-                            self.statements(other);
-                            break;
-                        }
-                    }
-                }
-                self.push("{% endif %}");
-                let last = self.origins.names();
-                self.origins.replace_names(
-                    branches.iter().fold(last, |merged_names, branch| merge_branches(&merged_names, branch)),
-                );
-            }
-            Stmt::WithBlock(with) => {
-                let outside = self.origins.names();
-                self.open_tag("with ", with.span().start_line);
-                for (index, (target, value)) in with.assignments.iter().enumerate() {
+                self.open_tag("with ", statement.line);
+                for (index, set) in with.assignments.iter().enumerate() {
                     self.push(if index == 0 { "" } else { ", " });
-                    self.target(target);
+                    self.single_target(&set.target);
                     self.push(" = ");
-                    self.expr(value, precedence::IF);
+                    self.expr(&set.expr, precedence::IF);
                 }
                 self.push(" %}");
                 self.statements(&with.body);
                 self.push("{% endwith %}");
                 self.origins.replace_names(outside);
             }
-            Stmt::Set(set) => {
-                self.open_tag("set ", set.span().start_line);
+            StmtKind::Set(set) => {
+                self.open_tag("set ", statement.line);
                 match &set.target {
                     // The expression may refer to the old value.
                     name @ Expr::Var(_) => self.expr(name, precedence::IF),
@@ -160,8 +100,8 @@ impl SourcePrinter {
                 }
                 self.push(" %}");
             }
-            Stmt::SetBlock(set) => {
-                self.open_tag("set ", set.span().start_line);
+            StmtKind::SetBlock(set) => {
+                self.open_tag("set ", statement.line);
                 self.target(&set.target);
                 if let Some(filter) = &set.filter {
                     self.push(" | ");
@@ -172,73 +112,126 @@ impl SourcePrinter {
                 self.captured(&set.body);
                 self.push("{% endset %}");
             }
-            Stmt::AutoEscape(escape) => {
-                self.open_tag("autoescape ", escape.span().start_line);
+            StmtKind::AutoEscape(escape) => {
+                self.open_tag("autoescape ", statement.line);
                 self.expr(&escape.enabled, precedence::IF);
                 self.push(" %}");
                 self.statements(&escape.body);
                 self.push("{% endautoescape %}");
             }
-            Stmt::FilterBlock(block) => {
-                self.open_tag("filter ", block.span().start_line);
+            StmtKind::FilterBlock(block) => {
+                self.open_tag("filter ", statement.line);
                 self.expr(&block.filter, precedence::IF);
                 self.push(" %}");
                 self.captured(&block.body);
                 self.push("{% endfilter %}");
             }
-            Stmt::Do(call) => {
-                self.open_tag("do ", call.span().start_line);
-                self.invocation(&call.call);
+            StmtKind::Do(call) => {
+                self.open_tag("do ", statement.line);
+                self.invocation(call);
                 self.push(" %}");
             }
-            Stmt::Macro(definition) => {
+            StmtKind::Macro(definition) => {
                 let outside = self.origins.names();
-                self.open_tag("macro ", definition.span().start_line);
+                self.open_tag("macro ", statement.line);
                 self.push(definition.name);
-                self.parameters(definition);
+                let entry = self.measured(|printer| printer.parameters(&definition.parameters));
                 self.push(" %}");
-                self.captured(&definition.body);
+                self.macro_body(entry, &definition.body);
                 self.push("{% endmacro %}");
                 self.origins.replace_names(outside);
             }
-            Stmt::CallBlock(block) => {
+            StmtKind::CallBlock(block) => {
                 let outside = self.origins.names();
-                self.open_tag("call", block.span().start_line);
-                self.parameters(&block.macro_decl);
+                self.open_tag("call", statement.line);
+                let entry = self.measured(|printer| printer.parameters(&block.caller.parameters));
                 self.push(" ");
                 self.invocation(&block.call);
                 self.push(" %}");
-                self.captured(&block.macro_decl.body);
+                self.macro_body(entry, &block.caller.body);
                 self.push("{% endcall %}");
                 self.origins.replace_names(outside);
             }
-            Stmt::Block(_) | Stmt::Extends(_) | Stmt::Include(_) | Stmt::Import(_) | Stmt::FromImport(_) => {
-                self.unsupported =
-                    Some("`block`, `extends`, `include` and `import` are not supported: use a macro");
-            }
-            Stmt::Continue(_) | Stmt::Break(_) if !self.may_leave_loop => {
+            StmtKind::Continue | StmtKind::Break if !self.may_leave_loop => {
                 self.unsupported = Some("only `if` may stand between a loop and its `break` or `continue`");
             }
-            Stmt::Continue(_) => self.push("{% continue %}"),
-            Stmt::Break(_) => self.push("{% break %}"),
+            StmtKind::Continue => {
+                self.charge_pass();
+                self.push("{% continue %}");
+            }
+            StmtKind::Break => {
+                self.charge_pass();
+                self.push("{% break %}");
+            }
         }
     }
 
-    fn parameters(&mut self, definition: &Macro<'_>) {
-        let required = definition.args.len() - definition.defaults.len();
+    fn for_loop(&mut self, for_loop: &ForLoop<'_>, line: usize) {
+        let outside = self.origins.names();
+        self.open_tag("for ", line);
+        let entry = self.measured(|printer| printer.target(&for_loop.target));
+        self.push(" in ");
+        self.expr(&for_loop.iter, precedence::OR);
+        if let Some(condition) = &for_loop.filter_expr {
+            self.push(" if ");
+            self.loop_condition(entry, condition);
+        }
+        self.push(if for_loop.recursive { " recursive %}" } else { " %}" });
+
+        // `loop(..)` in an expression captures the output of the inner loop.
+        self.captures += usize::from(for_loop.recursive);
+        self.may_leave_loop = true;
+        self.repeated_body(entry, &for_loop.body);
+        self.may_leave_loop = false;
+        self.else_branch(&for_loop.else_body);
+        self.captures -= usize::from(for_loop.recursive);
+
+        self.push("{% endfor %}");
+        self.origins.replace_names(outside);
+    }
+
+    fn if_block(&mut self, block: &IfBlock<'_>) {
+        let before = self.origins.names();
+        self.open_tag("if ", block.first.line);
+        self.expr(&block.first.condition, precedence::OR);
+        self.push(" %}");
+        self.branch(&block.first.body);
+        let mut names = self.origins.replace_names(before.clone());
+
+        for Branch { condition, body, line } in &block.elifs {
+            self.open_tag("elif ", *line);
+            self.skippable(condition, precedence::OR);
+            self.push(" %}");
+            self.branch(body);
+            names = merge_branches(&names, &self.origins.replace_names(before.clone()));
+        }
+
+        self.else_branch(&block.else_body);
+        self.push("{% endif %}");
+        self.origins.replace_names(merge_branches(&names, &self.origins.names()));
+    }
+
+    fn else_branch(&mut self, body: &[Stmt<'_>]) {
+        if !body.is_empty() {
+            self.push("{% else %}");
+            self.branch(body);
+        }
+    }
+
+    fn parameters(&mut self, parameters: &[Parameter<'_>]) {
         self.push("(");
-        for (index, name) in definition.args.iter().enumerate() {
+        for (index, parameter) in parameters.iter().enumerate() {
             self.push(if index == 0 { "" } else { ", " });
-            self.target(name);
-            if let Some(position) = index.checked_sub(required) {
+            self.target(&parameter.name);
+            if let Some(default) = &parameter.default {
                 self.push("=");
-                self.expr(&definition.defaults[position], precedence::IF);
+                self.skippable(default, precedence::IF);
             }
         }
         self.push(")");
     }
 
-    fn open_tag(&mut self, keyword: &str, line: u16) {
+    fn open_tag(&mut self, keyword: &str, line: usize) {
         self.push("{% ");
         self.advance_to_line(line);
         self.push(keyword);
@@ -247,16 +240,14 @@ impl SourcePrinter {
     /// Writes an assignment target: a name, an attribute of a namespace, or several in parentheses.
     fn target(&mut self, target: &Expr<'_>) {
         match target {
-            Expr::List(list) => {
-                for (index, item) in list.items.iter().enumerate() {
+            Expr::List(items) => {
+                self.fuel.count_instruction();
+                for (index, item) in items.iter().enumerate() {
                     self.push(if index == 0 { "" } else { ", " });
-                    let nested = matches!(item, Expr::List(_));
-                    self.push(if nested { "(" } else { "" });
-                    self.target(item);
-                    self.push(if nested { ")" } else { "" });
+                    self.single_target(item);
                 }
                 // One name with a comma is a list of one.
-                self.push(if list.items.len() == 1 { "," } else { "" });
+                self.push(if items.len() == 1 { "," } else { "" });
             }
             other => {
                 if let Expr::Var(name) = other {
@@ -265,6 +256,14 @@ impl SourcePrinter {
                 self.plain_lookup(other);
             }
         }
+    }
+
+    /// Writes a target beside others, where a list needs parentheses.
+    fn single_target(&mut self, target: &Expr<'_>) {
+        let is_list = matches!(target, Expr::List(_));
+        self.push(if is_list { "(" } else { "" });
+        self.target(target);
+        self.push(if is_list { ")" } else { "" });
     }
 
     /// Writes text between tags, escaped if it could be parsed as a tag.
@@ -284,26 +283,39 @@ impl SourcePrinter {
 
 #[cfg(test)]
 mod tests {
-    use super::template;
+    use crate::expr::syntax::parse_template;
+
+    fn template(source: &str) -> String {
+        super::template(&parse_template(source).unwrap(), &[]).unwrap()
+    }
 
     #[test]
     fn statements_round_trip_unchanged() {
         for source in [
             "a\n{{ x }}\n\n{% if a %}1{% elif b %}2{% else %}3{% endif %}",
-            "{% for k, v in xs if v recursive %}{{ loop(v) }}{% else %}-{% endfor %}",
             "{% set a = 1 %}{% set b = a %}{% set c %}x{% endset %}{% with d = 2, e = 3 %}{{ d }}{% endwith %}",
             "{% filter upper() %}x{% endfilter %}{% raw %}{{ x }}{% endraw %}",
         ] {
-            assert_eq!(template(source).unwrap(), source);
+            assert_eq!(template(source), source);
         }
     }
 
     #[test]
+    fn loop_charges_its_condition_and_each_pass() {
+        assert_eq!(
+            template("{% for x in xs if x recursive %}{{ x }}{% else %}-{% endfor %}"),
+            "{% for x in xs if x|_ran(3) recursive %}{{ x }}{% if 0|_ran(4) %}{% endif %}{% else %}-{% endfor %}"
+        );
+    }
+
+    #[test]
     fn line_numbers_are_preserved() {
-        let lines = |source: &str| template(source).unwrap();
-        assert_eq!(lines("{#\n\n#}{{ x }}"), "{{ \n\nx }}");
-        assert_eq!(lines("a\n\n"), "a\n\n");
-        assert_eq!(lines("a\n"), "a");
-        assert_eq!(lines("{% if a -%}\n\n b {%- endif %}{{\n c }}"), "{% if a %}b{% endif %}{{ \n\n\nc }}");
+        assert_eq!(template("{#\n\n#}{{ x }}"), "{{ \n\nx }}");
+        assert_eq!(template("a\n\n"), "a\n\n");
+        assert_eq!(template("a\n"), "a");
+        assert_eq!(
+            template("{% if a -%}\n\n b {%- endif %}{{\n c }}"),
+            "{% if a %}b{% endif %}{{ \n\n\nc }}"
+        );
     }
 }
