@@ -323,4 +323,14 @@ mod tests {
             assert!(!unencrypted(text), "{text}");
         }
     }
+
+    #[test]
+    fn policy_checks_the_address_to_which_the_driver_connects() {
+        let settings = kailash_core::from_value(&kailash_core::value!({"hosts": ["localhost"]})).unwrap();
+        let policy = NodePolicy::new(&settings, None).unwrap();
+        assert!(database::postgres::options("postgres://app@localhost/shop", &policy).is_ok());
+
+        let other = database::postgres::options("postgres://app@localhost/shop?hostaddr=127.0.0.2", &policy);
+        assert_eq!(other.unwrap_err().code(), "policy.host");
+    }
 }

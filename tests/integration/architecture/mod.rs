@@ -139,8 +139,8 @@ fn crates_of(package: &str, features: &str) -> BTreeMap<String, BTreeSet<String>
     crates
 }
 
-/// Returns the dependencies of each crate of the workspace. The `kind` of normal ones is `None`.
-fn dependencies(kind: Option<&str>) -> BTreeMap<String, Vec<String>> {
+/// Returns what cargo knows of each crate of the workspace.
+fn packages() -> Vec<Value> {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let output = Command::new(cargo)
         .args(["metadata", "--format-version", "1", "--no-deps", "--offline"])
@@ -148,13 +148,17 @@ fn dependencies(kind: Option<&str>) -> BTreeMap<String, Vec<String>> {
         .output()
         .expect("cargo metadata runs");
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo metadata is JSON");
-    let packages = metadata["packages"].as_array().expect("packages");
+    metadata["packages"].as_array().expect("packages").clone()
+}
+
+/// Returns the dependencies of each crate of the workspace. The `kind` of normal ones is `None`.
+fn dependencies(kind: Option<&str>) -> BTreeMap<String, Vec<String>> {
     let name = |value: &Value| value["name"].as_str().unwrap_or_default().to_owned();
     let of_kind = |package: &Value| {
         let listed = package["dependencies"].as_array().cloned().unwrap_or_default();
         listed.iter().filter(|dependency| dependency["kind"].as_str() == kind).map(name).collect()
     };
-    packages.iter().map(|package| (name(package), of_kind(package))).collect()
+    packages().iter().map(|package| (name(package), of_kind(package))).collect()
 }
 
 #[test]
@@ -170,6 +174,24 @@ fn crates_have_only_allowed_workspace_dependencies() {
             assert!(may_depend_on(name, used), "{name} must not depend on {used}");
         }
     }
+}
+
+/// A project has one version of a crate within each major, so a narrower requirement keeps its user from later ones.
+#[test]
+fn no_dependency_of_the_product_has_an_exact_or_narrowed_version() {
+    let mut narrowed = Vec::new();
+    for package in packages() {
+        for dependency in package["dependencies"].as_array().expect("dependencies") {
+            let requirement = dependency["req"].as_str().expect("a requirement");
+            let is_ordinary =
+                requirement == "*" || (requirement.starts_with('^') && !requirement.contains(','));
+            if !is_ordinary && dependency["kind"] != "dev" {
+                narrowed.push(format!("{}: {} {requirement}", package["name"], dependency["name"]));
+            }
+        }
+    }
+
+    assert!(narrowed.is_empty(), "use ordinary requirements: {narrowed:#?}");
 }
 
 #[test]

@@ -77,7 +77,8 @@ pub(super) fn from_login(error: sqlx::Error) -> Error {
         sqlx::Error::Io(cause) if cause.kind() == io::ErrorKind::InvalidData => {
             unavailable("sql.tls", format!("TLS connection failed: {cause}")).with_hint(TLS_HINT)
         }
-        sqlx::Error::Protocol(cause) if cause.contains("plugin") => {
+        // The errors of a malformed greeting name its fields, such as `auth-plugin-data`.
+        sqlx::Error::Protocol(cause) if cause.contains("plugin") && !cause.contains("plugin-data") => {
             unavailable("sql.denied", format!("the user's login method is not supported: {cause}"))
                 .with_hint("use an account with `mysql_native_password` or `caching_sha2_password`")
         }

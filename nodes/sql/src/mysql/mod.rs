@@ -60,7 +60,7 @@ impl MySqlSession {
         // The driver's additions to `sql_mode` would make a statement differ from the same in the `mysql` client.
         let options =
             options.pipes_as_concat(false).no_engine_substitution(false).disable_statement_logging();
-        // The driver panics on a short greeting, such as that of MySQL's X protocol.
+        // Version 0.9.0 of the driver panics on a short greeting, such as that of MySQL's X protocol.
         let login = AssertUnwindSafe(options.connect()).catch_unwind().await;
         let mut connection = login.map_err(|_| error::foreign_protocol())?.map_err(error::from_login)?;
 

@@ -3,8 +3,11 @@
 //! The driver overrides both at login, after which only a superuser can read those of `postgresql.conf`. A second login
 //! omits them, and the server or its pooler announces the values that apply to this user, database and address.
 
-use std::ops::ControlFlow;
+use std::io;
 
+use bytes::BytesMut;
+use kailash_nodes_kit::policy::database::postgres::settings_url;
+use percent_encoding::percent_decode_str;
 use postgres_protocol::{
     authentication::{
         md5_hash,
@@ -13,54 +16,42 @@ use postgres_protocol::{
     escape::escape_literal,
     message::{backend::Message, frontend},
 };
-use sqlx::{
-    ConnectOptions as _, Error, Result,
-    postgres::{PgConnectOptions, PgSslMode},
-};
-use sqlx_core::{
-    Url,
-    bytes::BytesMut,
-    net::{
-        self, BufferedSocket, Socket, SocketIntoBox, WithSocket,
-        tls::{self, CertificateInput, TlsConfig},
-    },
-    percent_encoding::percent_decode_str,
-};
+use sqlx::{Error, Result, postgres::PgConnectOptions};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::transport::{self, Socket};
 
 const SETTINGS: [&str; 2] = ["DateStyle", "TimeZone"];
 
 /// Logs in, and returns the statements that give another session the same settings.
 pub(super) async fn statements(options: &PgConnectOptions) -> Result<String> {
-    let socket = match kailash_nodes_kit::policy::database::postgres::socket(options) {
-        Some(path) => net::connect_uds(path, TlsNegotiation(options)).await?,
-        None => net::connect_tcp(options.get_host(), options.get_port(), TlsNegotiation(options)).await?,
-    };
-    let mut socket = BufferedSocket::new(socket?);
+    let mut socket = transport::connect(options).await?;
     let mut login = LoginExchange::start(options)?;
+    let mut incoming = BytesMut::new();
     loop {
-        // Over TLS, a flush without data waits for the server.
-        if !login.outgoing.is_empty() {
-            socket.write_buffer_mut().put_slice(&login.outgoing.split());
-            socket.flush().await?;
-        }
+        socket.write_all_buf(&mut login.outgoing).await?;
+        socket.flush().await?;
         if login.is_finished {
             break;
         }
-        let message = socket.try_read(parse_message).await?;
-        login.receive(message)?;
+        login.receive(read_message(&mut socket, &mut incoming).await?)?;
     }
+
     // The session counts towards the server's limits until the server closes it, which ends this read.
     drop(socket.shutdown().await);
-    drop(socket.read_buffered(1).await);
+    drop(socket.read_u8().await);
     Ok(login.statements.concat())
 }
 
-/// Returns the next message, or else the length that `buffer` needs at least.
-fn parse_message(buffer: &mut BytesMut) -> Result<ControlFlow<Message, usize>> {
-    Ok(match Message::parse(buffer)? {
-        Some(message) => ControlFlow::Break(message),
-        None => ControlFlow::Continue(buffer.len() + 1),
-    })
+async fn read_message(socket: &mut impl Socket, incoming: &mut BytesMut) -> io::Result<Message> {
+    loop {
+        if let Some(message) = Message::parse(incoming)? {
+            return Ok(message);
+        }
+        if socket.read_buf(incoming).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
 }
 
 /// The client's side of a login.
@@ -82,7 +73,7 @@ impl LoginExchange {
         parameters.extend(options.get_options().map(|flags| ("options", flags)));
         let mut outgoing = BytesMut::new();
         frontend::startup_message(parameters, &mut outgoing)?;
-        let url = credentials(options);
+        let url = settings_url(options);
         let password: Vec<u8> = percent_decode_str(url.password().unwrap_or_default()).collect();
         Ok(Self {
             user: user.to_owned(),
@@ -133,74 +124,14 @@ impl LoginExchange {
     }
 }
 
-/// Encrypts a socket under the same conditions as the driver.
-struct TlsNegotiation<'a>(&'a PgConnectOptions);
-
-impl WithSocket for TlsNegotiation<'_> {
-    type Output = Result<Box<dyn Socket>>;
-
-    async fn with_socket<S: Socket>(self, socket: S) -> Self::Output {
-        negotiate_tls(socket, self.0).await
-    }
-}
-
-async fn negotiate_tls<S: Socket>(socket: S, options: &PgConnectOptions) -> Result<Box<dyn Socket>> {
-    let mode = options.get_ssl_mode();
-    if matches!(mode, PgSslMode::Disable | PgSslMode::Allow) {
-        return Ok(Box::new(socket));
-    }
-    let mut request = BytesMut::new();
-    frontend::ssl_request(&mut request);
-    let mut buffered = BufferedSocket::new(socket);
-    buffered.write_buffer_mut().put_slice(&request);
-    buffered.flush().await?;
-    let answer = buffered.read_buffered(1).await?;
-    let socket = buffered.into_inner();
-    match (answer.first().copied(), mode) {
-        (Some(b'S'), _) => {}
-        (Some(b'N'), PgSslMode::Prefer) => return Ok(Box::new(socket)),
-        _ => return Err(Error::Tls("the server does not offer TLS".into())),
-    }
-    let url = credentials(options);
-    let root = certificate(&url, "sslrootcert");
-    let client = certificate(&url, "sslcert");
-    let key = certificate(&url, "sslkey");
-    let config = TlsConfig {
-        accept_invalid_certs: matches!(mode, PgSslMode::Prefer | PgSslMode::Require),
-        accept_invalid_hostnames: !matches!(mode, PgSslMode::VerifyFull),
-        hostname: options.get_host(),
-        root_cert_path: root.as_ref(),
-        client_cert_path: client.as_ref(),
-        client_key_path: key.as_ref(),
-    };
-    tls::handshake(socket, config, SocketIntoBox).await
-}
-
-/// Returns a URL with the password and the certificates, for which the options have no getters.
-fn credentials(options: &PgConnectOptions) -> Url {
-    // The driver panics if the user or the host does not fit into a URL.
-    options.clone().username("user").socket("socket").to_url_lossy()
-}
-
-fn certificate(url: &Url, name: &str) -> Option<CertificateInput> {
-    let (_, text) = url.query_pairs().find(|(key, _)| key == name)?;
-    Some(match text.strip_prefix("file: ") {
-        Some(path) => CertificateInput::File(path.into()),
-        None => CertificateInput::Inline(text.as_bytes().to_vec()),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn password_and_certificates_are_those_of_the_driver() {
-        let options: PgConnectOptions =
-            "postgres://a%2Fb:p%40%25+s@db/shop?sslrootcert=/a%20b.pem".parse().unwrap();
+    fn password_is_that_of_the_driver() {
+        let options: PgConnectOptions = "postgres://a%2Fb:p%40%25+s@db/shop".parse().unwrap();
         let options = options.host("::1");
         assert_eq!(LoginExchange::start(&options).unwrap().password, b"p@%+s");
-        let root = certificate(&credentials(&options), "sslrootcert");
-        assert!(matches!(root, Some(CertificateInput::File(path)) if path.to_str() == Some("/a b.pem")));
     }
 }

@@ -6,10 +6,13 @@ mod date_settings;
 mod decode;
 mod error;
 mod interval;
+#[cfg(test)]
+mod needs_openssl;
 mod numeric;
 mod pooler;
 mod rejected_row;
 mod time;
+mod transport;
 
 use futures_util::{FutureExt, TryStreamExt};
 use kailash_core::{Result, Text, Value};

@@ -3,7 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use kailash_core::Result;
-use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use sqlx::{
+    ConnectOptions as _,
+    postgres::{PgConnectOptions, PgSslMode},
+};
 use url::Url;
 
 use super::{check_tls_file, invalid_address};
@@ -15,7 +18,12 @@ const FILE_OPTIONS: [&str; 7] =
 
 /// Parses the connection options of a server, and checks them against the policy. Blocks.
 pub fn options(text: &str, policy: &NodePolicy) -> Result<PgConnectOptions> {
-    let options: PgConnectOptions = text.parse().map_err(|_| invalid_address())?;
+    let mut options: PgConnectOptions = text.parse().map_err(|_| invalid_address())?;
+    // The driver connects to `hostaddr` whatever the host is, so every check must see that address.
+    if let Some((_, address)) = settings_url(&options).query_pairs().find(|(name, _)| name == "hostaddr") {
+        options = options.host(&address);
+    }
+
     if policy.settings().is_none() {
         return Ok(options);
     }
@@ -31,6 +39,12 @@ pub fn options(text: &str, policy: &NodePolicy) -> Result<PgConnectOptions> {
     let may_fall_back = policy.check_secret(&SecretRef::Env("PGPASSWORD".to_owned())).is_ok();
     let has_password = url.password().is_some() || url.query_pairs().any(|(name, _)| name == "password");
     Ok(if has_password || may_fall_back { options } else { options.password("") })
+}
+
+/// Returns a URL with the settings for which `options` have no getters, such as the password and the certificates.
+pub fn settings_url(options: &PgConnectOptions) -> Url {
+    // The driver panics if the user or the host does not fit into a URL.
+    options.clone().username("user").socket("socket").to_url_lossy()
 }
 
 /// Returns the Unix socket that `options` refer to, if any.
