@@ -21,7 +21,6 @@ use crate::repository;
 /// For each crate of the workspace, the crates of the workspace that it may depend on. A layer also stands for the
 /// crates in its own row.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("base2histogram", &[]),
     ("first-run", &["kailash"]),
     ("kailash-benches", &["kailash", "kailash-core", "kailash-functions", "kailash-sync"]),
     ("guide-blocks", &["kailash"]),
@@ -31,7 +30,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("kailash-runtime", &["kailash-core"]),
     ("kailash-functions", &["kailash-core"]),
     ("kailash-sync", &["kailash-core"]),
-    ("kailash-cluster", &["base2histogram", "kailash-core", "kailash-sync"]),
+    ("kailash-cluster", &["kailash-core", "kailash-sync"]),
     ("kailash-insights", &["kailash-core"]),
     ("kailash-plant", &["kailash-core", "kailash-insights"]),
     ("kailash-edge", &["kailash-cluster", "kailash-functions", "kailash-insights", "kailash-plant"]),

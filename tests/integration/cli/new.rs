@@ -82,19 +82,16 @@ fn cargo_project_depends_on_a_folder_by_its_absolute_path() {
         let manifest = manifest("7 \"odd\" names", options);
         assert_eq!(manifest["package"]["name"].as_str(), Some("tool-7-odd-names"));
         assert_eq!(manifest["dependencies"]["kailash"]["path"].as_str(), sources.to_str());
-        let patch = &manifest["patch"]["crates-io"]["base2histogram"];
-        assert_eq!(patch["path"].as_str(), sources.join("kailash-edge/histogram").to_str());
         assert!(manifest.contains_key("workspace"));
     }
 }
 
 #[test]
-fn cargo_project_takes_kailash_and_the_patch_from_the_same_revision() {
+fn cargo_project_takes_kailash_from_the_given_revision() {
     let manifest = manifest("demo", &["--kailash", "file:///srv/kailash", "--rev", "v\"1"]);
     let dependency = &manifest["dependencies"]["kailash"];
     assert_eq!(dependency["git"].as_str(), Some("file:///srv/kailash"));
     assert_eq!(dependency["rev"].as_str(), Some("v\"1"));
-    assert_eq!(&manifest["patch"]["crates-io"]["base2histogram"], dependency);
 }
 
 #[test]

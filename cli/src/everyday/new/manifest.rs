@@ -4,8 +4,8 @@ use std::{fs, path::Path};
 
 use kailash_core::validate::Issue;
 
-/// The folder of the crate that replaces `base2histogram`, relative to Kailash's sources.
-const HISTOGRAM_FOLDER: &str = "kailash-edge/histogram";
+/// The folder of a crate by which Kailash's sources are recognised.
+const CORE_FOLDER: &str = "kailash-core";
 
 /// Names that Cargo refuses for a program, or that already mean something in Rust code.
 const RESERVED_NAMES: [&str; 12] = [
@@ -66,8 +66,8 @@ impl KailashSource {
         if !path.is_dir() {
             return Err("it is not a folder".to_owned());
         }
-        if !path.join(HISTOGRAM_FOLDER).join("Cargo.toml").is_file() {
-            return Err(format!("it has no crate in `{HISTOGRAM_FOLDER}`"));
+        if !path.join(CORE_FOLDER).join("Cargo.toml").is_file() {
+            return Err(format!("it has no crate in `{CORE_FOLDER}`"));
         }
         let path = path.into_os_string().into_string();
         path.map(Self::Folder).map_err(|_| "Cargo needs a path that is valid UTF-8".to_owned())
@@ -76,16 +76,11 @@ impl KailashSource {
     /// Returns the manifest of a program that lives in a folder called `folder_name`.
     pub(super) fn manifest(&self, folder_name: &str) -> String {
         let quoted = |text: &str| toml::Value::from(text).to_string();
-        let (kailash, histogram) = match self {
-            Self::Folder(path) => {
-                let table = |path: &str| format!("{{ path = {} }}", quoted(path));
-                (table(path), table(&format!("{path}/{HISTOGRAM_FOLDER}")))
-            }
-            // Cargo finds a crate anywhere in a repository by its name.
+        let kailash = match self {
+            Self::Folder(path) => format!("{{ path = {} }}", quoted(path)),
             Self::Git { url, rev } => {
                 let rev = rev.as_deref().map(|rev| format!(", rev = {}", quoted(rev))).unwrap_or_default();
-                let table = format!("{{ git = {}{rev} }}", quoted(url));
-                (table.clone(), table)
+                format!("{{ git = {}{rev} }}", quoted(url))
             }
         };
         format!(
@@ -93,7 +88,6 @@ impl KailashSource {
             package = package_name(folder_name),
             rust_version = env!("CARGO_PKG_RUST_VERSION"),
             kailash = kailash,
-            histogram = histogram,
         )
     }
 }
@@ -148,8 +142,6 @@ mod tests {
         let path = "/a \"b\"/it's\\{c}\n";
         let manifest: toml::Table = KailashSource::Folder(path.to_owned()).manifest("demo").parse().unwrap();
         assert_eq!(manifest["dependencies"]["kailash"]["path"].as_str(), Some(path));
-        let patch = &manifest["patch"]["crates-io"]["base2histogram"];
-        assert_eq!(patch["path"].as_str().unwrap(), format!("{path}/kailash-edge/histogram"));
     }
 
     #[test]

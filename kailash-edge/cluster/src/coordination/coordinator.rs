@@ -24,7 +24,7 @@ use super::{
         AuthenticatedPeer, ClusterId, ClusterKey, Dial, LocalIdentity, Network, PeerHandler, PeerRequest,
         PeerResponse, Peers,
     },
-    raft::{LogId, Member, MemberId, Raft, Types, Vote, histogram_patch, random_words},
+    raft::{LogId, Member, MemberId, Raft, Types, Vote, random_words},
     restore::{RestoreProgress, RestoreState},
     service::CoordinatorService,
     state::Request,
@@ -103,7 +103,6 @@ impl Coordinator {
         let local = LocalIdentity { cluster, member, host: settings.host.clone(), key };
         let peers = Peers::with_election_pause(local, dial, log.election_pause());
         peers.set_address(member, &settings.address);
-        histogram_patch::warn_if_missing();
         let raft = Raft::new(member, config, Network(peers.clone()), log.clone(), machine.clone()).await;
         let raft = raft.map_err(|error| stopped_error(&error))?;
         let [client, _] = random_words()?;
@@ -214,6 +213,7 @@ impl Coordinator {
         self.0.log.close();
         self.0.machine.close();
         let stopped = self.0.raft.shutdown().await;
+        self.0.peers.close();
 
         // A purge in progress keeps the folder locked, so the member could not start again.
         self.0.log.wait_for_purges().await;

@@ -17,16 +17,12 @@ use kailash_core::{
     locks::MutexExt,
     log::{Disk, RESTORED_MARK, disk_error},
 };
-use openraft::{
-    ServerState,
-    async_runtime::watch::WatchReceiver,
-    raft::{VoteRequest, VoteResponse},
-};
+use openraft::{ServerState, async_runtime::watch::WatchReceiver, raft::VoteResponse};
 use tokio::time::{Instant, sleep};
 
 use super::{
     Coordinator, Role, Status,
-    net::{PeerRequest, PeerResponse},
+    net::{PeerRequest, PeerResponse, WireVoteRequest},
     raft::{LogId, RPC_TIMEOUT, Types, Vote},
     store::blocking,
 };
@@ -225,7 +221,7 @@ impl Coordinator {
                 Ok(PeerResponse::ReadIndex(_))
             );
         // A pre-vote changes nothing, and members of every release respond with their last entry.
-        let request = VoteRequest::<Types>::new(Vote::new(0, self.member()), None);
+        let request = WireVoteRequest::new(Vote::new(0, self.member()), None);
         let response: VoteResponse<Types> = peer.call("/pre-vote", &request, RPC_TIMEOUT).await.ok()?;
         Some(LogReport { status, is_confirmed_leader, last: response.last_log_id })
     }

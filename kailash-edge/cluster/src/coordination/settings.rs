@@ -145,8 +145,7 @@ impl Settings {
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: self.compaction.keep,
             enable_pre_vote: Some(true),
-            // A restored leader would not know how far the log had been applied, and would serve overwritten values to
-            // reads.
+            // A former leader would campaign at its start, even if it was restored from a backup and must not.
             enable_leader_restore: Some(false),
             // Replicate again to a follower whose disk lost synced entries. Otherwise the leader would stop.
             // Until then it counts for entries that it lacks, unless it knows of the loss.

@@ -16,6 +16,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use kailash_core::{Error, ErrorKind, Result, Retry, SyncBox, Text, TraceParent, locks::MutexExt};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     Body, LocalIdentity, MAX_MESSAGE, PeerRequest, PeerResponse, TRACEPARENT, decode_message, encode_message,
@@ -68,6 +69,8 @@ struct PeersShared {
     /// While this is active, the Raft clients send no pre-votes. The pool carries it, because the public
     /// [`Network`](super::Network) has no other field.
     election_pause: ElectionPause,
+    /// Cancelled when the local member has stopped.
+    closed: CancellationToken,
 }
 
 impl Peers {
@@ -90,11 +93,21 @@ impl Peers {
             addresses: Mutex::default(),
             retirement: OnceLock::new(),
             election_pause,
+            closed: CancellationToken::new(),
         }))
     }
 
     pub(super) fn election_pause(&self) -> ElectionPause {
         self.0.election_pause.clone()
+    }
+
+    /// Ends all streams of entries, because the local member has stopped.
+    pub(in crate::coordination) fn close(&self) {
+        self.0.closed.cancel();
+    }
+
+    pub(super) fn closed(&self) -> CancellationToken {
+        self.0.closed.clone()
     }
 
     /// Records that the cluster has continued without the local member, which then stops.

@@ -6,7 +6,7 @@
 //! POST /invite            a member is expected at the receiver's address       invitation
 //! POST /attributes        the zones and formats of a host that joins           admission
 //! POST /append            a stream of entries, and one of responses            network
-//! POST /vote, /pre-vote   elections                                            network
+//! POST /vote, /pre-vote   elections                                            vote
 //! POST /transfer          a leader asks its successor to start an election     network
 //! POST /snapshot          a snapshot file                                      snapshot
 //! POST /time              a follower's clock for the cluster time              time
@@ -26,6 +26,7 @@ mod server;
 mod snapshot;
 mod stream;
 mod validate;
+mod vote;
 
 pub use client::{Dial, DialFuture, Peer, PeerTransport, Peers, plain_dial};
 pub use handshake::{AuthenticatedPeer, ClusterId, ClusterKey, LocalIdentity};
@@ -33,6 +34,7 @@ pub use network::Network;
 pub use rpc::{PeerRequest, PeerResponse};
 pub use server::{PeerHandler, serve_connection};
 pub use stream::STREAM_PREFACE;
+pub(in crate::coordination) use vote::WireVoteRequest;
 
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Bytes;

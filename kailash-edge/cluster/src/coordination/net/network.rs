@@ -9,12 +9,16 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkFactory, v2::RaftNetworkV2},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, StreamAppendResult,
         TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
+use tokio_util::sync::CancellationToken;
 
-use super::{Peer, Peers, client::build_request, frame, pending_appends::PendingAppends, snapshot, validate};
+use super::{
+    Peer, Peers, WireVoteRequest, client::build_request, frame, pending_appends::PendingAppends, snapshot,
+    validate,
+};
 use crate::coordination::{
     raft::{ElectionPause, Member, MemberId, RPC_TIMEOUT, Snapshot, Types, Vote},
     store::SnapshotFile,
@@ -31,6 +35,7 @@ pub struct Network(pub Peers);
 pub struct RaftPeerClient {
     peer: Peer,
     election_pause: ElectionPause,
+    closed: CancellationToken,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -38,19 +43,67 @@ impl RaftNetworkFactory<Types> for Network {
 
     async fn new_client(&mut self, target: MemberId, node: &Member) -> RaftPeerClient {
         self.0.set_address(target, &node.address);
-        RaftPeerClient { peer: self.0.member(target), election_pause: self.0.election_pause() }
+        RaftPeerClient {
+            peer: self.0.member(target),
+            election_pause: self.0.election_pause(),
+            closed: self.0.closed(),
+        }
     }
 }
 
 type RpcResult<T> = Result<T, RPCError<Types>>;
 
 impl RaftPeerClient {
-    async fn request_vote(&self, path: &str, rpc: &VoteRequest<Types>) -> RpcResult<VoteResponse<Types>> {
+    async fn request_vote(&self, path: &str, rpc: VoteRequest<Types>) -> RpcResult<VoteResponse<Types>> {
         let response: VoteResponse<Types> =
-            self.peer.call(path, rpc, RPC_TIMEOUT).await.map_err(rpc_error)?;
+            self.peer.call(path, &WireVoteRequest::from(rpc), RPC_TIMEOUT).await.map_err(rpc_error)?;
         validate::vote(&response.vote, response.last_log_id.as_ref()).map_err(rpc_error)?;
         Ok(response)
     }
+
+    /// Sends the requests of `input` on one stream, and returns their responses. These end after the first error.
+    async fn send_appends(
+        &self,
+        mut input: impl Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
+    ) -> RpcResult<BoxStream<'static, RpcResult<AppendResult<Types>>>> {
+        // The first request may be long in coming, and a peer needs no idle stream.
+        let Some(first) = input.next().await else { return Ok(Box::pin(stream::empty())) };
+
+        let pending = Arc::new(PendingAppends::default());
+        let sent = Arc::clone(&pending);
+        let requests = stream::iter([first]).chain(input).inspect(move |request| sent.push(request));
+        let request = build_request("/append", frame::body(requests)).map_err(rpc_error)?;
+        let response = self.peer.send(request).await.map_err(rpc_error)?;
+
+        let responses: AppendResponses = Box::pin(frame::messages(response.into_body()));
+        Ok(Box::pin(stream::try_unfold((responses, pending), async |(mut responses, pending)| {
+            let next = next_response(&mut responses, &pending).await?;
+            Ok(next.map(|result| (result, (responses, pending))))
+        })))
+    }
+}
+
+type AppendResponses = BoxStream<'static, kailash_core::Result<StreamAppendResult<Types>>>;
+
+/// Waits for the response to the oldest pending request. Returns `None` at the end of the stream.
+async fn next_response(
+    responses: &mut AppendResponses,
+    pending: &PendingAppends,
+) -> RpcResult<Option<AppendResult<Types>>> {
+    let response = loop {
+        match tokio::time::timeout(APPEND_TIMEOUT, responses.next()).await {
+            Ok(Some(response)) => break response.map_err(rpc_error)?,
+            Ok(None) => return Ok(None),
+            // No request is pending, so the stream is only idle.
+            Err(_) if pending.is_empty() => {}
+            Err(_) => return Err(network_error("the peer did not respond to an append in time")),
+        }
+    };
+
+    if !pending.settle(&response) {
+        return Err(network_error("the peer responded to entries that were not sent"));
+    }
+    Ok(Some(response.map_err(AppendError::from)))
 }
 
 impl RaftNetworkV2<Types> for RaftPeerClient {
@@ -60,74 +113,34 @@ impl RaftNetworkV2<Types> for RaftPeerClient {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<Types>> {
+    ) -> RpcResult<AppendResult<Types>> {
         let single = Box::pin(stream::once(async { rpc }));
         let mut responses = self.stream_append(single, option).await?;
-        let result = responses
-            .next()
-            .await
-            .unwrap_or_else(|| Err(network_error("the peer closed the append stream without a response")))?;
-        Ok(result.into())
+        let response = responses.next().await;
+        response.unwrap_or_else(|| Err(network_error("the peer closed the append stream without a response")))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
-        mut input: S,
+        input: S,
         _: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<Types>>>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
+        // After a shutdown, openraft still waits for the responses, and keeps the log open meanwhile. A silent peer
+        // would then keep the folder locked, so that the member could not start again.
         Box::pin(async move {
-            // Poll the first request before connecting, because openraft applies its backoff after failures there.
-            let Some(first) = input.next().await else {
-                return Ok(Box::pin(stream::empty()) as BoxStream<'s, _>);
+            let responses = match self.closed.run_until_cancelled(self.send_appends(input)).await {
+                Some(opened) => opened?,
+                None => return Err(network_error("this member has stopped")),
             };
-            let pending = Arc::new(PendingAppends::default());
-            let mut input = stream::iter([first]).chain(input);
-            let sending = Arc::clone(&pending);
-            let sent = stream::poll_fn(move |cx| sending.poll_next(&mut input, cx));
-            let appending = build_request("/append", frame::body(sent)).map_err(rpc_error)?;
-            let response = self.peer.send(appending).await.map_err(rpc_error)?;
-            let responses = Box::pin(frame::messages::<StreamAppendResult<Types>, _>(response.into_body()));
-            let results = stream::unfold(Some((responses, None)), move |state| {
-                let pending = Arc::clone(&pending);
-                async move {
-                    let (mut responses, previous_guard) = state?;
-                    drop(previous_guard);
-                    loop {
-                        match tokio::time::timeout(APPEND_TIMEOUT, responses.next()).await {
-                            Ok(Some(Ok(result))) if !pending.expects(&result) => {
-                                return Some((
-                                    Err(network_error("the peer responded to entries that were not sent")),
-                                    None,
-                                ));
-                            }
-                            Ok(Some(Ok(result))) => {
-                                if let Some(guard) = pending.record_response(&result) {
-                                    return Some((Ok(result), Some((responses, Some(guard)))));
-                                }
-                            }
-                            Ok(Some(Err(error))) => return Some((Err(rpc_error(error)), None)),
-                            Ok(None) => return None,
-                            Err(_) if !pending.is_empty() => {
-                                return Some((
-                                    Err(network_error("the peer did not respond to an append in time")),
-                                    None,
-                                ));
-                            }
-                            // No request is pending, so the stream is only idle.
-                            Err(_) => {}
-                        }
-                    }
-                }
-            });
-            Ok(Box::pin(results) as BoxStream<'s, _>)
+            Ok(Box::pin(responses.take_until(self.closed.cancelled())) as BoxStream<'s, _>)
         })
     }
 
     async fn vote(&mut self, rpc: VoteRequest<Types>, _: RPCOption) -> RpcResult<VoteResponse<Types>> {
-        self.request_vote("/vote", &rpc).await
+        self.request_vote("/vote", rpc).await
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest<Types>, _: RPCOption) -> RpcResult<VoteResponse<Types>> {
@@ -136,7 +149,7 @@ impl RaftNetworkV2<Types> for RaftPeerClient {
             return Err(network_error("this member starts no election while it waits for its own disk"));
         }
 
-        self.request_vote("/pre-vote", &rpc).await
+        self.request_vote("/pre-vote", rpc).await
     }
 
     async fn full_snapshot(

@@ -13,13 +13,16 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use kailash_core::{Error, ErrorKind, Result, Text, TraceParent};
-use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use openraft::{
+    async_runtime::WatchReceiver,
+    raft::{StreamAppendError, TransferLeaderRequest, VoteRequest},
+};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
-    Body, ClusterId, LocalIdentity, MAX_MESSAGE, PeerRequest, PeerResponse, TRACEPARENT, decode_message,
-    encode_message, frame, full_body,
+    Body, ClusterId, LocalIdentity, MAX_MESSAGE, PeerRequest, PeerResponse, TRACEPARENT, WireVoteRequest,
+    decode_message, encode_message, frame, full_body,
     handshake::{AuthSession, AuthenticatedPeer},
     invitation::Invitation,
     rpc::WireError,
@@ -205,15 +208,16 @@ async fn route<A: PeerHandler>(
             let responses = raft.stream_append(entries);
             let responses = responses.take_while(|result| std::future::ready(result.is_ok()));
             let responses = responses.filter_map(|result| std::future::ready(result.ok()));
+            let responses = responses.map(|result| result.map_err(StreamAppendError::from));
             Ok(Response::new(frame::body(responses)))
         }
         "/vote" => {
-            let request = vote_request(body).await?;
+            let request = vote_request(&raft, body).await?;
             restore.check_candidate(request.last_log_id)?;
             raft_response(raft.vote(request)).await
         }
         "/pre-vote" => {
-            let request = vote_request(body).await?;
+            let request = vote_request(&raft, body).await?;
             // A request without a log comes from another restored member, which asks for the last entry.
             if request.last_log_id.is_some() {
                 restore.check_candidate(request.last_log_id)?;
@@ -233,10 +237,12 @@ async fn route<A: PeerHandler>(
     }
 }
 
-async fn vote_request(body: Incoming) -> Result<VoteRequest<Types>> {
-    let request: VoteRequest<Types> = read_message(body, 1 << 16).await?;
+async fn vote_request(raft: &Raft, body: Incoming) -> Result<VoteRequest<Types>> {
+    let request: WireVoteRequest = read_message(body, 1 << 16).await?;
     validate::vote(&request.vote, request.last_log_id.as_ref())?;
-    Ok(request)
+
+    let current = raft.server_metrics().borrow_watched().vote;
+    Ok(request.for_voter(current))
 }
 
 /// Awaits a call into the Raft group, and encodes its result as the response.

@@ -1,7 +1,6 @@
 //! Adapts openraft: its data types, async runtime, watch channel and the timing of its elections.
 
 mod election_pause;
-pub(super) mod histogram_patch;
 mod runtime;
 mod types;
 pub mod watch;

@@ -9,9 +9,8 @@ use rand::{Rng, SeedableRng, TryRng, rngs::SmallRng};
 
 use super::watch::FifoWatch;
 
-/// The timeout of heartbeats and vote requests. openraft would use one heartbeat interval and the minimum election
-/// timeout. Over a link with a longer round trip, no leader would last and no election would succeed.
-/// A request waits at a leader that is unsure of its quorum.
+/// The timeout of vote requests. openraft would use the minimum election timeout, so that no election would succeed
+/// over a link with a longer round trip. A read waits as long at a leader that is unsure of its quorum.
 pub(in crate::coordination) const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
 thread_local! {
@@ -118,8 +117,8 @@ impl AsyncRuntime for RaftRuntime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        // openraft uses this only for responses from other members and for shutdown, where the exact timeout does not
-        // matter.
+        // openraft warns about each response that takes longer than `duration`, although it still uses the response.
+        // On a slow link or disk, that would be every response.
         TokioRuntime::timeout(duration.max(RPC_TIMEOUT), future)
     }
 

@@ -42,7 +42,7 @@ pub type Vote = openraft::type_config::alias::VoteOf<Types>;
 /// The voters and learners of the group.
 pub type Membership = openraft::Membership<MemberId, Member>;
 /// A membership with the id of the log entry that introduced it.
-pub type StoredMembership = Stored<LeaderId<u64, MemberId>, MemberId, Member>;
+pub type StoredMembership = Stored<LeaderId<u64, MemberId>, Membership>;
 /// The metadata of a snapshot.
 pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<Types>;
 /// A snapshot.

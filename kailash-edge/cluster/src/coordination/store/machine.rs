@@ -31,7 +31,8 @@ use super::{
 use crate::coordination::{
     SnapshotStatus,
     raft::{
-        ApplyResult, EncodedProposal, LogId, Member, Snapshot, SnapshotMeta, StoredMembership, Types, watch,
+        ApplyResult, EncodedProposal, LogId, Membership, Snapshot, SnapshotMeta, StoredMembership, Types,
+        watch,
     },
     state::{Effects, Machine, Timer, TimerKey},
 };
@@ -286,7 +287,7 @@ impl State {
     fn apply(
         &mut self,
         log_id: LogId,
-        payload: &EntryPayload<EncodedProposal, u64, Member>,
+        payload: &EntryPayload<EncodedProposal, Membership>,
         effects: &mut Effects,
     ) -> Result<ApplyResult> {
         self.last = Some(log_id);

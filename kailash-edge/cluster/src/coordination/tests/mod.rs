@@ -3,6 +3,7 @@
 mod admission;
 mod authentication;
 mod cluster;
+mod formats;
 mod group;
 mod journals;
 mod leases;

@@ -6,7 +6,7 @@ use kailash_core::{
     log::{Disk, RESTORED_MARK},
     testing::SimulatedDisk,
 };
-use openraft::raft::{VoteRequest, VoteResponse};
+use openraft::raft::VoteResponse;
 
 use super::{
     TestCluster, TestHost,
@@ -16,6 +16,7 @@ use super::{
 };
 use crate::coordination::{
     Consistency, Role, SurvivingMember,
+    net::WireVoteRequest,
     raft::{RPC_TIMEOUT, Types, Vote},
 };
 
@@ -77,7 +78,7 @@ async fn restored_member_elects_no_leader_that_lacks_an_acknowledged_write() {
 
     let lagging = cluster.coordinator(2);
     let last = lagging.0.log.last_durable().await.unwrap();
-    let request = VoteRequest::<Types>::new(Vote::new(99, lagging.member()), last);
+    let request = WireVoteRequest::new(Vote::new(99, lagging.member()), last);
     let restored = lagging.0.peers.at(&cluster.hosts[1].address());
     let response = restored.call::<_, VoteResponse<Types>>("/vote", &request, RPC_TIMEOUT).await;
     assert_eq!(response.unwrap_err().code(), "coordinate.behind");

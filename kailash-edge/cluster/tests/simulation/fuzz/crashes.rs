@@ -3,7 +3,7 @@
 use std::{ops::Range, time::Duration};
 
 use hyper::StatusCode;
-use kailash_cluster::coordination::raft::{EncodedProposal, LeaderTerm, LogId, Member, Vote};
+use kailash_cluster::coordination::raft::{EncodedProposal, LeaderTerm, LogId, Membership, Vote};
 use kailash_core::testing::SimulatedDisk;
 use openraft::EntryPayload;
 use tokio::time::sleep;
@@ -20,7 +20,7 @@ use super::{
 async fn append(client: &mut RawClient, member: u64, leader: Vote, indices: Range<u64>) -> bool {
     let log_id = |index| LogId::new(LeaderTerm { term: leader.leader_id.term, node_id: PEER }, index);
     let payload = |index| match index {
-        0 => EntryPayload::<EncodedProposal, u64, Member>::Membership(membership(member)),
+        0 => EntryPayload::<EncodedProposal, Membership>::Membership(membership(member)),
         _ => EntryPayload::Normal(EncodedProposal::of(&proposal(acquire())).expect("the proposal is valid")),
     };
     let previous = indices.start.checked_sub(1).map(log_id);

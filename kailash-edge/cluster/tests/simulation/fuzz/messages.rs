@@ -122,7 +122,7 @@ pub(super) fn requests() -> Vec<PeerRequest> {
 /// The first three entries of a log in which the fuzzer and `member` vote, all committed.
 pub(super) fn append(member: u64) -> Vec<u8> {
     let proposed = EncodedProposal::of(&proposal(acquire())).expect("the proposal is valid");
-    let payloads: [EntryPayload<EncodedProposal, u64, Member>; 3] =
+    let payloads: [EntryPayload<EncodedProposal, Membership>; 3] =
         [EntryPayload::Membership(membership(member)), EntryPayload::Blank, EntryPayload::Normal(proposed)];
     let entries: Vec<_> = (0..).map(log_id).zip(payloads).collect();
     pack(&(vote(), None::<LogId>, entries, Some(log_id(2))))
