@@ -145,7 +145,7 @@ impl ClusterKeys {
     /// restart they may be older than the copies, so the member must have caught up.
     async fn copy(&self, coordinator: &Coordinator) -> Result<(Vec<Key>, u64)> {
         let copying = Arc::clone(&self.0.copying).lock_owned().await;
-        let (records, position) = ClusterStore::new(coordinator.clone()).local_records(KIND).await?;
+        let (records, position) = ClusterStore::new(coordinator.clone()).local_records(KIND)?;
         let mut wanted: Vec<Key> = records.values().filter_map(|record| decode(&record.value)).collect();
         wanted.sort_by_key(|key| key.created);
         let keys = self.0.keys.clone();

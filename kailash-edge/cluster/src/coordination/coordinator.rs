@@ -25,6 +25,7 @@ use super::{
         PeerResponse, Peers,
     },
     raft::{LogId, Member, MemberId, Raft, Types, Vote, random_words},
+    replay::LogReplay,
     restore::{RestoreProgress, RestoreState},
     service::CoordinatorService,
     state::Request,
@@ -60,6 +61,7 @@ pub(super) struct CoordinatorShared {
     pub(super) term_without_quorum: AtomicU64,
     pub(super) invitations: Invitations,
     pub(super) restore: RestoreProgress,
+    pub(super) replay: LogReplay,
     /// Shared by the admissions in progress, and exclusive while the leader adds a requirement for them.
     pub(super) admissions: tokio::sync::RwLock<()>,
     /// Whether each other host is reachable. Empty unless this member is the leader.
@@ -99,6 +101,7 @@ impl Coordinator {
         let disk: Arc<dyn Disk> = Arc::new(TimedDisk { disk, observer: settings.observing.clone() });
         let log = LogStore::open(Arc::clone(&disk), settings.compaction.segment).await?;
         let machine = MachineStore::open(disk)?;
+        let replay = LogReplay::new(log.newest_known());
         let key = ClusterKey::of(&settings.token).with_second(settings.second_token.as_deref());
         let local = LocalIdentity { cluster, member, host: settings.host.clone(), key };
         let peers = Peers::with_election_pause(local, dial, log.election_pause());
@@ -127,6 +130,7 @@ impl Coordinator {
             term_without_quorum: AtomicU64::new(0),
             invitations: Invitations::default(),
             restore,
+            replay,
             admissions: tokio::sync::RwLock::default(),
             reachability: watch::Sender::default(),
             run_driver: Mutex::default(),

@@ -30,6 +30,7 @@ mod owned_state;
 mod propose;
 pub mod raft;
 mod read;
+mod replay;
 mod restore;
 mod service;
 mod settings;

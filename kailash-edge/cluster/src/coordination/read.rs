@@ -21,7 +21,8 @@ pub enum Consistency {
     /// The read sees every write that was acknowledged to any client before it started.
     #[default]
     Linearizable,
-    /// The read uses the local state, which may be stale.
+    /// The read uses the local state, which may be stale. It never denies an entry that this member has served before
+    /// a restart.
     StaleOk,
 }
 
@@ -40,13 +41,12 @@ impl Coordinator {
     /// Reads an entry of the map.
     ///
     /// # Errors
-    /// Kind `Unavailable`, code `coordinate.no_quorum`, if a linearizable read reaches no majority; damaged storage.
+    /// Kind `Unavailable`, code `coordinate.no_quorum`, if a linearizable read reaches no majority; code
+    /// `coordinate.behind` if a stale read finds nothing, and this member may have lost the entry in a restart; damaged
+    /// storage.
     pub async fn get(&self, key: &str, consistency: Consistency) -> Result<ReadResult<Option<Entry>>> {
         check_name("key", key)?;
-        self.read(consistency, |coordinator| {
-            coordinator.0.machine.with_state(|machine, _| Entry::find(&machine.keys, key))
-        })
-        .await
+        self.read(consistency, || self.local_entry(key), Option::is_none).await
     }
 
     /// Lists up to `limit` map entries whose keys start with `prefix` and sort after `after`.
@@ -60,15 +60,7 @@ impl Coordinator {
         limit: usize,
         consistency: Consistency,
     ) -> Result<ReadResult<Vec<(String, Entry)>>> {
-        let prefix = Space::Map.key(prefix);
-        let after = Space::Map.key(after);
-        self.read(consistency, |coordinator| {
-            let page = coordinator.0.machine.scan(&prefix, &after, limit)?;
-            let entry =
-                |(key, value): (bytes::Bytes, _)| Ok((name_of(&key).to_owned(), Entry::decode(value)?));
-            page.into_iter().map(entry).collect()
-        })
-        .await
+        self.read(consistency, || self.local_entries(prefix, after, limit), |_| true).await
     }
 
     /// Scans up to `limit` leases whose names start with `prefix` and sort after `after`, and returns those that are
@@ -83,16 +75,7 @@ impl Coordinator {
         limit: usize,
         consistency: Consistency,
     ) -> Result<ReadResult<Vec<LeaseGrant>>> {
-        let prefix = Space::Lease.key(prefix);
-        let after = Space::Lease.key(after);
-        self.read(consistency, |coordinator| {
-            let page = coordinator.0.machine.scan(&prefix, &after, limit)?;
-            let granted = page.iter().map(|(key, value)| {
-                LeaseRecord::decode(value).map(|record| record.granted(&name_of(key).into()))
-            });
-            granted.filter_map(Result::transpose).collect()
-        })
-        .await
+        self.read(consistency, || self.local_leases(prefix, after, limit), |_| true).await
     }
 
     /// Returns the current grant of a lease.
@@ -106,25 +89,61 @@ impl Coordinator {
     ) -> Result<ReadResult<Option<LeaseGrant>>> {
         check_name("lease", lease)?;
         let name = lease.into();
-        self.read(consistency, |coordinator| {
-            let record =
-                coordinator.0.machine.with_state(|machine, _| LeaseRecord::find(&machine.keys, lease))?;
+        let find = || {
+            let record = self.0.machine.with_state(|machine, _| LeaseRecord::find(&machine.keys, lease))?;
             Ok(record.and_then(|record| record.granted(&name)))
-        })
-        .await
+        };
+        self.read(consistency, find, Option::is_none).await
     }
 
+    /// Runs `query` on the local state, once that is new enough. `denies` tells whether a result says that some entry
+    /// does not exist, as every listing does.
     async fn read<T>(
         &self,
         consistency: Consistency,
-        query: impl FnOnce(&Self) -> Result<T>,
+        query: impl Fn() -> Result<T>,
+        denies: fn(&T) -> bool,
     ) -> Result<ReadResult<T>> {
         if consistency == Consistency::Linearizable {
             self.catch_up().await?;
         }
         let stale = consistency == Consistency::StaleOk;
-        let index = self.0.machine.with_state(|_, last| last.map_or(0, |last| last.index + 1));
-        Ok(ReadResult { value: query(self)?, index, stale })
+        if stale && !self.has_replayed() && denies(&query()?) {
+            self.catch_up_once().await?;
+        }
+
+        let index = self.next_index();
+        Ok(ReadResult { value: query()?, index, stale })
+    }
+
+    /// Returns the log index after the last command that this member has applied.
+    pub(crate) fn next_index(&self) -> u64 {
+        self.0.machine.with_state(|_, last| last.map_or(0, |last| last.index + 1))
+    }
+
+    /// Like [`Coordinator::get`], but returns whatever this member has applied, even just after its start.
+    pub(crate) fn local_entry(&self, key: &str) -> Result<Option<Entry>> {
+        self.0.machine.with_state(|machine, _| Entry::find(&machine.keys, key))
+    }
+
+    /// Like [`Coordinator::list`], but returns whatever this member has applied, even just after its start.
+    pub(crate) fn local_entries(
+        &self,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<(String, Entry)>> {
+        let page = self.0.machine.scan(&Space::Map.key(prefix), &Space::Map.key(after), limit)?;
+        page.into_iter().map(|(key, value)| Ok((name_of(&key).to_owned(), Entry::decode(value)?))).collect()
+    }
+
+    /// Like [`Coordinator::leases`], but returns whatever this member has applied, even just after its start.
+    pub(super) fn local_leases(&self, prefix: &str, after: &str, limit: usize) -> Result<Vec<LeaseGrant>> {
+        let page = self.0.machine.scan(&Space::Lease.key(prefix), &Space::Lease.key(after), limit)?;
+        let granted = page.iter().map(|(key, value)| {
+            LeaseRecord::decode(value).map(|record| record.granted(&name_of(key).into()))
+        });
+        granted.filter_map(Result::transpose).collect()
     }
 
     /// Waits until this member has applied every write that was acknowledged to any client before the call.
@@ -139,7 +158,10 @@ impl Coordinator {
         let mut progress = self.0.machine.progress();
         let applied = progress.wait_for(|next| *next > index);
         match timeout(self.0.settings.patience, applied).await {
-            Ok(Ok(_)) => Ok(()),
+            Ok(Ok(())) => {
+                self.0.replay.record_catch_up();
+                Ok(())
+            }
             Ok(Err(_)) => Err(stopped_error(&"its state machine has shut down")),
             Err(_) => {
                 let message = "this member did not catch up with the leader in time";

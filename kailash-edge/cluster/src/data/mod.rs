@@ -21,7 +21,6 @@ mod placing;
 mod protocol;
 mod reads;
 mod reconciler;
-mod replay;
 mod server;
 mod service;
 mod site;

@@ -15,6 +15,7 @@ use super::{
     protocol::DataQuery,
     site::{LocalCollection, Site},
 };
+use crate::coordination::Coordinator;
 
 /// The longest time that a caller may ask to wait for other hosts.
 pub(super) const MAX_TIMEOUT: Duration = Duration::from_secs(60);
@@ -24,6 +25,16 @@ const FORWARDING_MARGIN: Duration = Duration::from_secs(1);
 
 pub(super) fn deadline(timeout: Duration) -> Instant {
     Instant::now() + timeout.min(MAX_TIMEOUT)
+}
+
+/// Waits until this host has caught up with its cluster once since its start.
+pub(super) async fn catch_up_once(cluster: &Coordinator, options: &AccessOptions) -> Result<()> {
+    if let Ok(Ok(())) = timeout_at(deadline(options.timeout), cluster.catch_up_once()).await {
+        return Ok(());
+    }
+    let message = "this host may lack entries: it has not reached a majority since its start";
+    Err(Error::new(ErrorKind::Unavailable, "data.behind", message)
+        .with_hint("try again when the hosts are connected"))
 }
 
 /// A collection with this host's replica of it.

@@ -29,31 +29,19 @@ struct CollectionReconciler<'s> {
     /// The collections whose last step failed, so that each failure is logged once.
     failing: BTreeSet<Text>,
     reopened_at: Instant,
-    /// Whether this host had caught up with its cluster before the next state is read.
-    has_caught_up: bool,
 }
 
 impl Site {
     pub(super) async fn follow_desired_state(&self) -> Result<Infallible> {
         let Some(cluster) = self.cluster() else { return std::future::pending().await };
-        let mut reconciler = CollectionReconciler {
-            site: self,
-            failing: BTreeSet::new(),
-            reopened_at: Instant::now(),
-            has_caught_up: false,
-        };
+        let mut reconciler =
+            CollectionReconciler { site: self, failing: BTreeSet::new(), reopened_at: Instant::now() };
         let store = ClusterStore::new(cluster.clone());
-        tokio::join!(reconcile(&store, &mut reconciler, &self.wakeup), self.replay.complete(cluster)).0
+        reconcile(&store, &mut reconciler, &self.wakeup).await
     }
 
     /// Takes the next step for one collection, whose record is in `state` if it has one.
-    async fn reconcile_collection(
-        &self,
-        name: &Text,
-        state: &DesiredState,
-        reopens: bool,
-        is_current: bool,
-    ) -> Result<()> {
+    async fn reconcile_collection(&self, name: &Text, state: &DesiredState, reopens: bool) -> Result<()> {
         let record = state.get(&RecordKey::new(KIND, name.clone()));
         let is_due = |local: &LocalCollection, revision| {
             // `state` may be old. Entries that joined a collection which is removed by now would be deleted.
@@ -83,7 +71,7 @@ impl Site {
         }
         // Any member becomes a replica by writing. The engine checks the releases of the present ones.
         let all_collect = cluster.has_only_collectors(&collection.replicas).await?;
-        self.allow_garbage_collection(&local, is_current && local.mismatch.is_none() && all_collect);
+        self.allow_garbage_collection(&local, local.mismatch.is_none() && all_collect);
         if matches!(&local.replica, Some(Ok(replica)) if replica.store.replica().has_collected()) {
             cluster.require_collectors().await?;
         }
@@ -150,10 +138,8 @@ impl Reconciler for CollectionReconciler<'_> {
         if reopens {
             self.reopened_at = Instant::now();
         }
-        // A restored host first sees the replicas of its backup.
-        let is_current = std::mem::replace(&mut self.has_caught_up, self.site.replay.is_complete());
         for name in &names {
-            match self.site.reconcile_collection(name, state, reopens, is_current).await {
+            match self.site.reconcile_collection(name, state, reopens).await {
                 Ok(()) => self.failing.retain(|failing| failing != name),
                 Err(error) if self.failing.insert(name.clone()) => {
                     tracing::warn!(target: "kailash_edge::data", collection = %name, %error, "cannot update a collection; retrying");

@@ -22,7 +22,6 @@ use super::{
     link::PeerLink,
     local_replica::LocalReplica,
     protocol::{PeerClient, unreachable},
-    replay::LogReplay,
 };
 use crate::{coordination::Coordination, directory::HostProfile, task::blocking};
 
@@ -116,7 +115,6 @@ pub(super) struct Site {
     pub(super) changes: watch::Sender<()>,
     /// Makes the reconciler run.
     pub(super) wakeup: Notify,
-    pub(super) replay: LogReplay,
 }
 
 impl Site {
@@ -131,7 +129,6 @@ impl Site {
             disk: Arc::default(),
             changes,
             wakeup: Notify::new(),
-            replay: LogReplay::new(),
         }
     }
 

@@ -11,8 +11,7 @@ use super::{
     AccessOptions, Collection, DataConsistency, DataPage, KeyRange, ReadOutcome, Replication, WriteOutcome,
     page::size,
     protocol,
-    reads::deadline,
-    replay::LogReplay,
+    reads::{catch_up_once, deadline},
     site::{LocalCollection, Site},
 };
 use crate::coordination::{
@@ -32,7 +31,6 @@ const MAX_KEYS: usize = 64;
 pub(super) struct StrongCollection<'s> {
     cluster: &'s Coordinator,
     host: &'s Text,
-    replay: &'s LogReplay,
     merge: MergeType,
     prefix: String,
 }
@@ -44,7 +42,6 @@ impl Site {
         Ok(StrongCollection {
             cluster: self.host.coordination.coordinator().await?,
             host: self.id(),
-            replay: &self.replay,
             merge: collection.spec.merge,
             // A write that overlaps a removal must not appear in the next collection of this name.
             prefix: format!("{STRONG_PREFIX}{}/{generation}/", collection.name),
@@ -142,26 +139,28 @@ impl StrongCollection<'_> {
         format!("{}{key}", self.prefix).into()
     }
 
-    async fn check_replay(&self, options: &AccessOptions) -> Result<()> {
-        match consistency(options) {
-            Consistency::StaleOk => self.replay.check(self.cluster, deadline(options.timeout)).await,
-            Consistency::Linearizable => Ok(()),
-        }
+    /// Returns whether a read could deny an entry that this host has served before its start.
+    fn may_lack_entries(&self, options: &AccessOptions) -> bool {
+        consistency(options) == Consistency::StaleOk && !self.cluster.has_replayed()
     }
 
     pub(super) async fn read(&self, key: &str, options: &AccessOptions) -> Result<ReadOutcome> {
-        let replayed = self.check_replay(options).await;
-        let stored = self.cluster.get(&self.map_key(key), consistency(options)).await?.value;
-        let entry = stored.map_or(Ok(None), |stored| decode(key, &stored))?;
-        // An old value is a valid eventual read. A missing entry would deny a stored one.
-        if entry.is_none() {
-            replayed?;
+        let map_key = self.map_key(key);
+        let entry_of = |stored: Option<MapEntry>| stored.map_or(Ok(None), |stored| decode(key, &stored));
+        // A deleted entry stays in the map, so the coordinator would serve it as an old value.
+        if self.may_lack_entries(options) && entry_of(self.cluster.local_entry(&map_key)?)?.is_none() {
+            catch_up_once(self.cluster, options).await?;
         }
+
+        let entry = entry_of(self.cluster.get(&map_key, consistency(options)).await?.value)?;
         Ok(ReadOutcome { entry, conflict: None, replica: self.host.clone(), token: Text::default() })
     }
 
     pub(super) async fn list(&self, range: &KeyRange, options: &AccessOptions) -> Result<DataPage<Entry>> {
-        self.check_replay(options).await?;
+        if self.may_lack_entries(options) {
+            catch_up_once(self.cluster, options).await?;
+        }
+
         let prefix = self.map_key(&range.prefix);
         let after = self.map_key(&range.after);
         let stored = self.cluster.list(&prefix, &after, range.page_size(), consistency(options)).await?.value;

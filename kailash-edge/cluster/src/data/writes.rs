@@ -11,7 +11,7 @@ use super::{
     AccessOptions, Collection, DataConsistency, Replication, SyncOutcome, WriteOutcome,
     definitions::members,
     protocol::unreachable,
-    reads::{ReplicaAccess, deadline},
+    reads::{ReplicaAccess, catch_up_once, deadline},
     site::Site,
 };
 
@@ -80,7 +80,7 @@ impl ReplicaAccess<'_> {
     async fn fetch_sums(self, options: &AccessOptions) -> Result<()> {
         let may_lack_sums = self.replica.store.replica().may_lack_sums();
         let Some(cluster) = self.site.cluster().filter(|_| may_lack_sums) else { return Ok(()) };
-        self.site.replay.check(cluster, deadline(options.timeout)).await?;
+        catch_up_once(cluster, options).await?;
         self.fetch_unless_fresh(Duration::ZERO, options).await
     }
 

@@ -6,7 +6,7 @@ use kailash_core::{Error, ErrorKind, Result};
 
 use super::{DesiredRecord, DesiredState, DesiredStore, RecordChange, RecordKey, Revised, stale_write};
 use crate::coordination::{
-    Consistency, Coordinator,
+    Coordinator,
     state::{ChangeKind, Command, CommandResponse, Encoded, Expect},
 };
 
@@ -35,7 +35,7 @@ impl ClusterStore {
     /// Failed or damaged storage.
     pub async fn load_local(&self) -> Result<(DesiredState, u64)> {
         loop {
-            if let Some(loaded) = self.read_pages().await? {
+            if let Some(loaded) = self.read_pages()? {
                 return Ok(loaded);
             }
             tokio::task::yield_now().await;
@@ -47,23 +47,22 @@ impl ClusterStore {
     /// # Errors
     /// Failed or damaged storage.
     #[doc(hidden)]
-    pub async fn local_records(&self, kind: &str) -> Result<(DesiredState, u64)> {
-        let listed =
-            self.0.list(&format!("{DESIRED_PREFIX}{kind}/"), "", usize::MAX, Consistency::StaleOk).await?;
-        let records = listed.value.iter().filter_map(|(key, entry)| decode(key, entry.version, &entry.value));
-        Ok((records.filter_map(|(key, record)| Some((key, record?))).collect(), listed.index))
+    pub fn local_records(&self, kind: &str) -> Result<(DesiredState, u64)> {
+        let position = self.0.next_index();
+        let listed = self.0.local_entries(&format!("{DESIRED_PREFIX}{kind}/"), "", usize::MAX)?;
+        let records = listed.iter().filter_map(|(key, entry)| decode(key, entry.version, &entry.value));
+        Ok((records.filter_map(|(key, record)| Some((key, record?))).collect(), position))
     }
 
     /// Reads all records from the local state. Returns `None` if one changed between two pages.
-    async fn read_pages(&self) -> Result<Option<(DesiredState, u64)>> {
+    fn read_pages(&self) -> Result<Option<(DesiredState, u64)>> {
         let mut state = DesiredState::new();
         let mut after = String::new();
-        let mut start = None;
+        let position = self.0.next_index();
         loop {
-            let page = self.0.list(DESIRED_PREFIX, &after, PAGE_ENTRIES, Consistency::StaleOk).await?;
-            let position = *start.get_or_insert(page.index);
-            let is_last = page.value.len() < PAGE_ENTRIES;
-            for (key, entry) in page.value {
+            let page = self.0.local_entries(DESIRED_PREFIX, &after, PAGE_ENTRIES)?;
+            let is_last = page.len() < PAGE_ENTRIES;
+            for (key, entry) in page {
                 // Replaying the changes from `position` would move such a record backwards.
                 if entry.modified >= position {
                     return Ok(None);

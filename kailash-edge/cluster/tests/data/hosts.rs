@@ -15,7 +15,7 @@ use kailash_cluster::{
     orchestration::HostView,
     sync::{Change, Write},
 };
-use kailash_core::{Text, Value, exec::SystemClock, from_value, testing::SimulatedDisk, value};
+use kailash_core::{Text, Value, exec::SystemClock, from_value, log::Disk, testing::SimulatedDisk, value};
 use kailash_test_support::wait::Wait;
 use tempfile::TempDir;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -33,6 +33,7 @@ pub(crate) struct TestHost {
     pub(crate) network: Network,
     reconciler: Option<AbortOnDropHandle<()>>,
     folder: TempDir,
+    member_disk: SimulatedDisk,
 }
 
 impl Deref for TestHost {
@@ -70,6 +71,19 @@ pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
     std::fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path()).collect()
 }
 
+async fn open_member(network: &Network, id: &str, disk: &SimulatedDisk) -> Coordinator {
+    let address = format!("{id}:1").into();
+    let token = "a token of tests".into();
+    let settings = Settings { address, token, ..Settings::alone(id) };
+    let clock = Arc::new(SystemClock::default());
+    let (coordinator, service) =
+        Coordinator::open(Arc::new(disk.clone()), settings, network.dial(id), clock).await.unwrap();
+
+    tokio::spawn(service.run(CancellationToken::new()));
+    network.state().coordinators.insert(id.into(), coordinator.clone());
+    coordinator
+}
+
 impl TestHost {
     /// Starts a host without a cluster.
     pub(crate) async fn alone() -> Self {
@@ -85,16 +99,9 @@ impl TestHost {
     }
 
     async fn member(network: &Network, id: &str, zone: &str, longitude: f64) -> Self {
-        let address = format!("{id}:1").into();
-        let token = "a token of tests".into();
-        let settings = Settings { address, token, ..Settings::alone(id) };
-        let disk = Arc::new(SimulatedDisk::default());
-        let clock = Arc::new(SystemClock::default());
+        let disk = SimulatedDisk::default();
         network.state().raft_cuts.insert(id.into(), CancellationToken::new());
-        let (coordinator, service) =
-            Coordinator::open(disk, settings, network.dial(id), clock).await.unwrap();
-        tokio::spawn(service.run(CancellationToken::new()));
-        network.state().coordinators.insert(id.into(), coordinator.clone());
+        let coordinator = open_member(network, id, &disk).await;
         if id == "a" {
             coordinator.found().await.unwrap();
         } else {
@@ -106,7 +113,7 @@ impl TestHost {
         description.peers = Some(network.peers(id));
         let profile = Some(Revised::new(1, description.profile.clone()));
         network.state().view.hosts.insert(id.into(), HostView { profile, ..HostView::default() });
-        Self::start(description, network.clone()).await
+        Self { member_disk: disk, ..Self::start(description, network.clone()).await }
     }
 
     async fn start(mut description: DataHost, network: Network) -> Self {
@@ -114,7 +121,8 @@ impl TestHost {
         let service = DataService::temporary(description.coordination.clone());
         description.folder = Some(folder.path().into());
         network.state().services.insert(description.profile.id.clone(), service.clone());
-        let mut host = Self { service, description, network, reconciler: None, folder };
+        let member_disk = SimulatedDisk::default();
+        let mut host = Self { service, description, network, reconciler: None, folder, member_disk };
         host.restart().await;
         host
     }
@@ -139,6 +147,18 @@ impl TestHost {
         let service = self.service.clone();
         self.reconciler =
             Some(AbortOnDropHandle::new(tokio::spawn(async move { drop(service.run().await) })));
+    }
+
+    /// Restarts the data service and the Raft member, which has lost the unsynced mark of its committed entries.
+    pub(crate) async fn restart_after_power_loss(&mut self) {
+        self.stop().await;
+        self.coordinator().stop().await.unwrap();
+        self.member_disk.remove("committed").unwrap();
+
+        let coordinator = open_member(&self.network, &self.description.profile.id, &self.member_disk).await;
+        self.description.coordination = Coordination::of(coordinator);
+        self.description.coordination.coordinator().await.unwrap();
+        self.restart().await;
     }
 
     /// Restarts the data service with the folder of `other`, as if that host had moved into this cluster.

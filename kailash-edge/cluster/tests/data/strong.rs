@@ -30,12 +30,13 @@ async fn concurrent_additions_all_count() {
 }
 
 #[tokio::test]
-async fn host_that_has_not_caught_up_since_its_start_denies_no_entry() {
-    let [a, _b, mut c] = three_hosts().await;
+async fn host_that_has_not_caught_up_since_a_power_loss_denies_no_entry() {
+    let [_a, _b, mut c] = three_hosts().await;
     c.define(NAME, spec(&value!({"strong": true}))).await.unwrap();
+    c.put("bolt", 1).await;
+    c.coordinator().catch_up().await.unwrap();
     c.isolate().await;
-    a.put("bolt", 1).await;
-    c.restart().await;
+    c.restart_after_power_loss().await;
     let mut options = AccessOptions::default();
     options.timeout = Duration::from_millis(50);
     assert_eq!(c.read(NAME, "bolt", &options).await.unwrap_err().code(), "data.behind");

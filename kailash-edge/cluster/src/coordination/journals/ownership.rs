@@ -266,7 +266,7 @@ impl Journals {
     /// Failed or damaged storage.
     pub async fn wait_until_leading_drivers(coordinator: &Coordinator) -> Result<()> {
         loop {
-            let drivers = coordinator.leases(DRIVER, "", 1, Consistency::StaleOk).await?.value;
+            let drivers = coordinator.local_leases(DRIVER, "", 1)?;
             if coordinator.status().role == Role::Leader && !drivers.is_empty() {
                 return Ok(());
             }

@@ -33,7 +33,10 @@ use openraft::{
 };
 use tokio::task::JoinHandle;
 
-use super::{ChecksummedFile, backlog::AppendBacklog, disk_full::DiskFullRetry, entry, io as io_error};
+use super::{
+    ChecksummedFile, backlog::AppendBacklog, commit_mark::CommitMark, disk_full::DiskFullRetry, entry,
+    io as io_error,
+};
 use crate::coordination::raft::{ElectionPause, Entry, LogId, Types, Vote};
 
 /// The maximum size of the durable entries in the cache.
@@ -58,6 +61,7 @@ struct Inner {
     // These files have their own locks, so that nothing else waits for their syncs.
     vote_file: Mutex<ChecksummedFile<Vote>>,
     purged_file: Mutex<ChecksummedFile<LogId>>,
+    commit_mark: CommitMark,
     /// The task of the latest purge.
     purge_task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -65,6 +69,8 @@ struct Inner {
 struct State {
     vote: Option<Vote>,
     purged: Option<LogId>,
+    /// The entry of the commit mark. After a crash, the log may lack it.
+    committed: Option<LogId>,
     /// The index of the first retained entry, or of the next entry if the log is empty.
     first_index: u64,
     last: Option<LogId>,
@@ -81,6 +87,7 @@ impl LogStore {
     pub async fn open(disk: Arc<dyn Disk>, segment_bytes: u64) -> Result<Self> {
         let (vote_file, vote) = ChecksummedFile::open(Arc::clone(&disk), "vote")?;
         let (purged_file, purged) = ChecksummedFile::<LogId>::open(Arc::clone(&disk), "purged")?;
+        let (commit_mark, committed) = CommitMark::open(&*disk)?;
         let settings = LogSettings {
             segment_bytes,
             wait_for_room: true,
@@ -106,7 +113,7 @@ impl LogStore {
         };
         let recent = VecDeque::new();
         let recent_bytes = 0;
-        let state = State { vote, purged, first_index, last, recent, recent_bytes };
+        let state = State { vote, purged, committed, first_index, last, recent, recent_bytes };
         Ok(Self(Arc::new(Inner {
             log,
             disk_full: DiskFullRetry::default(),
@@ -115,6 +122,7 @@ impl LogStore {
             state: Mutex::new(state),
             vote_file: Mutex::new(vote_file),
             purged_file: Mutex::new(purged_file),
+            commit_mark,
             purge_task: Mutex::default(),
         })))
     }
@@ -131,6 +139,12 @@ impl LogStore {
         let last = self.0.state.locked().last;
         self.0.wait_for_writer(self.0.backlog.drained()).await?;
         Ok(last)
+    }
+
+    /// Returns the id of the newest entry that this member has stored, or has known to be committed.
+    pub(in crate::coordination) fn newest_known(&self) -> Option<LogId> {
+        let state = self.0.state.locked();
+        state.last.max(state.committed)
     }
 
     /// Returns the pause of elections that the writes of this log cause.
@@ -176,6 +190,20 @@ impl Inner {
     /// Waits until the queue of the log accepts another job.
     async fn wait_for_queue(&self) -> io::Result<()> {
         self.wait_for_writer(self.backlog.wait_for_capacity(MAX_BACKLOG_BYTES)).await
+    }
+
+    /// Returns the last entry of the log that the commit mark proves to be committed.
+    ///
+    /// A majority can commit an entry before this member has written it, so the log may end before the mark. The
+    /// entries of one leader form one sequence, so the mark also covers that leader's earlier entries.
+    fn last_stored_commit(&self) -> Result<Option<LogId>> {
+        let state = self.state.locked();
+        let (Some(mark), Some(last)) = (state.committed, state.last) else { return Ok(None) };
+        drop(state);
+
+        let index = mark.index.min(last.index);
+        let stored = self.read(index, index + 1, usize::MAX)?.pop().map(|entry| entry.log_id);
+        Ok(stored.filter(|stored| stored.leader_id == mark.leader_id))
     }
 
     /// Reads the entries in `from..to` that fit into `max_bytes`, but at least one.
@@ -292,6 +320,18 @@ impl RaftLogStorage<Types> for LogStore {
             Ok(())
         };
         self.0.disk_full.run(store).await.map_err(io_error)
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        self.0.state.locked().committed = committed;
+        if let Some(committed) = committed {
+            self.0.commit_mark.store(committed);
+        }
+        Ok(())
+    }
+
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
+        self.0.last_stored_commit().map_err(io_error)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>

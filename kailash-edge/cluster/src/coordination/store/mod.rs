@@ -4,6 +4,7 @@
 //! member.N   the member's identity                ChecksummedFile
 //! vote.N     its last vote, with the term         ChecksummedFile
 //! purged.N   the id of the last purged entry      ChecksummedFile
+//! committed  the id of the last committed entry   CommitMark: not synced
 //! restored   present until it has caught up       empty, or `backup`
 //! I.log      the log                              SegmentLog: one writer, group commit, torn tail truncated
 //! I-N.snap   the state as of log index I          Table
@@ -13,6 +14,7 @@
 mod backlog;
 mod changed_runs;
 mod checksummed_file;
+mod commit_mark;
 mod disk_full;
 mod entry;
 mod history;

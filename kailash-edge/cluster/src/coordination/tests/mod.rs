@@ -11,6 +11,7 @@ mod lifecycle;
 mod outcomes;
 mod partition;
 mod recovery;
+mod replay;
 mod restarts;
 mod status;
 mod time;

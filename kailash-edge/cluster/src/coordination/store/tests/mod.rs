@@ -1,6 +1,7 @@
 //! Tests of a member's storage on a simulated disk that loses power, fills up and fails.
 
 mod checksummed_file;
+mod commit_mark;
 mod key_store;
 mod log;
 mod machine;
