@@ -64,6 +64,8 @@ pub(super) struct CoordinatorShared {
     pub(super) replay: LogReplay,
     /// Shared by the admissions in progress, and exclusive while the leader adds a requirement for them.
     pub(super) admissions: tokio::sync::RwLock<()>,
+    /// Held by the change of the membership that is in progress.
+    pub(super) membership_change: tokio::sync::Mutex<()>,
     /// Whether each other host is reachable. Empty unless this member is the leader.
     pub(super) reachability: watch::Sender<BTreeMap<Text, bool>>,
     /// Handles run requests from other hosts, once a driver is registered.
@@ -132,6 +134,7 @@ impl Coordinator {
             restore,
             replay,
             admissions: tokio::sync::RwLock::default(),
+            membership_change: tokio::sync::Mutex::default(),
             reachability: watch::Sender::default(),
             run_driver: Mutex::default(),
             requests,

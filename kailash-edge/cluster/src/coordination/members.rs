@@ -3,10 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Text};
-use openraft::{
-    ChangeMembers,
-    errors::{ClientWriteError, RaftError},
-};
+use openraft::ChangeMembers;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -133,10 +130,11 @@ impl Coordinator {
                 }
             } else {
                 let _admission = self.begin_admission(&member).await?;
-                let added = self.0.raft.add_learner(id, member, true).await;
-                if let Some(redirect) = to_redirect(added.map(drop))? {
+                let added = ChangeMembers::AddNodes(BTreeMap::from([(id, member)]));
+                if let Some(redirect) = self.change_membership(added).await? {
                     return Ok(redirect);
                 }
+                self.wait_for_learner(id).await;
             }
         }
         if voter
@@ -146,6 +144,15 @@ impl Coordinator {
             return Ok(redirect);
         }
         self.done_response()
+    }
+
+    /// Waits until a new learner has nearly the whole log, so that it delays no commit as a voter.
+    async fn wait_for_learner(&self, id: MemberId) {
+        let added_at = self.metrics().membership_config.log_id().map(|entry| entry.index);
+        let max_lag = self.0.raft.config().replication_lag_threshold;
+        if let Err(error) = self.0.raft.wait(None).replication(id, added_at, max_lag).await {
+            tracing::debug!(target: "kailash_edge::coordinate::members", %error, "cannot wait for a new learner");
+        }
     }
 
     /// Returns the members that the host of member `id` was before it lost its disk.
@@ -195,29 +202,5 @@ impl Coordinator {
     pub(super) fn done_response(&self) -> Result<PeerResponse> {
         let cluster = self.cluster().ok_or_else(|| Error::internal("the leader belongs to no cluster"))?;
         Ok(PeerResponse::Done(cluster))
-    }
-
-    /// Changes the membership. Returns a redirect if this member is not the leader.
-    async fn change_membership(
-        &self,
-        change: ChangeMembers<MemberId, Member>,
-    ) -> Result<Option<PeerResponse>> {
-        to_redirect(self.0.raft.change_membership(change, true).await.map(drop))
-    }
-}
-
-type MembershipResult =
-    std::result::Result<(), RaftError<super::raft::Types, ClientWriteError<super::raft::Types>>>;
-
-fn to_redirect(result: MembershipResult) -> Result<Option<PeerResponse>> {
-    match result {
-        Ok(()) => Ok(None),
-        Err(RaftError::APIError(
-            ClientWriteError::ForwardToLeader(forward) | ClientWriteError::LogEntryDiscarded(forward),
-        )) => Ok(Some(PeerResponse::redirect(forward))),
-        Err(RaftError::APIError(error)) => {
-            Err(Error::new(ErrorKind::Unavailable, "coordinate.membership", error.to_string()))
-        }
-        Err(error) => Err(stopped_error(&error)),
     }
 }

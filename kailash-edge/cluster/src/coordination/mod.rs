@@ -23,6 +23,7 @@ mod journals;
 mod lease;
 mod lease_renewal;
 mod members;
+mod membership_change;
 mod msgpack;
 pub mod net;
 mod observer;

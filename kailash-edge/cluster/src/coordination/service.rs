@@ -82,6 +82,8 @@ impl CoordinatorService {
         let _synchronizing = AbortOnDropHandle::new(synchronizing);
         let _quorum = AbortOnDropHandle::new(tokio::spawn(self.coordinator.clone().follow_leader_quorum()));
         let _restore = AbortOnDropHandle::new(tokio::spawn(self.coordinator.clone().finish_restore()));
+        let _changes =
+            AbortOnDropHandle::new(tokio::spawn(self.coordinator.clone().complete_abandoned_changes()));
         // Poll often enough to detect a silent peer in time, even with a short timeout.
         let poll_interval = MAX_POLL_INTERVAL.min(shared.settings.peer_timeout() / 2);
         loop {

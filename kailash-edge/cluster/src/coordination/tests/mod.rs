@@ -8,6 +8,7 @@ mod group;
 mod journals;
 mod leases;
 mod lifecycle;
+mod membership;
 mod outcomes;
 mod partition;
 mod recovery;
