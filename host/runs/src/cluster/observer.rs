@@ -1,4 +1,4 @@
-//! Logs, counts and broadcasts cluster events, and creates spans for traced peer requests.
+//! Counts and broadcasts cluster events, and creates spans for traced peer requests.
 
 use std::{sync::Arc, time::Duration};
 
@@ -54,7 +54,6 @@ impl Observer for ClusterObserver {
     }
 
     fn happened(&self, happened: &GroupEvent) {
-        log(happened);
         self.counters.record_event(happened);
         if self.events.receiver_count() > 0 {
             let event = ClusterEvent { at: SystemClock::default().now(), what: happened.clone() };
@@ -74,56 +73,5 @@ impl Observer for ClusterObserver {
         parent: TraceParent,
     ) -> Option<Box<dyn ResponseSpan>> {
         self.spans.peer_span(peer, operation, parent)
-    }
-}
-
-fn log(event: &GroupEvent) {
-    match event {
-        GroupEvent::LeaderChanged { term, leader: Some(leader) } => {
-            tracing::info!(target: "kailash::host::cluster::observer", term, %leader, "the cluster has a leader");
-        }
-        GroupEvent::LeaderChanged { term, leader: None } => {
-            tracing::warn!(target: "kailash::host::cluster::observer", term, "the cluster has no leader");
-        }
-        GroupEvent::QuorumLost => {
-            tracing::warn!(
-                target: "kailash::host::cluster::observer",
-                "quorum lost: this host accepts no writes that need a majority"
-            );
-        }
-        GroupEvent::QuorumRegained => {
-            tracing::info!(target: "kailash::host::cluster::observer", "quorum regained");
-        }
-        GroupEvent::PeerLost { host } => {
-            tracing::warn!(target: "kailash::host::cluster::observer", %host, "a cluster member is unreachable");
-        }
-        GroupEvent::PeerBack { host } => {
-            tracing::info!(target: "kailash::host::cluster::observer", %host, "a cluster member is reachable again");
-        }
-        GroupEvent::MembersChanged { voters, learners } => {
-            let voters = voters.len();
-            let learners = learners.len();
-            tracing::info!(
-                target: "kailash::host::cluster::observer",
-                voters,
-                learners,
-                "the cluster membership changed"
-            );
-        }
-        GroupEvent::DiskFull => {
-            tracing::warn!(
-                target: "kailash::host::cluster::observer",
-                "the disk is full: cluster writes wait for free space"
-            );
-        }
-        GroupEvent::DiskHasRoom => {
-            tracing::info!(target: "kailash::host::cluster::observer", "the disk has free space again");
-        }
-        GroupEvent::MemberStopped => {
-            tracing::error!(
-                target: "kailash::host::cluster::observer",
-                "this host stopped participating in its cluster: its storage failed"
-            );
-        }
     }
 }

@@ -70,6 +70,44 @@ impl GroupEvent {
             Self::MemberStopped => "member.stopped",
         }
     }
+
+    /// Writes the event to the log.
+    pub(super) fn log(&self) {
+        match self {
+            Self::LeaderChanged { term, leader: Some(leader) } => {
+                tracing::info!(target: "kailash_edge::coordinate::events", term, %leader, "the cluster has a leader");
+            }
+            Self::LeaderChanged { term, leader: None } => {
+                tracing::warn!(target: "kailash_edge::coordinate::events", term, "the cluster has no leader");
+            }
+            Self::QuorumLost => {
+                tracing::warn!(target: "kailash_edge::coordinate::events", "quorum lost: this host accepts no writes that need a majority");
+            }
+            Self::QuorumRegained => {
+                tracing::info!(target: "kailash_edge::coordinate::events", "quorum regained");
+            }
+            Self::PeerLost { host } => {
+                tracing::warn!(target: "kailash_edge::coordinate::events", %host, "a cluster member is unreachable");
+            }
+            Self::PeerBack { host } => {
+                tracing::info!(target: "kailash_edge::coordinate::events", %host, "a cluster member is reachable again");
+            }
+            Self::MembersChanged { voters, learners } => {
+                let voters = voters.len();
+                let learners = learners.len();
+                tracing::info!(target: "kailash_edge::coordinate::events", voters, learners, "the cluster membership changed");
+            }
+            Self::DiskFull => {
+                tracing::warn!(target: "kailash_edge::coordinate::events", "the disk is full: cluster writes wait for free space");
+            }
+            Self::DiskHasRoom => {
+                tracing::info!(target: "kailash_edge::coordinate::events", "the disk has free space again");
+            }
+            Self::MemberStopped => {
+                tracing::error!(target: "kailash_edge::coordinate::events", "this host stopped participating in its cluster: its storage failed");
+            }
+        }
+    }
 }
 
 /// Derives events from consecutive statuses. `PeerFailureDetector` emits the events about peers.

@@ -10,7 +10,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    Coordinator, Role,
+    Coordinator, GroupEvent, Role,
     events::StatusDiff,
     expiry::ExpirySchedule,
     failure_detector::PeerFailureDetector,
@@ -150,15 +150,20 @@ impl CoordinatorService {
         }
     }
 
-    /// Reports the group's events to the observer, and publishes peer reachability.
+    /// Logs the group's events, reports them to the observer, and publishes peer reachability.
     fn emit_events(&mut self, now: Monotonic) {
         let shared = &self.coordinator.0;
         let status = self.coordinator.status();
         let group = self.status_diff.update(&status);
         let peers = self.failure_detector.check(&status, now);
         for event in group.iter().chain(&peers) {
+            event.log();
             shared.settings.observing.0.happened(event);
         }
+        if peers.iter().any(|event| matches!(event, GroupEvent::PeerBack { .. })) {
+            self.resume_replication();
+        }
+
         let hosts = self.failure_detector.reachability(&status);
         shared.reachability.send_if_modified(|current| {
             let is_new = *current != hosts;
@@ -166,6 +171,16 @@ impl CoordinatorService {
                 *current = hosts;
             }
             is_new
+        });
+    }
+
+    /// Ends the long pauses between attempts to replicate, because a member answers heartbeats again.
+    fn resume_replication(&self) {
+        let raft = self.coordinator.0.raft.clone();
+        tokio::spawn(async move {
+            if let Err(error) = raft.trigger().reset_backoff([]).await {
+                tracing::debug!(target: "kailash_edge::coordinate::service", %error, "cannot resume the replication");
+            }
         });
     }
 

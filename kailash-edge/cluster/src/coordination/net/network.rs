@@ -1,13 +1,13 @@
 //! openraft's network traits, implemented on the peer protocol.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, iter::repeat_with, sync::Arc, time::Duration};
 
 use futures_util::{Stream, StreamExt, stream};
-use kailash_core::{Error, ErrorKind};
+use kailash_core::{Error, ErrorKind, exec::RetryDelays};
 use openraft::{
     base::{BoxFuture, BoxStream},
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
-    network::{RPCOption, RaftNetworkFactory, v2::RaftNetworkV2},
+    network::{Backoff, RPCOption, RaftNetworkFactory, v2::RaftNetworkV2},
     raft::{
         AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, StreamAppendResult,
         TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -27,6 +27,14 @@ use crate::coordination::{
 /// The timeout for the response to an append. It is long to allow for slow disks; keepalive detects dead connections.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The first pause after a failed attempt to send entries. Each further one is twice as long.
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The longest such pause. openraft logs two warnings for each attempt. Heartbeats continue during a pause, and an
+/// answer to one of them ends it.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// The longest pause between attempts to send a snapshot, which no heartbeat can end.
+const MAX_SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(1);
+
 /// Creates the Raft client for each peer.
 #[derive(Clone)]
 pub struct Network(pub Peers);
@@ -36,6 +44,7 @@ pub struct RaftPeerClient {
     peer: Peer,
     election_pause: ElectionPause,
     closed: CancellationToken,
+    max_retry_delay: Duration,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -47,7 +56,12 @@ impl RaftNetworkFactory<Types> for Network {
             peer: self.0.member(target),
             election_pause: self.0.election_pause(),
             closed: self.0.closed(),
+            max_retry_delay: MAX_RETRY_DELAY,
         }
+    }
+
+    async fn new_snapshot_client(&mut self, target: MemberId, node: &Member) -> RaftPeerClient {
+        RaftPeerClient { max_retry_delay: MAX_SNAPSHOT_RETRY_DELAY, ..self.new_client(target, node).await }
     }
 }
 
@@ -173,6 +187,11 @@ impl RaftNetworkV2<Types> for RaftPeerClient {
         _: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<Types>> {
         self.peer.call("/transfer", &rpc, RPC_TIMEOUT).await.map_err(rpc_error)
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        let mut delays = RetryDelays::new(MIN_RETRY_DELAY, self.max_retry_delay);
+        Some(Backoff::new(repeat_with(move || delays.next_delay())))
     }
 }
 
