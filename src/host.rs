@@ -9,6 +9,7 @@
 
 // The crates under `host/` also export names for each other, so the stable ones are listed here.
 
+pub use kailash_core::exec::FencingToken;
 pub use kailash_host::{exposure, lifecycle::Host, preflight::check_files, prices};
 pub use kailash_host_base::{
     artifacts, audit,

@@ -18,6 +18,7 @@ pub mod exposure;
 mod faults;
 #[cfg(feature = "http")]
 mod language_models;
+mod leadership;
 pub mod lifecycle;
 #[cfg(feature = "sql")]
 mod models;

@@ -3,6 +3,7 @@
 
 use std::{
     collections::HashMap,
+    fmt,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -17,7 +18,13 @@ use crate::{Error, ErrorKind, Result, Text, locks::MutexExt};
 /// A fencing token, which increases with every grant of a key. A resource rejects writes with a lower token than it has
 /// seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
-pub struct Token(pub u64);
+pub struct FencingToken(pub u64);
+
+impl fmt::Display for FencingToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
 
 /// A granted lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +34,7 @@ pub struct Grant {
     /// The holder of the lease.
     pub holder: Text,
     /// The fencing token.
-    pub token: Token,
+    pub token: FencingToken,
 }
 
 /// Grants leases.
@@ -95,7 +102,7 @@ impl Lease for MemoryLease {
             );
         }
         table.last_token += 1;
-        let grant = Grant { key: key.into(), holder: holder.into(), token: Token(table.last_token) };
+        let grant = Grant { key: key.into(), holder: holder.into(), token: FencingToken(table.last_token) };
         table.grants.insert(key.into(), (grant.clone(), self.clock.monotonic().after(ttl)));
         Ok(grant)
     }

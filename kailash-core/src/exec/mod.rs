@@ -19,7 +19,7 @@ pub use blob::{BlobRef, BlobStore, MemoryBlobStore};
 pub use breaker::{Admitted, Breaker, BreakerPolicy, BreakerState};
 pub use clock::{Clock, ManualClock, Monotonic, SystemClock, Timestamp};
 pub use flow::{DeadLetterLimit, Distinct, FlowOptions, Join, OnError, WhenFull};
-pub use lease::{Grant, Lease, MemoryLease, Token};
+pub use lease::{FencingToken, Grant, Lease, MemoryLease};
 pub use options::{FailurePolicy, NodeOptions, capability_queue, check_queue};
 pub use priority::{Priority, PriorityScheduler};
 pub use run_log::{Entry, MemoryRunLog, RunLog, TAKEN_OVER, check_record};

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     Error, ErrorKind, Text,
-    exec::{Grant, Lease, Token},
+    exec::{FencingToken, Grant, Lease},
 };
 
 /// A lease service without grants, and a way to advance its time.
@@ -152,7 +152,7 @@ async fn released_lease_cannot_be_renewed(fixture: LeaseFixture) {
 }
 
 async fn tokens_increase_with_every_grant(fixture: LeaseFixture) {
-    let mut last = Token(0);
+    let mut last = FencingToken(0);
     for round in 0..4 {
         let grant = fixture.acquire("a").await;
         assert!(

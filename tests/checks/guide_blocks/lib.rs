@@ -6,6 +6,10 @@
 #[doc = include_str!("../../../README.md")]
 mod readme {}
 
+#[cfg(feature = "serve")]
+#[doc = include_str!("../../../guides/cluster-state.md")]
+mod cluster_state {}
+
 #[cfg(feature = "edge")]
 #[doc = include_str!("../../../guides/coming-from-codomyrmex.md")]
 mod coming_from_codomyrmex {}

@@ -6,4 +6,5 @@ mod cluster;
 mod edge_models;
 mod editing;
 mod functions;
+mod leadership;
 mod public_paths;

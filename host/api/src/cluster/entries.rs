@@ -7,7 +7,7 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use kailash_core::{Error, Text, Value, exec::Token, json::Lenient};
+use kailash_core::{Error, Text, Value, exec::FencingToken, json::Lenient};
 use kailash_edge::coordination::state::{Command, CommandResponse, Encoded, Entry, Expect, Fence};
 use kailash_host_base::keys::Scope::{Execute, Read};
 use schemars::JsonSchema;
@@ -252,7 +252,7 @@ async fn put(
         value: Encoded::of(&value)?,
         expect: version_condition(if_version),
         ttl: ttl_s.map(|seconds| ttl_millis(seconds, "ttl_s")).transpose()?,
-        fence: fence.map(|fence| Fence { lease: fence.lease.into(), token: Token(fence.token) }),
+        fence: fence.map(|fence| Fence { lease: fence.lease.into(), token: FencingToken(fence.token) }),
     };
     let applied = local_coordinator(&app).await?.propose(command).await.map_err(put_problem)?;
     match applied.answer {

@@ -5,7 +5,7 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use kailash_core::{Error, Retry, Text, exec::Token};
+use kailash_core::{Error, Retry, Text, exec::FencingToken};
 use kailash_edge::coordination::state::{Command, CommandResponse, LeaseGrant};
 use kailash_host_base::keys::Scope::{Execute, Read};
 use schemars::JsonSchema;
@@ -233,7 +233,7 @@ async fn renew(
 ) -> Result<Response, Problem> {
     check_not_reserved(&lease)?;
     let RenewLeaseRequest { token, ttl_s } = content.json()?;
-    let grants = vec![(lease.as_str().into(), Token(token))];
+    let grants = vec![(lease.as_str().into(), FencingToken(token))];
     let command = Command::Renew { grants, ttl: ttl_millis(ttl_s, "ttl_s")? };
     match local_coordinator(&app).await?.propose(command).await?.answer {
         CommandResponse::Renewed(renewed) if renewed == [true] => {
@@ -257,7 +257,7 @@ async fn release(
     let token = parse_query(params)?
         .token
         .ok_or_else(|| Error::invalid("http.query", "`token` is missing").at("token"))?;
-    let token = Token(token);
+    let token = FencingToken(token);
     match local_coordinator(&app)
         .await?
         .propose(Command::Release { lease: lease.as_str().into(), token })

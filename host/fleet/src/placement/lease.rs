@@ -5,7 +5,7 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use kailash_core::{
     Error, Result, Text,
-    exec::{Grant, Lease, Token},
+    exec::{FencingToken, Grant, Lease},
 };
 use kailash_edge::{
     coordination::state::{Command, CommandResponse},
@@ -30,7 +30,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The lease of this process.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HeldLease {
-    token: Token,
+    token: FencingToken,
     /// Counted from before the last renewal was sent, so the leader never expires the lease earlier.
     pub(super) valid_until: Instant,
     /// From when this host may take parts over. Whatever interrupted its own lease may have hit their owners too, which
@@ -40,7 +40,7 @@ pub(super) struct HeldLease {
 
 impl HeldLease {
     /// Returns the token, unless the lease may have expired.
-    pub(super) fn valid_token(&self) -> Option<Token> {
+    pub(super) fn valid_token(&self) -> Option<FencingToken> {
         (Instant::now() < self.valid_until).then_some(self.token)
     }
 }
@@ -127,7 +127,7 @@ impl LeaseKeeper {
     }
 
     /// Records that the cluster has confirmed the lease, in reply to a request that was `sent` then.
-    fn extend(&self, token: Token, sent: Instant) {
+    fn extend(&self, token: FencingToken, sent: Instant) {
         self.held.send_modify(|lease| {
             let valid_until = sent + LEASE_TTL;
             *lease = Some(match lease.filter(|held| held.valid_token().is_some()) {

@@ -1,6 +1,6 @@
-//! Exports the metrics of the cluster, and stops this member with its host.
+//! Exports the metrics of the cluster, and makes this member resign and stop with its host.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use kailash_edge::{
@@ -40,6 +40,12 @@ impl HostService for ClusterService {
     fn register_metrics(&self, metrics: &Metrics) {
         self.observer.counters.register(&mut metrics.registry());
         metrics.register(ClusterGauges(self.coordination.clone()));
+    }
+
+    async fn drain(&self, _limit: Duration) {
+        if let Some(coordinator) = self.coordination.if_started() {
+            coordinator.end_leader_tasks().await;
+        }
     }
 
     async fn close(&self) {

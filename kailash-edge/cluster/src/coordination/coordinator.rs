@@ -19,6 +19,7 @@ use super::{
     RunDriver, Settings,
     bootstrap::Invitations,
     identity::{IdentityFile, MemberIdentity},
+    leadership::Candidacies,
     lease_renewal::HeldLeases,
     net::{
         AuthenticatedPeer, ClusterId, ClusterKey, Dial, LocalIdentity, Network, PeerHandler, PeerRequest,
@@ -54,6 +55,7 @@ pub(super) struct CoordinatorShared {
     identity: Mutex<IdentityFile>,
     is_new: bool,
     pub(super) held_leases: HeldLeases,
+    pub(super) candidacies: Candidacies,
     /// The lifecycle state that this process has last written, if the cluster has confirmed that write.
     pub(super) published_lifecycle: Mutex<Option<State>>,
     pub(super) last_contact: LastContact,
@@ -127,6 +129,7 @@ impl Coordinator {
             identity,
             is_new: cluster.is_none(),
             held_leases: HeldLeases::default(),
+            candidacies: Candidacies::default(),
             published_lifecycle: Mutex::default(),
             last_contact: LastContact::default(),
             term_without_quorum: AtomicU64::new(0),

@@ -73,6 +73,7 @@ impl Coordination {
 async fn start_temporary(stop: CancellationToken) -> Result<Coordinator> {
     let folder = tempfile::tempdir().map_err(|error| Error::io(&std::env::temp_dir(), error))?;
     let disk: Arc<dyn Disk> = Arc::new(Folder::open(folder.path())?);
+    tracing::info!(target: "kailash_edge::coordinate::embedded", "this process has no host, so it coordinates only with itself");
     let (sender, receiver) = oneshot::channel();
     let run = move || {
         let executor = match tokio::runtime::Builder::new_current_thread().enable_all().build() {

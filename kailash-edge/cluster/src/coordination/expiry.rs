@@ -82,7 +82,7 @@ impl ExpirySchedule {
 
 #[cfg(test)]
 mod tests {
-    use kailash_core::exec::Token;
+    use kailash_core::exec::FencingToken;
 
     use super::*;
 
@@ -99,7 +99,7 @@ mod tests {
     }
 
     fn timer(renewals: u64) -> Timer {
-        Timer { token: Token(1), renewals, ttl: 100 }
+        Timer { token: FencingToken(1), renewals, ttl: 100 }
     }
 
     fn names(commands: Vec<Command>) -> Vec<(String, u64)> {

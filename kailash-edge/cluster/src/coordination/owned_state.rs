@@ -7,7 +7,7 @@
 //! The entries are stored in the replicated map. Each write carries the lease's fencing token, so an owner that has
 //! lost its lease cannot write.
 
-use kailash_core::{Error, ErrorKind, Result, Text, exec::Token};
+use kailash_core::{Error, ErrorKind, Result, Text, exec::FencingToken};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -131,7 +131,9 @@ impl Coordinator {
             };
             match result {
                 Ok(response) => return Ok(OwnerOutcome::Served { by: self.host_of(owner), told: response }),
-                Err(error) if error.code() == "lease.lost" => self.stop_renewing(&owner_lease(state_id)),
+                Err(error) if error.code() == "lease.lost" => {
+                    self.0.held_leases.remove(&owner_lease(state_id), token);
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -149,7 +151,7 @@ impl Coordinator {
 
     /// Returns the token of `lease` if this member holds it. After a restart, the member may hold a lease that this
     /// process does not renew yet.
-    async fn own_token(&self, lease: &Text) -> Result<Option<Token>> {
+    async fn own_token(&self, lease: &Text) -> Result<Option<FencingToken>> {
         if let Some(token) = self.held_token(lease) {
             return Ok(Some(token));
         }
@@ -162,7 +164,7 @@ impl Coordinator {
     }
 
     /// Returns the owner of a state and the token of its lease. This host becomes the owner if there is none.
-    async fn owner_of(&self, state_id: &str) -> Result<(MemberId, Token)> {
+    async fn owner_of(&self, state_id: &str) -> Result<(MemberId, FencingToken)> {
         let lease = owner_lease(state_id);
         if let Some(token) = self.held_token(&lease) {
             return Ok((self.member(), token));
@@ -180,7 +182,7 @@ impl Coordinator {
     async fn execute_as_owner(
         &self,
         state_id: &str,
-        token: Token,
+        token: FencingToken,
         request: StateRequest,
     ) -> Result<StateResponse> {
         let fence = Some(Fence { lease: owner_lease(state_id), token });

@@ -266,7 +266,7 @@ impl Coordinator {
 }
 
 /// Returns whether a retry may succeed.
-fn is_transient(error: &Error) -> bool {
+pub(super) fn is_transient(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout) && error.retry() != Retry::Never
 }
 

@@ -112,6 +112,7 @@ impl CoordinatorService {
                 () = tokio::time::sleep(wait) => {}
             }
         }
+        self.coordinator.resign_all(stop.is_cancelled()).await;
         renewing.abort();
         self.publish_final_lifecycle().await;
         if self.coordinator.status().role == Role::Leader

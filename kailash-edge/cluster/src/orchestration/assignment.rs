@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kailash_core::{RunId, Text, exec::Token};
+use kailash_core::{RunId, Text, exec::FencingToken};
 use serde::{Deserialize, Serialize};
 
 /// The owner and the standbys of a part.
@@ -15,7 +15,7 @@ pub struct Assignment {
     pub epoch: u64,
     /// The lease of the process that may start this epoch. Any other process of the owner needs a new epoch.
     #[serde(default)]
-    pub lease: Option<Token>,
+    pub lease: Option<FencingToken>,
     /// The other hosts that hold a copy.
     #[serde(default)]
     pub standbys: BTreeMap<Text, CopyState>,
@@ -141,7 +141,7 @@ impl Assignment {
     ///
     /// `owner` must have every checkpoint that was released.
     #[must_use]
-    pub fn next_epoch(&self, owner: &Text, lease: Option<Token>, previous: CopyState) -> Self {
+    pub fn next_epoch(&self, owner: &Text, lease: Option<FencingToken>, previous: CopyState) -> Self {
         let mut next =
             Self { owner: owner.clone(), epoch: self.epoch + 1, lease, running: None, ..self.clone() };
         if self.owner != *owner {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kailash_core::{Text, exec::Token};
+use kailash_core::{Text, exec::FencingToken};
 
 use super::{Assignment, CopyState};
 
@@ -26,9 +26,9 @@ pub enum StandbyHealth {
 #[derive(Clone, Copy, Debug)]
 pub struct LocalFacts<'a> {
     /// The token of this host's lease, while it is valid.
-    pub lease: Option<Token>,
+    pub lease: Option<FencingToken>,
     /// The hosts that hold a lease.
-    pub leases: &'a BTreeMap<Text, Token>,
+    pub leases: &'a BTreeMap<Text, FencingToken>,
     /// Whether this host has a complete copy. It has none after it lost its disk.
     pub has_copy: bool,
     /// Whether this host is shutting down, and therefore starts nothing.

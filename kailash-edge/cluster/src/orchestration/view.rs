@@ -6,7 +6,7 @@ use std::{
 };
 
 use kailash_core::{
-    Map, Result, RunId, Text, Value, exec::Token, from_value, to_ordered_value, workflow::PlaceRules,
+    Map, Result, RunId, Text, Value, exec::FencingToken, from_value, to_ordered_value, workflow::PlaceRules,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -109,7 +109,7 @@ pub struct ClusterView {
     /// The number of members that vote. With fewer than three, no majority survives the loss of a host.
     pub voters: usize,
     /// The hosts that hold their lease. They take one only while the cluster has a placed flow or an active migration.
-    pub leases: BTreeMap<Text, Token>,
+    pub leases: BTreeMap<Text, FencingToken>,
     /// The placed flows, by name.
     pub flows: BTreeMap<Text, Revised<FlowSpec>>,
     /// The deployments that are about to replace some of them, by the name of the flow.

@@ -13,7 +13,7 @@ use kailash_cluster::{
 };
 use kailash_core::{
     Map, RunId, Text, Value,
-    exec::{Monotonic, Timestamp, Token},
+    exec::{FencingToken, Monotonic, Timestamp},
     workflow::PlaceRules,
 };
 
@@ -89,7 +89,7 @@ impl Fleet {
                 id.clone(),
                 HostView { profile: Some(Revised::new(1, profile)), ..HostView::default() },
             );
-            view.leases.insert(id, Token(1));
+            view.leases.insert(id, FencingToken(1));
         }
         view.voters = hosts.len();
         Self {

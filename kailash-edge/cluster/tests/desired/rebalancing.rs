@@ -4,7 +4,7 @@ use kailash_cluster::{
     desired::Revised,
     orchestration::{Controller, ControllerSettings, MigrationPhase, MigrationStrategy, ViewChange},
 };
-use kailash_core::exec::Token;
+use kailash_core::exec::FencingToken;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use crate::desired::fleet::Fleet;
@@ -76,7 +76,7 @@ fn nothing_moves_while_the_migrator_is_off_or_a_lease_is_missing() {
     for host in ["a", "b"] {
         fleet.view.leases.remove(host);
         assert!(!moves_after(&mut fleet, 0), "{host}");
-        fleet.view.leases.insert(host.into(), Token(2));
+        fleet.view.leases.insert(host.into(), FencingToken(2));
     }
     assert!(moves_after(&mut fleet, 0));
 }

@@ -63,7 +63,7 @@ fn failed_copy_stays_until_its_replacement_is_in_sync() {
     fleet.view.leases.remove("c");
     fleet.set_standbys("f/x", &[("b", Failed)]);
     assert_eq!(fleet.plan(), []);
-    fleet.view.leases.insert("c".into(), kailash_core::exec::Token(2));
+    fleet.view.leases.insert("c".into(), kailash_core::exec::FencingToken(2));
     fleet.settle();
     assert_eq!(fleet.standbys("f/x"), "b=failed c=joining");
     fleet.set_standbys("f/x", &[("b", Failed), ("c", InSync)]);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Display};
 
 use kailash_cluster::orchestration::{ClusterView, ViewChange};
-use kailash_core::exec::{Timestamp, Token};
+use kailash_core::exec::{FencingToken, Timestamp};
 
 use crate::failover::{
     faults::{FaultEnd, HostFault},
@@ -38,7 +38,7 @@ pub(crate) enum WorldEvent {
     Renewal {
         host: usize,
         process: u64,
-        held: Option<Token>,
+        held: Option<FencingToken>,
         sent_at: u64,
     },
     /// A fault hits a host that has a role in an active migration, or else any host.

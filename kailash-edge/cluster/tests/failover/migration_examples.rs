@@ -18,7 +18,7 @@ use kailash_cluster::{
 };
 use kailash_core::{
     Error,
-    exec::{Timestamp, Token},
+    exec::{FencingToken, Timestamp},
     workflow::PlaceRules,
 };
 
@@ -280,7 +280,7 @@ fn second_migration_of_a_workload_is_refused() {
 #[test]
 fn host_with_a_lease_is_not_gone() {
     let mut view = cluster("a", "a", &[]);
-    view.leases.insert("a".into(), Token(1));
+    view.leases.insert("a".into(), FencingToken(1));
     assert_eq!(in_phase(Sync).after_host_loss(&view, now()), None);
 }
 

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use kailash_core::exec::Token;
+use kailash_core::exec::FencingToken;
 
 use crate::failover::flow::LogRecord;
 
@@ -44,7 +44,7 @@ pub(crate) enum HostMessage {
     },
     /// The store has granted or renewed the lease that was requested at `sent_at`.
     Lease {
-        token: Token,
+        token: FencingToken,
         sent_at: u64,
     },
 }

@@ -11,7 +11,7 @@ use kailash_cluster::orchestration::{
 };
 use kailash_core::{
     Text,
-    exec::{Timestamp, Token},
+    exec::{FencingToken, Timestamp},
 };
 
 /// A machine with its facts. The hosts `a`, `b` and `c` hold leases, and `a` owns epoch 1.
@@ -19,8 +19,8 @@ struct MachineFixture {
     machine: OwnershipMachine,
     assignment: Assignment,
     revision: u64,
-    lease: Option<Token>,
-    leases: BTreeMap<Text, Token>,
+    lease: Option<FencingToken>,
+    leases: BTreeMap<Text, FencingToken>,
     has_copy: bool,
     is_draining: bool,
     health: BTreeMap<Text, StandbyHealth>,
@@ -28,8 +28,13 @@ struct MachineFixture {
 
 impl MachineFixture {
     fn on(host: &str, standbys: &[(&str, CopyState)]) -> Self {
-        let leases = BTreeMap::from([("a".into(), Token(1)), ("b".into(), Token(2)), ("c".into(), Token(3))]);
-        let mut assignment = Assignment::new("a".into(), 1).next_epoch(&"a".into(), Some(Token(1)), Failed);
+        let leases = BTreeMap::from([
+            ("a".into(), FencingToken(1)),
+            ("b".into(), FencingToken(2)),
+            ("c".into(), FencingToken(3)),
+        ]);
+        let mut assignment =
+            Assignment::new("a".into(), 1).next_epoch(&"a".into(), Some(FencingToken(1)), Failed);
         assignment.standbys = standbys.iter().map(|(host, state)| (Text::from(*host), *state)).collect();
         let machine = OwnershipMachine::new(host.into());
         let lease = leases.get(host).copied();
@@ -70,7 +75,7 @@ impl MachineFixture {
         self.machine.awaited().iter().map(|host| &**host).collect()
     }
 
-    fn owner(&self) -> (&str, u64, Option<Token>) {
+    fn owner(&self) -> (&str, u64, Option<FencingToken>) {
         (&self.assignment.owner, self.assignment.epoch, self.assignment.lease)
     }
 }
@@ -80,16 +85,16 @@ fn first_owner_claims_an_epoch_before_it_leads() {
     let mut owner = MachineFixture::on("a", &[]);
     owner.assignment = Assignment::new("a".into(), 1);
     owner.decide_and_store();
-    assert_eq!(owner.owner(), ("a", 1, Some(Token(1))));
+    assert_eq!(owner.owner(), ("a", 1, Some(FencingToken(1))));
     assert_eq!([owner.decide(), owner.decide()], [Lead(1), Wait]);
 }
 
 #[test]
 fn restarted_process_needs_a_new_epoch() {
     let mut owner = MachineFixture::on("a", &[("b", InSync)]);
-    owner.lease = Some(Token(9));
+    owner.lease = Some(FencingToken(9));
     owner.decide_and_store();
-    assert_eq!(owner.owner(), ("a", 2, Some(Token(9))));
+    assert_eq!(owner.owner(), ("a", 2, Some(FencingToken(9))));
     assert_eq!(owner.decide(), Lead(2));
     assert_eq!(owner.awaited(), ["b"]);
 }
@@ -184,7 +189,7 @@ fn owner_without_a_lease_continues_while_its_standby_follows() {
 #[test]
 fn replaced_owner_resigns_and_keeps_its_copy_while_it_is_a_standby() {
     let mut owner = MachineFixture::leading(&[("b", InSync)]);
-    owner.store(Write(owner.assignment.next_epoch(&"b".into(), Some(Token(2)), Failed)));
+    owner.store(Write(owner.assignment.next_epoch(&"b".into(), Some(FencingToken(2)), Failed)));
     assert_eq!([owner.decide(), owner.decide()], [Resign, Wait]);
     owner.assignment.standbys.clear();
     assert_eq!(owner.decide(), Discard);
@@ -196,7 +201,7 @@ fn standby_in_sync_takes_over_when_the_lease_of_the_owner_is_gone() {
     assert_eq!(standby.decide(), Wait);
     standby.leases.remove("a");
     standby.decide_and_store();
-    assert_eq!(standby.owner(), ("b", 2, Some(Token(2))));
+    assert_eq!(standby.owner(), ("b", 2, Some(FencingToken(2))));
     let expected = [("a".into(), Failed), ("c".into(), InSync), ("d".into(), Failed)];
     assert_eq!(standby.assignment.standbys, BTreeMap::from(expected));
     assert_eq!(standby.decide(), Lead(2));
@@ -226,7 +231,7 @@ fn owner_that_lost_its_copy_hands_the_part_to_a_live_standby() {
     owner.has_copy = false;
     assert_eq!(owner.decide(), Resign);
     owner.decide_and_store();
-    assert_eq!(owner.owner(), ("b", 2, Some(Token(2))));
+    assert_eq!(owner.owner(), ("b", 2, Some(FencingToken(2))));
     assert_eq!(owner.assignment.standbys["a"], Joining);
 }
 

@@ -7,7 +7,7 @@ use kailash_cluster::{
     directory::HostProfile,
     orchestration::{Assignment, ClusterView, HostView, ViewChange},
 };
-use kailash_core::exec::Token;
+use kailash_core::exec::FencingToken;
 
 use crate::failover::{
     flow::{PARTS, part_id},
@@ -73,16 +73,21 @@ impl SimStore {
     }
 
     /// Renews the lease `held`, or grants a new one if the host has none.
-    pub(crate) fn renew(&mut self, host: usize, held: Option<Token>, now: u64) -> Option<Token> {
+    pub(crate) fn renew(
+        &mut self,
+        host: usize,
+        held: Option<FencingToken>,
+        now: u64,
+    ) -> Option<FencingToken> {
         let token = match self.current().view.leases.get(&host_id(host)).copied() {
             Some(token) if held == Some(token) => token,
             Some(_) => return None,
             None => {
                 self.last_token += 1;
                 let mut view = self.current().view.clone();
-                view.leases.insert(host_id(host), Token(self.last_token));
+                view.leases.insert(host_id(host), FencingToken(self.last_token));
                 self.publish(view, now);
-                Token(self.last_token)
+                FencingToken(self.last_token)
             }
         };
         self.expiries[host] = Some(now + LEASE_TTL);

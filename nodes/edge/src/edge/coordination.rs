@@ -1,6 +1,6 @@
 //! `EdgeCoordination`: leader election, proposals and a total order of events across a cluster.
 
-use std::time::Duration;
+mod election;
 
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Text, Value,
@@ -10,8 +10,8 @@ use kailash_core::{
     ports,
 };
 use kailash_edge::coordination::{
-    AppliedCommand, Consistency, Coordination, Coordinator,
-    state::{Command, CommandResponse, Encoded, GROUP, Hlc},
+    AppliedCommand, Coordination, Coordinator,
+    state::{Command, CommandResponse, Encoded, Hlc},
 };
 use kailash_nodes_kit::{operation, output_form::OutputForm};
 use schemars::JsonSchema;
@@ -36,15 +36,14 @@ pub struct EdgeCoordination {
     fail_on_error: bool,
 }
 
-/// How long a leader must have held office before the SDK reports it as stable.
-const SDK_STABLE_AFTER: Duration = Duration::from_secs(5);
 /// The supported operations, separated by spaces.
-const OPERATIONS: &str = "elect_leader get_leader propose global_order";
+const OPERATIONS: &str = "elect_leader get_leader resign propose global_order";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CoordinationOperation {
     ElectLeader,
     GetLeader,
+    Resign,
     Propose,
     GlobalOrder,
 }
@@ -54,6 +53,7 @@ impl CoordinationOperation {
         Ok(match name {
             "elect_leader" => Self::ElectLeader,
             "get_leader" => Self::GetLeader,
+            "resign" => Self::Resign,
             "propose" => Self::Propose,
             "global_order" => Self::GlobalOrder,
             other => return Err(operation::unknown_operation("coordination.operation", other, OPERATIONS)),
@@ -63,7 +63,7 @@ impl CoordinationOperation {
 
 ports! {
     inputs In {
-        OPERATION as Data: required(Kind::Text, "One of elect_leader, get_leader, propose and global_order."),
+        OPERATION as Data: required(Kind::Text, "One of elect_leader, get_leader, resign, propose and global_order."),
         COORDINATION_GROUP as Data: with_default(
             Kind::Text,
             "default",
@@ -71,11 +71,11 @@ ports! {
         ),
         NODE_ID as Data: optional(
             Kind::Text,
-            "The id of the candidate or proposer. Defaults to the host's id.",
+            "The name of the candidate or proposer. Defaults to the host's id. Two members cannot lead under one name.",
         ),
         PEERS as Data: optional(
             Kind::List,
-            "Accepted for compatibility and ignored: the participants are the host's cluster.",
+            "The ids or addresses of hosts that must be members of the cluster. The node fails if one is not.",
         ),
         PROPOSAL as Data: optional(Kind::Any, "The proposed value; for propose."),
         EVENTS as Data: optional(
@@ -103,6 +103,13 @@ ports! {
         ),
         CAUSAL_DEPENDENCIES: new(Kind::Map, "The ids of each event's dependencies, by event id; for global_order."),
         TIMESTAMP: new(Kind::Text, "The time of the operation (RFC 3339)."),
+        MEMBERS: new(
+            Kind::Int,
+            "The number of members of the cluster, which is 1 for a process without peers; for elect_leader and get_leader.",
+        ),
+        IS_LEADER: new(Kind::Bool, "Whether the candidate leads, through this host; for elect_leader and get_leader."),
+        TOKEN: new(Kind::Int, "The fencing token of the leadership, if the candidate leads."),
+        RESIGNED: new(Kind::Bool, "Whether the candidate was the leader; for resign."),
     }
 }
 
@@ -165,6 +172,10 @@ struct CoordinationOutputs {
     logical_clock: Option<Value>,
     causal_dependencies: Option<Value>,
     timestamp: Option<Hlc>,
+    members: Option<usize>,
+    is_leader: Option<bool>,
+    token: Option<u64>,
+    resigned: Option<bool>,
 }
 
 impl CoordinationOutputs {
@@ -194,6 +205,10 @@ impl CoordinationOutputs {
             (Out::LOGICAL_CLOCK, self.logical_clock),
             (Out::CAUSAL_DEPENDENCIES, self.causal_dependencies),
             (Out::TIMESTAMP, Some(at.to_string().into())),
+            (Out::MEMBERS, self.members.map(Into::into)),
+            (Out::IS_LEADER, self.is_leader.map(Into::into)),
+            (Out::TOKEN, self.token.map(Into::into)),
+            (Out::RESIGNED, self.resigned.map(Into::into)),
         ])
     }
 }
@@ -211,19 +226,26 @@ async fn run(
             Error::invalid("coordination.group", "the group name must not be empty").at("coordination_group")
         );
     }
+
     let coordinator = &coordination.coordinator().await?.on_behalf_of(cx);
+    let node_id = operation::optional_text(&mut inputs, In::NODE_ID).unwrap_or_else(|| coordinator.host());
+    if let Some(peers) = inputs.take(In::PEERS) {
+        election::check_peers(coordinator, peers.as_list().unwrap_or_default(), &node_id).await?;
+    }
+
     let result = match operation {
         CoordinationOperation::ElectLeader => {
-            elect_leader(coordinator, &group, operation::optional_text(&mut inputs, In::NODE_ID)).await
+            election::elect_leader(coordinator, &group, &node_id, form).await
         }
-        CoordinationOperation::GetLeader => get_leader(coordinator, &group, form, cx.clock().now()).await,
+        CoordinationOperation::GetLeader => {
+            election::get_leader(coordinator, &group, &node_id, form, cx.clock().now()).await
+        }
+        CoordinationOperation::Resign => election::resign(coordinator, &group, &node_id).await,
         CoordinationOperation::Propose => {
             let proposal = inputs
                 .take(In::PROPOSAL)
                 .ok_or_else(|| operation::missing_input("coordination.input", "propose", "proposal"))?;
-            let proposer =
-                operation::optional_text(&mut inputs, In::NODE_ID).unwrap_or_else(|| coordinator.host());
-            propose(coordinator, group, proposer, &proposal, cx).await
+            propose(coordinator, group, node_id, &proposal, cx).await
         }
         CoordinationOperation::GlobalOrder => {
             let events = inputs
@@ -238,15 +260,19 @@ async fn run(
             }
         }
     };
+
     let outputs = match result {
         Ok(outputs) => outputs,
         // A temporary lack of consensus is reported in the outputs. All other errors fail the node.
         Err(error) if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout) => {
             let accepted = (operation == CoordinationOperation::Propose).then_some(false);
             let stable = (operation == CoordinationOperation::GetLeader).then_some(false);
+            let is_election =
+                matches!(operation, CoordinationOperation::ElectLeader | CoordinationOperation::GetLeader);
             CoordinationOutputs {
                 accepted,
                 stable,
+                is_leader: (is_election && !form.is_sdk()).then_some(false),
                 error: Some(error.to_string()),
                 ..CoordinationOutputs::default()
             }
@@ -254,43 +280,6 @@ async fn run(
         Err(error) => return Err(error),
     };
     Ok(outputs.into_outputs(cx.clock().now()))
-}
-
-async fn elect_leader(
-    coordinator: &Coordinator,
-    group: &str,
-    candidate: Option<Text>,
-) -> Result<CoordinationOutputs> {
-    let candidate = candidate.unwrap_or_else(|| coordinator.host());
-    let lease = coordinator.campaign(group, &candidate).await?;
-    Ok(CoordinationOutputs {
-        success: true,
-        leader: Some(lease.holder.into()),
-        term: Some(lease.epoch),
-        ..CoordinationOutputs::default()
-    })
-}
-
-async fn get_leader(
-    coordinator: &Coordinator,
-    group: &str,
-    form: OutputForm,
-    now: Timestamp,
-) -> Result<CoordinationOutputs> {
-    let lease = coordinator.holder(&format!("{GROUP}{group}"), Consistency::Linearizable).await?.value;
-    let since = lease
-        .as_ref()
-        .map(|lease| Timestamp::from_unix_millis(i64::try_from(lease.since.millis).unwrap_or(i64::MAX)));
-    let stable = since.is_some_and(|since| !form.is_sdk() || now.saturating_since(since) > SDK_STABLE_AFTER);
-    let term = lease.as_ref().map_or(0, |lease| lease.epoch);
-    let leader = Some(lease.map_or(Value::Null, |lease| lease.holder.into()));
-    Ok(CoordinationOutputs {
-        success: true,
-        leader,
-        term: Some(term),
-        stable: Some(stable),
-        ..CoordinationOutputs::default()
-    })
 }
 
 async fn propose(

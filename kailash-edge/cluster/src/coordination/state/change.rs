@@ -1,6 +1,6 @@
 //! The state changes that watchers receive.
 
-use kailash_core::{Text, exec::Token};
+use kailash_core::{Text, exec::FencingToken};
 use serde::{Deserialize, Serialize};
 
 use super::{Encoded, Hlc};
@@ -42,7 +42,7 @@ pub enum ChangeKind {
         /// The new holder.
         holder: Text,
         /// The fencing token of the grant.
-        token: Token,
+        token: FencingToken,
         /// The number of holders that a leadership lease has had.
         epoch: u64,
     },
@@ -51,7 +51,7 @@ pub enum ChangeKind {
         /// The lease's name.
         lease: Text,
         /// The fencing token of the grant that ended.
-        token: Token,
+        token: FencingToken,
         /// Whether the lease expired.
         lapsed: bool,
     },

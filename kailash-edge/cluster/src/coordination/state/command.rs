@@ -1,6 +1,6 @@
 //! The commands of the state machine, and the proposals that carry them.
 
-use kailash_core::{Text, exec::Token};
+use kailash_core::{Text, exec::FencingToken};
 use serde::{Deserialize, Serialize};
 
 use super::{Encoded, JournalCommand};
@@ -53,7 +53,7 @@ pub struct Fence {
     /// The lease's name.
     pub lease: Text,
     /// The fencing token of the grant.
-    pub token: Token,
+    pub token: FencingToken,
 }
 
 /// An event to be ordered.
@@ -139,7 +139,7 @@ pub enum Command {
     /// Extends leases to `ttl` from now.
     Renew {
         /// The names and fencing tokens of the leases.
-        grants: Vec<(Text, Token)>,
+        grants: Vec<(Text, FencingToken)>,
         /// The new time to live, in milliseconds.
         ttl: u64,
     },
@@ -148,14 +148,14 @@ pub enum Command {
         /// The lease's name.
         lease: Text,
         /// The fencing token of the grant.
-        token: Token,
+        token: FencingToken,
     },
     /// Transfers a lease to another holder atomically.
     HandOver {
         /// The lease's name.
         lease: Text,
         /// The fencing token of the current grant.
-        token: Token,
+        token: FencingToken,
         /// The new holder.
         to: Text,
     },
@@ -164,7 +164,7 @@ pub enum Command {
         /// The lease's name.
         lease: Text,
         /// The fencing token of the grant.
-        token: Token,
+        token: FencingToken,
         /// The lease's renewal count when its timer started.
         renewals: u64,
     },

@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Result, RunId, Text,
-    exec::{TAKEN_OVER, Token},
+    exec::{FencingToken, TAKEN_OVER},
 };
 use serde::{Deserialize, Serialize};
 
@@ -302,7 +302,7 @@ fn leave<K: Keys>(cx: &mut ApplyContext<'_, K>, run: RunId, fence: &Fence) -> Re
         return Ok(Ok(CommandResponse::Journal { records: 0 }));
     };
     // No grant has token 0.
-    head.driver.token = Token(0);
+    head.driver.token = FencingToken(0);
     store_head(cx, run, &head)?;
     Ok(Ok(CommandResponse::Journal { records: head.records }))
 }
@@ -339,7 +339,7 @@ fn position_conflict(length: u64, expected: u64) -> Refusal {
 }
 
 fn taken_over(run: RunId, driver: &Fence) -> Refusal {
-    let Fence { lease, token: Token(token) } = driver;
+    let Fence { lease, token: FencingToken(token) } = driver;
     Refusal::conflict(TAKEN_OVER, format!("run {run} is driven under the lease `{lease}` with token {token}"))
 }
 

@@ -2,7 +2,7 @@
 //! "Leases", SOSP 1989).
 
 use bytes::Bytes;
-use kailash_core::{Error, Result, Text, exec::Token};
+use kailash_core::{Error, Result, Text, exec::FencingToken};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -16,7 +16,7 @@ pub struct LeaseRecord {
     /// The holder, or `None` if the lease is free.
     pub holder: Option<Text>,
     /// The fencing token of the last grant.
-    pub token: Token,
+    pub token: FencingToken,
     /// The number of holders that the lease has had.
     pub epoch: u64,
     /// The time of the last grant.
@@ -64,7 +64,7 @@ impl LeaseRecord {
     }
 
     /// Returns whether the lease is held with `token`.
-    fn is_held_with(&self, token: Token) -> bool {
+    fn is_held_with(&self, token: FencingToken) -> bool {
         self.holder.is_some() && self.token == token
     }
 
@@ -74,7 +74,7 @@ impl LeaseRecord {
 }
 
 /// Returns the lease if it is held with `token`.
-fn find_held(keys: &impl Keys, lease: &str, token: Token) -> Result<Option<LeaseRecord>> {
+fn find_held(keys: &impl Keys, lease: &str, token: FencingToken) -> Result<Option<LeaseRecord>> {
     Ok(LeaseRecord::find(keys, lease)?.filter(|record| record.is_held_with(token)))
 }
 
@@ -82,12 +82,12 @@ fn find_held(keys: &impl Keys, lease: &str, token: Token) -> Result<Option<Lease
 pub(super) fn check_held(
     keys: &impl Keys,
     lease: &Text,
-    token: Token,
+    token: FencingToken,
 ) -> Result<std::result::Result<(), Refusal>> {
     Ok(find_held(keys, lease, token)?.map(drop).ok_or_else(|| lease_lost(lease, token)))
 }
 
-fn lease_lost(lease: &Text, token: Token) -> Refusal {
+fn lease_lost(lease: &Text, token: FencingToken) -> Refusal {
     let message = format!("the lease `{lease}` is not held with token {} any more", token.0);
     Refusal::conflict("lease.lost", message)
 }
@@ -131,7 +131,7 @@ pub(super) fn campaign<K: Keys>(
 
 pub(super) fn renew<K: Keys>(
     cx: &mut ApplyContext<'_, K>,
-    grants: &[(Text, Token)],
+    grants: &[(Text, FencingToken)],
     ttl: u64,
 ) -> Result<CommandResult> {
     let mut renewed = Vec::with_capacity(grants.len());
@@ -148,7 +148,7 @@ pub(super) fn renew<K: Keys>(
 pub(super) fn release<K: Keys>(
     cx: &mut ApplyContext<'_, K>,
     lease: Text,
-    token: Token,
+    token: FencingToken,
 ) -> Result<CommandResult> {
     if let Err(refusal) = check_name("lease", &lease) {
         return Ok(Err(refusal));
@@ -163,7 +163,7 @@ pub(super) fn release<K: Keys>(
 pub(super) fn lapse<K: Keys>(
     cx: &mut ApplyContext<'_, K>,
     lease: Text,
-    token: Token,
+    token: FencingToken,
     renewals: u64,
 ) -> Result<CommandResult> {
     let is_expired = find_held(cx.keys, &lease, token)?.is_some_and(|record| record.renewals == renewals);
@@ -176,7 +176,7 @@ pub(super) fn lapse<K: Keys>(
 pub(super) fn hand_over<K: Keys>(
     cx: &mut ApplyContext<'_, K>,
     lease: Text,
-    token: Token,
+    token: FencingToken,
     to: Text,
 ) -> Result<CommandResult> {
     if let Err(refusal) = check_name("holder", &to) {
@@ -211,7 +211,7 @@ fn grant<K: Keys>(
     ttl: u64,
     epoch: u64,
 ) -> Result<CommandResult> {
-    let token = Token(cx.index);
+    let token = FencingToken(cx.index);
     let record = LeaseRecord { holder: Some(holder.clone()), token, epoch, since: cx.at, ttl, renewals: 0 };
     store(cx, lease.clone(), &record)?;
     let granted = LeaseGrant { lease: lease.clone(), holder: holder.clone(), token, epoch, since: cx.at };

@@ -1,7 +1,7 @@
 //! The replicated map: entries with versions.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kailash_core::{ARRAY_TAG, BYTES_TAG, Error, Result, Text, Value, exec::Token};
+use kailash_core::{ARRAY_TAG, BYTES_TAG, Error, Result, Text, Value, exec::FencingToken};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -105,7 +105,7 @@ fn update_entry<K: Keys>(
     cx.keys.put(Space::Map.key(&key), entry);
     cx.set_timer(
         TimerKey::Entry(key.clone()),
-        ttl.map(|ttl| Timer { token: Token(version), renewals: 0, ttl }),
+        ttl.map(|ttl| Timer { token: FencingToken(version), renewals: 0, ttl }),
     );
     cx.emit_change(ChangeKind::Put { key, value, version });
     let WriteDetails { old, new, length } = details;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kailash_core::{Text, exec::Token};
+use kailash_core::{Text, exec::FencingToken};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -64,7 +64,7 @@ pub enum TimerKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timer {
     /// Distinguishes this timer from earlier ones with the same key: the token of a lease, or the version of an entry.
-    pub token: Token,
+    pub token: FencingToken,
     /// The renewal count of a lease.
     pub renewals: u64,
     /// The time to live, in milliseconds.

@@ -1,6 +1,6 @@
 //! The responses and rejections of commands.
 
-use kailash_core::{Error, ErrorKind, Retry, RunId, Text, exec::Token};
+use kailash_core::{Error, ErrorKind, Retry, RunId, Text, exec::FencingToken};
 use serde::{Deserialize, Serialize};
 
 use super::{Encoded, Hlc};
@@ -81,7 +81,7 @@ pub struct LeaseGrant {
     /// The lease's holder.
     pub holder: Text,
     /// The fencing token, which is larger than all earlier ones.
-    pub token: Token,
+    pub token: FencingToken,
     /// The number of holders that a leadership lease has had. Always 1 for other leases.
     pub epoch: u64,
     /// The time of the grant.

@@ -5,7 +5,7 @@ mod journals;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kailash_core::{Text, Value, exec::Token, value};
+use kailash_core::{Text, Value, exec::FencingToken, value};
 use proptest::prelude::*;
 
 use super::{
@@ -249,7 +249,7 @@ fn fenced_write_is_rejected_after_the_lease_is_lost() {
     let second = harness.held(acquire("l", "b"));
     assert_eq!(harness.code(fenced(first.token)), "lease.lost");
     harness.version(fenced(second.token));
-    assert_eq!(harness.code(fenced(Token(99))), "lease.lost");
+    assert_eq!(harness.code(fenced(FencingToken(99))), "lease.lost");
 }
 
 #[test]
@@ -380,9 +380,11 @@ fn commands() -> impl Strategy<Value = Vec<(u64, Command)>> {
         (key(), key()).prop_map(|(lease, holder)| acquire(lease, holder)),
         key().prop_map(campaign),
         (key(), 0_u64..40)
-            .prop_map(|(lease, token)| Command::Release { lease: lease.into(), token: Token(token) }),
-        (key(), 0_u64..40)
-            .prop_map(|(lease, token)| Command::Renew { grants: vec![(lease.into(), Token(token))], ttl: 9 }),
+            .prop_map(|(lease, token)| Command::Release { lease: lease.into(), token: FencingToken(token) }),
+        (key(), 0_u64..40).prop_map(|(lease, token)| Command::Renew {
+            grants: vec![(lease.into(), FencingToken(token))],
+            ttl: 9
+        }),
         (key(), key())
             .prop_map(|(id, after)| Command::Order { group: "g".into(), events: vec![event(id, &[after])] }),
     ];

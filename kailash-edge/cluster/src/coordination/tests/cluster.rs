@@ -10,7 +10,7 @@ use std::{
 };
 
 use kailash_core::{
-    exec::SystemClock,
+    exec::{Clock, Monotonic, SystemClock, Timestamp},
     testing::{SimulatedDisk, reserve_address},
 };
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
@@ -29,7 +29,32 @@ pub(in crate::coordination) struct TestHost {
     pub(super) lifecycle: Option<watch::Receiver<Lifecycle>>,
     address: SocketAddr,
     observer: SharedObserver,
+    pub(super) clock: Arc<SuspendableClock>,
     running: Option<RunningHost>,
+}
+
+/// The system's clock, on a machine that can be suspended.
+#[derive(Default)]
+pub(super) struct SuspendableClock {
+    system: SystemClock,
+    suspended_s: AtomicU64,
+}
+
+impl SuspendableClock {
+    /// Advances only the wall clock, as a suspension of the machine does.
+    pub(super) fn suspend_for(&self, seconds: u64) {
+        self.suspended_s.fetch_add(seconds, Ordering::SeqCst);
+    }
+}
+
+impl Clock for SuspendableClock {
+    fn now(&self) -> Timestamp {
+        self.system.now().after(Duration::from_secs(self.suspended_s.load(Ordering::SeqCst)))
+    }
+
+    fn monotonic(&self) -> Monotonic {
+        self.system.monotonic()
+    }
 }
 
 struct RunningHost {
@@ -109,6 +134,7 @@ impl TestHost {
             lifecycle: None,
             address,
             observer: SharedObserver::default(),
+            clock: Arc::default(),
             running: None,
         }
     }
@@ -136,7 +162,7 @@ impl TestHost {
             observing: self.observer.clone(),
             ..Settings::default()
         };
-        let clock = Arc::new(SystemClock::default());
+        let clock = Arc::clone(&self.clock);
         let outgoing_cut = PartitionFlag::default();
         let incoming_cut = PartitionFlag::default();
         let dial_count = Arc::default();

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{ErrorKind, Text, Value, exec::Token, value};
+use kailash_core::{ErrorKind, Text, Value, exec::FencingToken, value};
 use kailash_test_support::wait::Wait;
 
 use super::{TestCluster, TestHost, cluster::TOKEN};
@@ -250,7 +250,8 @@ async fn unrenewed_lease_expires_under_a_new_leader() {
     };
     let CommandResponse::Held(second) = second else { panic!("{second:?}") };
     assert!(second.token > first.token);
-    let stale = Command::Renew { grants: vec![("l".into(), first.token), ("l".into(), Token(0))], ttl: 100 };
+    let stale =
+        Command::Renew { grants: vec![("l".into(), first.token), ("l".into(), FencingToken(0))], ttl: 100 };
     let response = cluster.coordinator(other).propose(stale).await.unwrap().answer;
     assert_eq!(response, CommandResponse::Renewed(vec![false, false]));
 }

@@ -6,6 +6,7 @@ mod cluster;
 mod formats;
 mod group;
 mod journals;
+mod leadership;
 mod leases;
 mod lifecycle;
 mod membership;

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, rc::Rc, time::Duration};
 use kailash_cluster::orchestration::{Controller, ControllerSettings};
 use kailash_core::{
     Text,
-    exec::{Monotonic, Token},
+    exec::{FencingToken, Monotonic},
 };
 
 use self::{mover::MigrationTask, part::PartRunner};
@@ -44,7 +44,7 @@ pub(crate) struct HostProcess {
     /// The index of its view in the history of the store. The first view comes from a linearizable read.
     view: Option<usize>,
     /// The lease, and when the process sent its last successful renewal.
-    lease: Option<(Token, u64)>,
+    lease: Option<(FencingToken, u64)>,
     next_renewal: u64,
     tasks: BTreeMap<Text, MigrationTask>,
     leadership: Option<ControllerRun>,
@@ -63,7 +63,7 @@ struct HostTurn<'a> {
     host: usize,
     id: Text,
     snapshot: &'a StoreSnapshot,
-    lease: Option<Token>,
+    lease: Option<FencingToken>,
     is_draining: bool,
     is_disk_full: bool,
 }

@@ -9,7 +9,7 @@ use kailash_cluster::{
     coordination::{AppliedCommand, state::Entry},
     testing::linearizability::History,
 };
-use kailash_core::{Result, Text, exec::Token};
+use kailash_core::{Result, Text, exec::FencingToken};
 
 use crate::{
     host::TaskHandle,
@@ -40,7 +40,7 @@ enum RequestKind {
         holder: Text,
     },
     Renew {
-        token: Token,
+        token: FencingToken,
     },
     Release,
     /// A write under a lease.
@@ -64,7 +64,7 @@ struct SimClient {
     next_request_at: u64,
     pending: Option<PendingRequest>,
     /// The lease that the client believes it holds.
-    held_lease: Option<(Text, Token)>,
+    held_lease: Option<(Text, FencingToken)>,
     /// The last register version that the client read.
     last_version: u64,
     /// Number of events that the client has submitted for ordering.

@@ -2,7 +2,7 @@
 
 use hyper::StatusCode;
 use kailash_cluster::coordination::state::{Command, Encoded, Expect, Fence, JournalCommand};
-use kailash_core::{RunId, Value, exec::Token, log::Disk, value};
+use kailash_core::{RunId, Value, exec::FencingToken, log::Disk, value};
 
 use super::{
     member::TestMember,
@@ -60,7 +60,8 @@ fn increment_and_append_refuse_unreadable_values() {
 fn journal_commands_refuse_huge_lengths_and_names() {
     once(async || {
         let member = TestMember::leader().await;
-        let token = Token(member.coordinator.propose(acquire()).await.expect("the lease is free").index);
+        let token =
+            FencingToken(member.coordinator.propose(acquire()).await.expect("the lease is free").index);
         let fence = Fence { lease: "lease".into(), token };
         let hold = |hash: &str, len| {
             let holder = "holder".into();

@@ -15,7 +15,7 @@ use kailash_cluster::{
     },
     table::TableWriter,
 };
-use kailash_core::{RunId, Text, Value, exec::Token, log::Disk, testing::SimulatedDisk, value};
+use kailash_core::{RunId, Text, Value, exec::FencingToken, log::Disk, testing::SimulatedDisk, value};
 use openraft::EntryPayload;
 
 use super::{mutate::pack, peer::PEER};
@@ -59,7 +59,7 @@ pub(super) fn acquire() -> Command {
 }
 
 /// One command of each kind. `token` is that of [`acquire`].
-pub(super) fn commands(value: &Encoded, token: Token) -> Vec<Command> {
+pub(super) fn commands(value: &Encoded, token: FencingToken) -> Vec<Command> {
     let key = || Text::from("key");
     let lease = || Text::from("lease");
     let name = || Text::from("name");

@@ -7,7 +7,7 @@ use kailash_cluster::coordination::{
     raft::Vote,
     state::{Encoded, Proposal, Request},
 };
-use kailash_core::exec::Token;
+use kailash_core::exec::FencingToken;
 
 use super::{
     fuzz,
@@ -24,7 +24,8 @@ const ELECTION_WAIT: Duration = Duration::from_millis(1200);
 fn mutated_proposals_leave_the_leader_working() {
     fuzz(60, async |mutator| {
         let member = TestMember::leader().await;
-        let token = Token(member.coordinator.propose(acquire()).await.expect("the lease is free").index);
+        let token =
+            FencingToken(member.coordinator.propose(acquire()).await.expect("the lease is free").index);
         let mut client = RawClient::authenticated(&member).await;
         for number in 1..=24 {
             let value = mutator.pick(&[messages::value().0.to_vec(), pack(&1)]);

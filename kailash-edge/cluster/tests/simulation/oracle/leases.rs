@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kailash_cluster::coordination::state::{Change, ChangeKind};
-use kailash_core::{Text, Value, exec::Token};
+use kailash_core::{Text, Value, exec::FencingToken};
 
 use super::{Violation, logs::LogOracle};
 
@@ -20,9 +20,9 @@ pub(crate) struct LeaseOracle {
     /// Lease TTL in ms.
     pub(crate) ttl: u64,
     /// The lease and holder of each acknowledged grant, by token.
-    granted: BTreeMap<Token, (Text, Text)>,
+    granted: BTreeMap<FencingToken, (Text, Text)>,
     /// The log index and request time of each acknowledged renewal, by token.
-    renewed: BTreeMap<Token, Vec<(u64, u64)>>,
+    renewed: BTreeMap<FencingToken, Vec<(u64, u64)>>,
 }
 
 impl LeaseOracle {
@@ -35,7 +35,7 @@ impl LeaseOracle {
         &mut self,
         lease: &Text,
         holder: &Text,
-        token: Token,
+        token: FencingToken,
         requested_at: u64,
     ) -> Result<(), Violation> {
         self.renewed(token, token.0, requested_at);
@@ -49,12 +49,12 @@ impl LeaseOracle {
     }
 
     /// Records a renewal at log index `index` that was requested at `requested_at`.
-    pub(crate) fn renewed(&mut self, token: Token, index: u64, requested_at: u64) {
+    pub(crate) fn renewed(&mut self, token: FencingToken, index: u64, requested_at: u64) {
         self.renewed.entry(token).or_default().push((index, requested_at));
     }
 
     /// Returns the earliest time at which a lease held until `index` may expire.
-    fn earliest_expiry(&self, token: Token, index: u64, logs: &LogOracle) -> u64 {
+    fn earliest_expiry(&self, token: FencingToken, index: u64, logs: &LogOracle) -> u64 {
         let renewals = self.renewed.get(&token).into_iter().flatten();
         let renewed = renewals.filter(|(at, _)| *at < index).map(|(_, requested_at)| *requested_at).max();
         // A new leader restarts all lease timers.
@@ -72,7 +72,7 @@ impl LeaseOracle {
         changes: impl Iterator<Item = (u64, &'c Change)>,
         logs: &LogOracle,
     ) -> Result<LeaseStats, Violation> {
-        let mut held: BTreeMap<Text, (Option<Token>, Token)> = BTreeMap::new();
+        let mut held: BTreeMap<Text, (Option<FencingToken>, FencingToken)> = BTreeMap::new();
         let mut lapses = LeaseStats::default();
         for (at, change) in changes {
             let index = change.index;
@@ -111,7 +111,7 @@ impl LeaseOracle {
                 }
                 ChangeKind::Put { key, value, .. } => {
                     let Some(lease) = key.strip_prefix(GUARDED_PREFIX) else { continue };
-                    let token = value.value().ok().as_ref().and_then(Value::as_u64).map(Token);
+                    let token = value.value().ok().as_ref().and_then(Value::as_u64).map(FencingToken);
                     if held.get(lease).and_then(|(current, _)| *current) != token {
                         return Err(format!(
                             "{key} was written at {index} under {token:?}, which did not hold it"

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use kailash_core::{Text, exec::Token};
+use kailash_core::{Text, exec::FencingToken};
 
 use super::Violation;
 
@@ -13,7 +13,7 @@ use super::Violation;
 pub(crate) struct ResourceAccess {
     pub(crate) at: u64,
     pub(crate) lease: Text,
-    pub(crate) token: Token,
+    pub(crate) token: FencingToken,
     pub(crate) holder: Text,
 }
 
@@ -23,9 +23,9 @@ pub(crate) struct FencedResource {
     pub(crate) checks_tokens: bool,
     in_flight: Vec<ResourceAccess>,
     /// The newest token seen, by lease.
-    newest: BTreeMap<Text, Token>,
+    newest: BTreeMap<Text, FencingToken>,
     /// The last accepted access, by lease.
-    last_accepted: BTreeMap<Text, (Token, Text)>,
+    last_accepted: BTreeMap<Text, (FencingToken, Text)>,
 }
 
 /// Numbers of accepted and rejected accesses.

@@ -32,9 +32,52 @@ async fn first_candidate_is_elected_and_reported_to_all() {
 }
 
 #[tokio::test]
+async fn process_without_peers_elects_itself_and_can_resign() {
+    let services = services();
+    let run = async |operation: &str, id: &str| {
+        run_node(&services, value!({"operation": operation, "node_id": id, "peers": [id]})).await.unwrap()
+    };
+
+    let won = run("elect_leader", "a").await;
+    assert_eq!(won["members"], value!(1));
+    assert_eq!(won["is_leader"], value!(true));
+
+    let lost = run("elect_leader", "b").await;
+    assert_eq!(lost["is_leader"], value!(false));
+    assert_eq!(lost.get("token"), None);
+
+    assert_eq!(run("resign", "b").await["resigned"], value!(false));
+    assert_eq!(run("resign", "a").await["resigned"], value!(true));
+
+    let next = run("elect_leader", "b").await;
+    assert_eq!(next["leader"], value!("b"));
+    assert!(next["token"].as_u64().unwrap() > won["token"].as_u64().unwrap());
+}
+
+#[tokio::test]
+async fn peers_without_a_cluster_fail_the_node_whatever_its_config() {
+    let services = services();
+    for config in [value!({}), value!({"fail_on_error": false}), value!({"outputs": "sdk"})] {
+        let node = NodeTest::new::<EdgeCoordination>(config, &services).unwrap();
+        for operation in ["elect_leader", "get_leader", "propose"] {
+            let inputs =
+                value!({"operation": operation, "node_id": "a", "peers": ["a", "b", "c"], "proposal": 1});
+
+            let error = node.run(inputs).await.unwrap_err();
+
+            assert_eq!(error.code(), "coordination.peers");
+            assert!(error.message().ends_with("the peers `b`, `c`"), "{error}");
+            assert!(error.hint().unwrap().contains("Host::builder(id)"));
+        }
+    }
+
+    let outputs = run_node(&services, value!({"operation": "get_leader"})).await.unwrap();
+    assert_eq!(outputs["leader"], Value::Null);
+}
+
+#[tokio::test]
 async fn proposal_is_accepted_once_per_unit() {
     let services = services();
-    run_node(&services, value!({"operation": "elect_leader", "peers": ["a", "b"]})).await.unwrap();
     let propose = value!({"operation": "propose", "proposal": {"action": "scale", "to": 3}});
     let outputs = run_node(&services, propose.clone()).await.unwrap();
     assert_eq!((field(&outputs, "success"), field(&outputs, "accepted")), (&value!(true), &value!(true)));
@@ -77,6 +120,7 @@ async fn invalid_input_is_rejected() {
     let services = services();
     for (inputs, code) in [
         (value!({"operation": "steal"}), "coordination.operation"),
+        (value!({"operation": "elect_leader", "peers": [1]}), "coordination.peers"),
         (value!({"operation": "propose"}), "coordination.input"),
         (value!({"operation": "global_order"}), "coordination.input"),
         (value!({"operation": "global_order", "events": [{"id": true}]}), "coordination.event"),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kailash_core::{Result, Text, Value, exec::Token};
+use kailash_core::{Result, Text, Value, exec::FencingToken};
 use kailash_edge::coordination::{
     Consistency, name_of_state,
     state::{Command, CommandResponse},
@@ -63,7 +63,7 @@ impl StateOperations<'_> {
         Ok(success([("lock_name", name.into()), ("released", released.into())]))
     }
 
-    async fn release(&self, lease: Text, token: Option<Token>) -> Result<bool> {
+    async fn release(&self, lease: Text, token: Option<FencingToken>) -> Result<bool> {
         let Some(token) = token else { return Ok(false) };
         let CommandResponse::Released { held } =
             self.coordinator.propose(Command::Release { lease, token }).await?.answer

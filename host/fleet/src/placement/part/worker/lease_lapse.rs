@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use kailash_core::{Text, exec::Token};
+use kailash_core::{Text, exec::FencingToken};
 use kailash_edge::orchestration::{Assignment, StandbyHealth};
 use tokio::time::Instant;
 
@@ -13,7 +13,7 @@ const LAPSE_GRACE: Duration = Duration::from_secs(5);
 
 impl PartWorker {
     /// Returns the token under which this host may run the part now, and decides again when that changes.
-    pub(super) fn usable_lease(&mut self, assignment: &Assignment) -> Option<Token> {
+    pub(super) fn usable_lease(&mut self, assignment: &Assignment) -> Option<FencingToken> {
         let lease = (*self.parts.lease.borrow())?;
         let token = lease.valid_token()?;
         if assignment.owner != self.cluster.host && Instant::now() < lease.takeover_from {
