@@ -104,7 +104,7 @@ impl Orchestration {
         attached.ok_or_else(|| {
             Error::new(ErrorKind::Conflict, "place.no_cluster", "this process is not a host of a cluster")
                 .with_retry(Retry::Never)
-                .with_hint("run the workflow on a host that has a `[cluster]` section: `kailash serve`")
+                .with_hint("run the workflow on a host from `Host::builder` with `members`, or on one with a `[cluster]` section")
         })
     }
 }

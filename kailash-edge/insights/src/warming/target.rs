@@ -44,8 +44,8 @@ pub(super) struct NoHost;
 #[async_trait]
 impl Warm for NoHost {
     async fn warm(&self, name: &str) -> Result<WarmReport> {
-        let message = format!("cannot warm `{name}`: this process is not a host");
-        let error = Error::new(ErrorKind::Unavailable, "warming.no_host", message);
-        Err(error.with_hint("run the workflow in `kailash serve`, whose workflows can be warmed"))
+        let message =
+            format!("cannot warm `{name}`: this process is not a host; start one with `Host::builder`");
+        Err(Error::new(ErrorKind::Unavailable, "warming.no_host", message))
     }
 }

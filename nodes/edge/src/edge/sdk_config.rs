@@ -27,6 +27,8 @@ pub(super) fn monitoring(config: &mut SdkConfig<'_>) {
 
 pub(super) fn warming(config: &mut SdkConfig<'_>) {
     apply_defaults(config, "record_usage", [("edge_node", unknown())]);
+    // The SDK never reports a failure of this operation, so no document looks for one.
+    apply_defaults(config, "start_auto", [("fail_on_error", true.into())]);
     apply_defaults(config, "evaluate", [("edge_node", unknown()), ("was_used", false.into())]);
     if config.get("auto_execute").and_then(Value::as_bool) != Some(true) {
         apply_defaults(config, "warm_nodes", [("nodes_to_warm", Value::list(Vec::new()))]);

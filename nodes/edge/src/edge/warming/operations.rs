@@ -69,10 +69,9 @@ pub(super) async fn run(warming: Warming, inputs: OperationInputs, _: Context) -
 
 fn start_auto(warming: &Warming, inputs: &OperationInputs) -> Result<OperationOutputs> {
     let settings = auto_settings(inputs)?;
-    // The SDK answers `success` wherever it runs, and its documents keep that result.
-    if !warming.has_host() && !inputs.form.is_sdk() {
+    if !warming.has_host() {
         let message =
-            "cannot start automatic warming: this process is not a host; run the workflow in `kailash serve`";
+            "cannot start automatic warming: this process is not a host; start one with `Host::builder`";
         let mut outputs = failure(&Error::new(ErrorKind::Unavailable, "warming.no_host", message));
         outputs.push(("auto_warming_active", false.into()));
         return Ok(outputs);
