@@ -1,4 +1,4 @@
-//! Wraps the body of a node, so that each call first computes or checks its inputs.
+//! Wraps the body of a node, so that each call first computes or checks its inputs, or then checks its outputs.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The work around each call of a body.
-pub(super) trait CallSetup: Send + Sync + 'static {
+pub(crate) trait CallSetup: Send + Sync + 'static {
     /// Completes or checks `inputs`. Returns the item that the call is for, or else null.
     fn prepare(&self, inputs: &mut Inputs, cx: &Context) -> Result<Value>;
 
@@ -28,13 +28,13 @@ pub(super) trait CallSetup: Send + Sync + 'static {
     }
 
     /// Returns what the node emits after the body has given `outcome` for `item`.
-    fn answer(&self, _item: Value, outcome: Outcome) -> Outcome {
-        outcome
+    fn answer(&self, _item: Value, outcome: Outcome, _cx: &Context) -> Result<Outcome> {
+        Ok(outcome)
     }
 }
 
 /// Wraps all forms of `body`, except a nested workflow.
-pub(super) fn wrap_body(setup: Arc<dyn CallSetup>, body: Body) -> Body {
+pub(crate) fn wrap_body(setup: Arc<dyn CallSetup>, body: Body) -> Body {
     let whole = body.whole.map(|whole| {
         let setup = Arc::clone(&setup);
         match whole {
@@ -88,10 +88,10 @@ impl CallSetup for ComputedInputs {
         self.item.is_some()
     }
 
-    fn answer(&self, item: Value, outcome: Outcome) -> Outcome {
+    fn answer(&self, item: Value, outcome: Outcome, _: &Context) -> Result<Outcome> {
         match (&self.answer, outcome) {
-            (Some(answer), Outcome::Done(outputs)) => answer.add_to(item, outputs).into(),
-            (_, outcome) => outcome,
+            (Some(answer), Outcome::Done(outputs)) => Ok(answer.add_to(item, outputs).into()),
+            (_, outcome) => Ok(outcome),
         }
     }
 }
@@ -140,7 +140,7 @@ impl StageFactory for WrappedBody<dyn StageFactory> {
 impl Run for WrappedBody<dyn Run> {
     fn run(&self, mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
         let item = self.setup.prepare(&mut inputs, cx)?;
-        Ok(self.setup.answer(item, self.body.run(inputs, cx)?))
+        self.setup.answer(item, self.body.run(inputs, cx)?, cx)
     }
 
     fn restore(&self) -> Option<&dyn Restore> {
@@ -163,10 +163,10 @@ impl RunAsync for WrappedBody<dyn RunAsync> {
     fn run(&self, mut inputs: Inputs, cx: Context) -> BoxFuture<'static, Result<Outcome>> {
         let setup = Arc::clone(&self.setup);
         let cx = if setup.works_on_items() { cx.for_item() } else { cx };
-        let call = setup.prepare(&mut inputs, &cx).map(|item| (item, self.body.run(inputs, cx)));
+        let call = setup.prepare(&mut inputs, &cx).map(|item| (item, self.body.run(inputs, cx.clone())));
         Box::pin(async move {
             let (item, call) = call?;
-            Ok(setup.answer(item, call.await?))
+            setup.answer(item, call.await?, &cx)
         })
     }
 

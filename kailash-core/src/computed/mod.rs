@@ -20,6 +20,7 @@ mod tests;
 mod value;
 
 pub(crate) use self::{
+    body::{CallSetup, wrap_body},
     config::{ExpandedConfig, bind_var, escape_config, escape_data, mentions},
     guarded::GuardedInputs,
     inputs::{ComputedInputs, IncomingNames},

@@ -72,6 +72,10 @@ pub trait RunScope: Send + Sync {
     fn discards(&self, _unit: UnitKey, _output: &str) -> bool {
         false
     }
+    /// See [`Context::is_unread`].
+    fn is_unread(&self, _unit: UnitKey, _output: &str) -> bool {
+        false
+    }
     /// Emits an event to the listeners of the run, if there are any.
     fn emit(&self, unit: UnitKey, attempt: u32, kind: EventKind);
     /// See [`Context::warn`].
@@ -308,6 +312,13 @@ impl Context {
     #[must_use]
     pub fn discards(&self, output: &str) -> bool {
         self.is_for_item && self.flow_start().is_none() || self.run.discards(self.unit, output)
+    }
+
+    /// Returns whether the workflow does not read `output`: it is [discarded](Self::discards), or no connection and no
+    /// declared output takes it, so that only the results of the run hold it.
+    #[must_use]
+    pub fn is_unread(&self, output: &str) -> bool {
+        self.discards(output) || self.run.is_unread(self.unit, output)
     }
 
     /// Returns the clock of the run.

@@ -2,6 +2,7 @@
 
 mod body;
 mod context;
+mod failure_report;
 mod inputs;
 mod item;
 mod keyed_state;
@@ -24,6 +25,7 @@ pub use body::{Body, BoxFuture, Restore, Run, RunAsync, StreamAdapter, Streaming
 #[doc(hidden)]
 pub use body::{CallInputs, CallLimits};
 pub use context::{Context, RunScope, StreamProgress, UnitKey};
+pub use failure_report::FailureReport;
 pub use inputs::Inputs;
 pub use item::{Item, Origin};
 pub use keyed_state::{KeyState, KeyedState};

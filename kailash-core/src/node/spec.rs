@@ -5,7 +5,7 @@ use std::{any::TypeId, sync::Arc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{PortList, Role, StateSpec};
+use super::{FailureReport, PortList, Role, StateSpec};
 use crate::{Error, Kind, Result, Text, Value};
 
 /// The side effects of a node. They determine whether it may run again after a crash.
@@ -197,6 +197,8 @@ pub struct Spec {
     pub roles: Vec<(Text, Role)>,
     /// Whether the body itself resolves the files, and checks the files and addresses, that its inputs name.
     pub checks_access: bool,
+    /// How the node reports a failure in its outputs, if it does.
+    pub failure_report: Option<FailureReport>,
     /// See [`Spec::streams_lists`].
     #[doc(hidden)]
     pub streams_lists: bool,
@@ -226,6 +228,7 @@ impl Spec {
             seconds: &[],
             roles: Vec::new(),
             checks_access: false,
+            failure_report: None,
             streams_lists: false,
             places_answer: false,
         }
@@ -250,6 +253,13 @@ impl Spec {
     #[must_use]
     pub fn checks_access(mut self) -> Self {
         self.checks_access = true;
+        self
+    }
+
+    /// Declares that the node reports failures in its outputs. A report that the workflow does not read fails the node.
+    #[must_use]
+    pub fn reports_failures(mut self, report: FailureReport) -> Self {
+        self.failure_report = Some(report);
         self
     }
 

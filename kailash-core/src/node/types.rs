@@ -60,6 +60,13 @@ pub trait NodeType: DeserializeOwned + JsonSchema + Send + Sync + 'static {
         false
     }
 
+    /// Returns the setting of a type that [reports failures](Spec::reports_failures). Without one, a failure fails the
+    /// node unless the workflow reads its report. With true it always does. With false it does only if the report would
+    /// be [discarded](super::Context::discards), so the results of a run count as a reader.
+    fn fail_on_error(&self) -> Option<bool> {
+        None
+    }
+
     /// Returns whether the config makes the node a source without a limit, which only a flow can keep running.
     fn is_endless(&self) -> bool {
         false
@@ -179,6 +186,11 @@ pub trait Configured: Send + Sync {
         &[]
     }
 
+    /// See [`NodeType::fail_on_error`].
+    fn fail_on_error(&self) -> Option<bool> {
+        None
+    }
+
     /// See [`NodeType::is_endless`].
     fn is_endless(&self) -> bool {
         false
@@ -211,6 +223,10 @@ impl<T: NodeType> Configured for T {
 
     fn always_emits(&self, output: &str) -> bool {
         NodeType::always_emits(self, output)
+    }
+
+    fn fail_on_error(&self) -> Option<bool> {
+        NodeType::fail_on_error(self)
     }
 
     fn is_endless(&self) -> bool {

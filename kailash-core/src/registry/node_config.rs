@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::{
     Error, Map, Value,
     computed::{ComputedInputs, GuardedInputs},
-    node::{Body, BuildContext, Effect, Ports, Scope, SharedNode, Spec},
+    node::{Body, BuildContext, Effect, FailureReport, Ports, Scope, SharedNode, Spec},
     validate::Issue,
 };
 
@@ -29,6 +29,7 @@ pub struct NodeConfig {
     pub(crate) computed: Option<Arc<ComputedInputs>>,
     /// The inputs that are checked before each call, because the body does not check them.
     pub(crate) guarded: Option<Arc<GuardedInputs>>,
+    pub(crate) failure_report: Option<FailureReport>,
     /// Whether `node` holds a body that computes its inputs already.
     pub(crate) is_built: bool,
     /// Whether the node is a function whose config has `as_item`.
@@ -56,6 +57,7 @@ impl NodeConfig {
             constants: None,
             computed: None,
             guarded: None,
+            failure_report: spec.failure_report,
             is_built: false,
             takes_struct_whole: false,
         }
@@ -66,11 +68,24 @@ impl NodeConfig {
     /// # Errors
     /// The errors of [`NodeType::build`](crate::node::NodeType::build).
     pub fn build(&self, cx: &BuildContext<'_>) -> Result<Body, Error> {
-        let body = self.node.build(cx)?;
-        match &self.guarded {
-            Some(guarded) if !self.is_built => Ok(guarded.wrap(body, cx)),
-            _ => Ok(body),
+        let mut body = self.node.build(cx)?;
+        if self.is_built {
+            return Ok(body);
         }
+
+        if let Some(report) = self.failure_report {
+            body = report.wrap(body, &self.ports, self.fail_on_error());
+        }
+        if let Some(guarded) = &self.guarded {
+            body = guarded.wrap(body, cx);
+        }
+        Ok(body)
+    }
+
+    /// See [`NodeType::fail_on_error`](crate::node::NodeType::fail_on_error).
+    #[must_use]
+    pub fn fail_on_error(&self) -> Option<bool> {
+        self.node.fail_on_error()
     }
 
     /// Returns the nested workflow, if the node contains one.

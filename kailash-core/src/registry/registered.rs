@@ -202,7 +202,12 @@ impl RegisteredType {
 
     /// Returns how the Kailash SDK for Python configures the type, which it calls `type_name`.
     pub(crate) fn sdk_node(&self, type_name: &str) -> SdkNode {
-        (self.sdk)(type_name)
+        let rules = (self.sdk)(type_name);
+        match self.spec().failure_report {
+            // The SDK leaves a reported failure in the results of its run.
+            Some(report) => rules.set(report.setting, false),
+            None => rules,
+        }
     }
 
     /// Returns whether the config has a parameter or input called `name`.

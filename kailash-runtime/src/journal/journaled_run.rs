@@ -21,6 +21,8 @@ use crate::{plan::NodeVersions, run::NodeError, schedule::SuspendedAttempt};
 pub struct JournaledRun {
     run: RunId,
     started_at: Timestamp,
+    /// The release that started the run.
+    release: Text,
     document: Document,
     params: Params,
     versions: NodeVersions,
@@ -69,6 +71,8 @@ pub(crate) struct PriorRun {
     pub(crate) logical_time: Timestamp,
     /// The number of the next event.
     pub(crate) next_event: u64,
+    /// Whether the run began under the rule that its results count as a reader of reported failures.
+    pub(crate) results_read_reports: bool,
 }
 
 /// How a run ended.
@@ -260,6 +264,7 @@ impl JournaledRun {
         }
         let Some(JournalRecord::RunStarted {
             format,
+            kailash: release,
             at: started_at,
             document,
             nodes,
@@ -291,6 +296,7 @@ impl JournaledRun {
         Ok(Self {
             run,
             started_at,
+            release,
             document,
             params,
             versions,
@@ -373,7 +379,13 @@ impl JournaledRun {
     /// Returns the state that the run inherits when it resumes.
     pub(crate) fn prior_run(&self) -> PriorRun {
         let logical_time = self.logical_time();
-        PriorRun { started_at: self.started_at, logical_time, next_event: self.numbering.next() }
+        let results_read_reports = self.release.starts_with("0.1.") || self.release.starts_with("0.2.");
+        PriorRun {
+            started_at: self.started_at,
+            logical_time,
+            next_event: self.numbering.next(),
+            results_read_reports,
+        }
     }
 
     pub(super) fn take_carried(&mut self) -> CarriedResults {

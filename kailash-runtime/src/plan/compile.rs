@@ -248,6 +248,15 @@ impl PlanCompiler<'_> {
         self.enclosing.push(id.clone());
         let (scope_index, _) = self.compile_workflow(workflow, &scope.feeds, &scope.taps, &mut Vec::new())?;
         self.enclosing.pop();
+        if !matches!(scope.repeat, Repeat::Once { error_at: Some(_), .. }) {
+            // The cycles of the workflow have scopes of their own, which follow its first one.
+            for inner in &mut self.scopes[scope_index as usize..] {
+                if inner.workflow.as_ref().is_some_and(|inner| inner.number() == workflow.number()) {
+                    inner.taps.clone_from(&scope.taps);
+                }
+            }
+        }
+
         let plan = &self.scopes[scope_index as usize];
         let tap = |tap: &Tap| {
             let member = plan.members.iter().find(|member| member.id == tap.node);

@@ -20,6 +20,7 @@ mod model;
 mod order;
 mod pipeline;
 mod positions;
+mod readers;
 mod remote;
 mod scope;
 mod scope_builder;

@@ -10,7 +10,7 @@ use kailash_core::{
     Kind, Path, Text, Value, Workflow,
     exec::NodeOptions,
     expr::Expr,
-    node::{Effect, OnItemError, Run, RunAsync, StreamAdapter, Streaming, Warmup},
+    node::{Effect, OnItemError, Run, RunAsync, StreamAdapter, Streaming, Tap, Warmup},
     workflow::{CycleLimits, UnconnectedVariable},
 };
 
@@ -53,6 +53,8 @@ pub(crate) struct ScopePlan {
     pub(crate) outermost: bool,
     /// The workflow that has its nodes.
     pub(crate) workflow: Option<Workflow>,
+    /// The outputs that the enclosing node reads, unless that node handles the failures of the workflow itself.
+    pub(crate) taps: Vec<Tap>,
     pub(crate) units: Vec<UnitPlan>,
     /// The ids of the nodes in the order of their slots.
     pub(crate) members: Vec<ScopeMember>,
@@ -313,12 +315,17 @@ impl ScopePlan {
     /// Returns the id of the node that names a unit: its only node, or the first of several. A number from
     /// [`ScopePlan::member_number`] selects one specific member.
     pub(crate) fn unit_name(&self, unit: u32) -> &Text {
+        &self.naming_member(unit).id
+    }
+
+    /// Returns the node that [names](ScopePlan::unit_name) a unit.
+    pub(super) fn naming_member(&self, unit: u32) -> &ScopeMember {
         let unit = unit as usize;
         let member = match unit.checked_sub(self.units.len()) {
             None => self.units[unit].members.start as usize,
             Some(member) => member,
         };
-        &self.members[member].id
+        &self.members[member]
     }
 
     /// Returns a synthetic unit number for one member of a multi-node unit, so that each member has its own id.

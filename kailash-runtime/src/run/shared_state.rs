@@ -187,6 +187,15 @@ impl RunScope for SharedRunState {
         self.memory.get_or_init(|| MemoryBudget::for_run(self.max_value_bytes)).clone()
     }
 
+    fn is_unread(&self, unit: UnitKey, output: &str) -> bool {
+        if self.prior.is_some_and(|prior| prior.results_read_reports) {
+            return false;
+        }
+        self.lineage
+            .scope(unit.frame)
+            .is_some_and(|scope| !self.plan.scopes[scope as usize].reads(unit.node, output))
+    }
+
     fn emit(&self, unit: UnitKey, attempt: u32, kind: EventKind) {
         self.emit_unit(unit, Some(attempt), kind);
     }

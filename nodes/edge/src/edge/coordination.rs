@@ -21,7 +21,6 @@ use super::{
     events::{EventBatch, hlc_to_value},
     sdk_outputs,
 };
-use crate::edge::reported_failure;
 
 /// Coordinates the hosts of a cluster: elects the leader of a group, commits proposals and orders events.
 ///
@@ -32,8 +31,9 @@ use crate::edge::reported_failure;
 pub struct EdgeCoordination {
     /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
-    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
-    fail_on_error: bool,
+    /// Whether a failed or refused operation fails the node. By default it does, unless a connection or a declared output
+    /// reads its report. With false, the results of a run may hold the report.
+    fail_on_error: Option<bool>,
 }
 
 /// The supported operations, separated by spaces.
@@ -126,6 +126,7 @@ impl NodeType for EdgeCoordination {
         .effect(Effect::Idempotent)
         .requires::<Coordination>("coordination")
         .host_local()
+        .reports_failures(crate::edge::FAILURE_REPORT)
     }
 
     fn sdk(_: &str) -> SdkNode {
@@ -140,20 +141,18 @@ impl NodeType for EdgeCoordination {
         false
     }
 
+    fn fail_on_error(&self) -> Option<bool> {
+        self.fail_on_error
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let coordination = cx.services.get::<Coordination>().cloned();
         let coordination = coordination
             .ok_or_else(|| Error::missing("coordination.absent", "no coordination service is available"))?;
-        let ports = Self::spec().ports;
         let form = self.outputs;
-        let fail_on_error = self.fail_on_error;
         Ok(Body::future(move |inputs, cx| {
             let coordination = coordination.clone();
-            let ports = ports.clone();
-            async move {
-                let outputs = run(&coordination, form, inputs, &cx).await?;
-                reported_failure::outcome(&ports, outputs, fail_on_error, &cx)
-            }
+            async move { Ok(run(&coordination, form, inputs, &cx).await?.into()) }
         }))
     }
 }

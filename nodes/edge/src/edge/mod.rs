@@ -26,6 +26,7 @@ use kailash_core::{Registry, Result};
 pub use migration::EdgeMigration;
 pub use monitoring::EdgeMonitoring;
 pub use outputs::readable;
+use reported_failure::FAILURE_REPORT;
 pub use resources::{ResourceAnalyzer, ResourceOptimizer, ResourceScaler};
 pub use state::EdgeStateMachine;
 pub use warming::EdgeWarming;

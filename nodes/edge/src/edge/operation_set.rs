@@ -9,7 +9,6 @@ use kailash_nodes_kit::{operation, output_form::OutputForm};
 use super::{
     operation_inputs::{InputErrorCodes, OperationInputs},
     outputs::{OperationOutputs, to_port_outputs},
-    reported_failure,
 };
 
 /// The operations of a node type, of which its `operation` input selects one.
@@ -33,7 +32,6 @@ impl OperationSet {
         self,
         ports: Ports,
         form: OutputForm,
-        fail_on_error: bool,
         cx: &BuildContext<'_>,
         run: fn(S, OperationInputs, Context) -> F,
     ) -> Result<Body>
@@ -48,8 +46,8 @@ impl OperationSet {
             async move {
                 let inputs = OperationInputs::new(&ports, form, self.codes, inputs)?;
                 self.validate(&inputs.operation)?;
-                let outputs = run(service, inputs, cx.clone()).await?;
-                reported_failure::outcome(&ports, to_port_outputs(&ports, outputs), fail_on_error, &cx)
+                let outputs = run(service, inputs, cx).await?;
+                Ok(to_port_outputs(&ports, outputs).into())
             }
         }))
     }
@@ -72,11 +70,15 @@ macro_rules! configure_and_build {
             false
         }
 
+        fn fail_on_error(&self) -> Option<bool> {
+            self.fail_on_error
+        }
+
         fn build(
             &self,
             cx: &::kailash_core::node::BuildContext<'_>,
         ) -> ::kailash_core::Result<::kailash_core::node::Body> {
-            $operations.body(Self::spec().ports, self.outputs, self.fail_on_error, cx, $run)
+            $operations.body(Self::spec().ports, self.outputs, cx, $run)
         }
     };
 }

@@ -48,8 +48,10 @@ impl DataSite {
         self.0.post("/execute", &json!({"workflow": document})).await.1
     }
 
-    /// Runs a document with one node, and returns the outputs of that node.
+    /// Runs a document with one node, and returns the outputs of that node, also those that report a failure.
     async fn outputs(&self, config: &Json) -> Json {
+        let mut config = config.clone();
+        config["fail_on_error"] = json!(false);
         let response = self
             .execute(json!({"format": "1.0", "nodes": {"n": {"type": "EdgeData", "config": config}}}))
             .await;

@@ -30,9 +30,10 @@ use super::operations::{self, OPERATIONS};
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct EdgeAffinity {
-    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
+    /// Whether a failed or refused operation fails the node. By default it does, unless a connection or a declared output
+    /// reads its report. With false, the results of a run may hold the report.
     #[serde(default)]
-    fail_on_error: bool,
+    fail_on_error: Option<bool>,
 }
 
 ports! {
@@ -106,6 +107,7 @@ impl NodeType for EdgeAffinity {
             .effect(Effect::Idempotent)
             .requires::<Orchestration>("orchestration")
             .host_local()
+            .reports_failures(crate::edge::FAILURE_REPORT)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -116,8 +118,12 @@ impl NodeType for EdgeAffinity {
         output == "status"
     }
 
+    fn fail_on_error(&self) -> Option<bool> {
+        self.fail_on_error
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        OPERATIONS.body(Self::spec().ports, OutputForm::Own, self.fail_on_error, cx, operations::run)
+        OPERATIONS.body(Self::spec().ports, OutputForm::Own, cx, operations::run)
     }
 }
 

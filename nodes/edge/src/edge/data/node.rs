@@ -20,7 +20,7 @@ use super::{
     invalid_input,
     request::DataRequest,
 };
-use crate::edge::{operation_inputs::OperationInputs, outputs::to_port_outputs, reported_failure};
+use crate::edge::{operation_inputs::OperationInputs, outputs::to_port_outputs};
 
 /// Reads and writes entries that are replicated between hosts. Only strong ones need a majority; the others can be
 /// written offline, and merge later.
@@ -37,9 +37,10 @@ pub struct EdgeData {
     /// Whether the node is declared idempotent.
     #[serde(skip)]
     is_idempotent: bool,
-    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
+    /// Whether a failed or refused operation fails the node. By default it does, unless a connection or a declared output
+    /// reads its report. With false, the results of a run may hold the report.
     #[serde(default)]
-    fail_on_error: bool,
+    fail_on_error: Option<bool>,
 }
 
 ports! {
@@ -148,6 +149,7 @@ impl NodeType for EdgeData {
         .effect(Effect::Effectful)
         .requires::<DataService>("data")
         .host_local()
+        .reports_failures(crate::edge::FAILURE_REPORT)
     }
 
     fn sdk(_: &str) -> SdkNode {
@@ -187,10 +189,14 @@ impl NodeType for EdgeData {
         false
     }
 
+    fn fail_on_error(&self) -> Option<bool> {
+        self.fail_on_error
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let service = cx.services.require::<DataService>("data")?.clone();
         let ports = Self::spec().ports;
-        let Self { is_idempotent, fail_on_error } = *self;
+        let is_idempotent = self.is_idempotent;
         Ok(Body::future(move |inputs, cx| {
             let service = service.clone();
             let ports = ports.clone();
@@ -202,7 +208,7 @@ impl NodeType for EdgeData {
                     request.idempotency_key = count_once(is_idempotent, &cx)?;
                 }
                 let outputs = request.run(action).await?;
-                reported_failure::outcome(&ports, to_port_outputs(&ports, outputs), fail_on_error, &cx)
+                Ok(to_port_outputs(&ports, outputs).into())
             }
         }))
     }

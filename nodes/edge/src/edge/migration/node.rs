@@ -22,8 +22,9 @@ use super::operations::{self, OPERATIONS};
 pub struct EdgeMigration {
     /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
-    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
-    fail_on_error: bool,
+    /// Whether a failed or refused operation fails the node. By default it does, unless a connection or a declared output
+    /// reads its report. With false, the results of a run may hold the report.
+    fail_on_error: Option<bool>,
 }
 
 ports! {
@@ -104,6 +105,7 @@ impl NodeType for EdgeMigration {
             .effect(Effect::Effectful)
             .requires::<Orchestration>("orchestration")
             .host_local()
+            .reports_failures(crate::edge::FAILURE_REPORT)
             .seconds(&["checkpoint_interval"])
     }
 
@@ -129,8 +131,12 @@ impl NodeType for EdgeMigration {
         false
     }
 
+    fn fail_on_error(&self) -> Option<bool> {
+        self.fail_on_error
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        OPERATIONS.body(Self::spec().ports, self.outputs, self.fail_on_error, cx, operations::run)
+        OPERATIONS.body(Self::spec().ports, self.outputs, cx, operations::run)
     }
 }
 

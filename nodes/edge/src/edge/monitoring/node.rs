@@ -23,8 +23,9 @@ use crate::edge::operation_set::configure_and_build;
 pub struct EdgeMonitoring {
     /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
-    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
-    fail_on_error: bool,
+    /// Whether a failed or refused operation fails the node. By default it does, unless a connection or a declared output
+    /// reads its report. With false, the results of a run may hold the report.
+    fail_on_error: Option<bool>,
 }
 
 ports! {
@@ -138,6 +139,7 @@ impl NodeType for EdgeMonitoring {
             .effect(Effect::Idempotent)
             .requires::<Monitoring>("monitoring")
             .host_local()
+            .reports_failures(crate::edge::FAILURE_REPORT)
             .seconds(&["retention_period", "alert_cooldown", "health_check_interval"])
     }
 

@@ -35,8 +35,9 @@ const OPERATIONS: OperationSet = operations::operation_set(
 pub struct ResourceAnalyzer {
     /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
-    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
-    fail_on_error: bool,
+    /// Whether a failed or refused operation fails the node. By default it does, unless a connection or a declared output
+    /// reads its report. With false, the results of a run may hold the report.
+    fail_on_error: Option<bool>,
 }
 
 ports! {
@@ -130,6 +131,7 @@ impl NodeType for ResourceAnalyzer {
             .effect(Effect::Idempotent)
             .requires::<Allocation>("allocation")
             .host_local()
+            .reports_failures(crate::edge::FAILURE_REPORT)
             .seconds(&["history_window", "analysis_interval"])
     }
 

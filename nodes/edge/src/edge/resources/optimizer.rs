@@ -44,8 +44,9 @@ const RISK_TOLERANCES: &str = "low medium high";
 pub struct ResourceOptimizer {
     /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
-    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
-    fail_on_error: bool,
+    /// Whether a failed or refused operation fails the node. By default it does, unless a connection or a declared output
+    /// reads its report. With false, the results of a run may hold the report.
+    fail_on_error: Option<bool>,
 }
 
 ports! {
@@ -162,6 +163,7 @@ impl NodeType for ResourceOptimizer {
             .effect(Effect::Effectful)
             .requires::<Allocation>("allocation")
             .host_local()
+            .reports_failures(crate::edge::FAILURE_REPORT)
             .seconds(&["optimization_interval"])
     }
 

@@ -38,8 +38,9 @@ const OUTCOMES: &str = "too_little right too_much";
 pub struct ResourceScaler {
     /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
-    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
-    fail_on_error: bool,
+    /// Whether a failed or refused operation fails the node. By default it does, unless a connection or a declared output
+    /// reads its report. With false, the results of a run may hold the report.
+    fail_on_error: Option<bool>,
 }
 
 ports! {
@@ -149,6 +150,7 @@ impl NodeType for ResourceScaler {
             .effect(Effect::Idempotent)
             .requires::<Allocation>("allocation")
             .host_local()
+            .reports_failures(crate::edge::FAILURE_REPORT)
             .seconds(&["prediction_window", "update_interval"])
     }
 

@@ -14,7 +14,6 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{super::update::UpdateFunction, operations::StateOperations};
-use crate::edge::reported_failure;
 
 /// Stores state in the host's cluster: versioned key-value entries, locks and a lifecycle under one id.
 ///
@@ -27,13 +26,14 @@ pub struct EdgeStateMachine {
     enable_persistence: bool,
     /// Accepted for compatibility and ignored: state is always replicated to a majority of the members.
     enable_replication: bool,
-    /// Whether a failed or refused operation fails the node. Otherwise only its outputs report that.
-    fail_on_error: bool,
+    /// Whether a failed or refused operation fails the node. By default it does, unless a connection or a declared output
+    /// reads its report. With false, the results of a run may hold the report.
+    fail_on_error: Option<bool>,
 }
 
 impl Default for EdgeStateMachine {
     fn default() -> Self {
-        Self { enable_persistence: true, enable_replication: true, fail_on_error: false }
+        Self { enable_persistence: true, enable_replication: true, fail_on_error: None }
     }
 }
 
@@ -122,6 +122,7 @@ impl NodeType for EdgeStateMachine {
         .effect(Effect::Effectful)
         .requires::<Coordination>("coordination")
         .host_local()
+        .reports_failures(crate::edge::FAILURE_REPORT)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -151,11 +152,14 @@ impl NodeType for EdgeStateMachine {
         false
     }
 
+    fn fail_on_error(&self) -> Option<bool> {
+        self.fail_on_error
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let coordination = cx.services.require::<Coordination>("coordination")?.clone();
         let pool = cx.services.get::<PythonPool>().cloned();
         let ports = Self::spec().ports;
-        let fail_on_error = self.fail_on_error;
         Ok(Body::future(move |inputs, cx| {
             let coordination = coordination.clone();
             let pool = pool.clone();
@@ -163,7 +167,7 @@ impl NodeType for EdgeStateMachine {
             async move {
                 let coordinator = &coordination.coordinator().await?.on_behalf_of(&cx);
                 let operations = StateOperations { coordinator, pool: pool.as_ref(), cx: &cx };
-                reported_failure::outcome(&ports, operations.run(&ports, inputs).await?, fail_on_error, &cx)
+                Ok(operations.run(&ports, inputs).await?.into())
             }
         }))
     }

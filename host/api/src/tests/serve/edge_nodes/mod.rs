@@ -129,8 +129,9 @@ impl PlacedCluster {
     }
 }
 
-/// Returns a document with the one node `n`.
+/// Returns a document with the one node `n`, which reports a refusal in its outputs.
 fn document(node_type: &str, config: &Json) -> Json {
+    let config = merged(config.clone(), json!({"fail_on_error": false}));
     json!({"format": "1.0", "nodes": {"n": {"type": node_type, "config": config}}})
 }
 

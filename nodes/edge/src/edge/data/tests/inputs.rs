@@ -97,5 +97,5 @@ fn sdk_document_loses_the_public_zone_and_the_migration_flag() {
     let mut document = read(&text, Syntax::Json).unwrap();
     assert!(translate(&mut document, &registry()).is_empty());
     let translated = serde_json::to_value(Value::from(document.nodes[0].config.clone())).unwrap();
-    assert_eq!(translated, json!({"key": "k", "compliance_zones": ["gdpr"]}));
+    assert_eq!(translated, json!({"key": "k", "compliance_zones": ["gdpr"], "fail_on_error": false}));
 }
