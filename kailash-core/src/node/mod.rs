@@ -3,6 +3,8 @@
 mod body;
 mod context;
 mod failure_report;
+#[doc(hidden)]
+pub mod function_stage;
 mod inputs;
 mod item;
 mod keyed_state;

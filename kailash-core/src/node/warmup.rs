@@ -14,7 +14,7 @@ pub struct Warmup {
 }
 
 impl Warmup {
-    pub(super) fn new<F, Fut>(description: Text, is_long: bool, warm_up: F) -> Self
+    pub(crate) fn new<F, Fut>(description: Text, is_long: bool, warm_up: F) -> Self
     where
         F: Fn(Context) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<()>> + Send + 'static,

@@ -1,7 +1,6 @@
 //! Adapts plain functions to sources and stages. Each runs on a dedicated thread, because it may block.
 
 use std::{
-    collections::{HashMap, HashSet},
     marker::PhantomData,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
@@ -11,7 +10,10 @@ use std::{
 use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Result, Text, Value, from_value,
-    node::{Body, Context, Emit, Inputs, Item, Outputs, Progress, Source, Stage, StageState},
+    node::{
+        Body, Context, Emit, Inputs, Item, Outputs, Progress, Source, Stage, StageState,
+        function_stage::{keyed_stage, process_each},
+    },
     to_value,
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -128,17 +130,13 @@ where
 
     fn state(&mut self) -> Option<&mut StageState> {
         if self.has_started {
-            save_state(&mut self.saved, STATE_KEY.into(), &self.state);
+            match to_value(&self.state) {
+                Ok(state) => self.saved.set(STATE_KEY, state),
+                // A state that cannot be serialized is lost in a crash.
+                Err(error) => tracing::warn!(%error, "cannot save the state of a function"),
+            }
         }
         Some(&mut self.saved)
-    }
-}
-
-fn save_state(saved: &mut StageState, key: Text, state: &impl Serialize) {
-    match to_value(state) {
-        Ok(state) => saved.set(key, state),
-        // A state that cannot be serialized is lost in a crash.
-        Err(error) => tracing::warn!(%key, %error, "cannot save the state of a function"),
     }
 }
 
@@ -169,10 +167,7 @@ where
     F: Fn(T) -> G + Send + Sync,
 {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
-        process_each(items, cx, out, |item, emitted| {
-            decode_and_call(item, emitted, |value| (self.function)(value))
-        })
-        .await
+        process_each(items, cx, out, |item, values| collect((self.function)(from_value(item)?), values)).await
     }
 
     fn keeps_state(&self) -> bool {
@@ -184,45 +179,10 @@ where
     }
 }
 
-/// Calls `call` for each item and emits the results. Drops the items on which it fails.
-async fn process_each(
-    items: Vec<Item>,
-    cx: &Context,
-    out: &mut dyn Emit,
-    mut call: impl FnMut(&Item, &mut Vec<Item>) -> Result<()> + Send,
-) -> Result<()> {
-    let mut emitted = Vec::with_capacity(items.len());
-    for item in items {
-        // A function may block, so this is the only point at which the stage notices a cancellation.
-        cx.check()?;
-        let before = emitted.len();
-        if let Err(error) = call(&item, &mut emitted) {
-            emitted.truncate(before);
-            out.leave_out(item, error).await?;
-        }
-    }
-    out.emit(0, emitted).await
-}
-
-/// Deserializes `item`, calls `function` with it and appends the results to `emitted`.
-fn decode_and_call<T: DeserializeOwned, G: IntoItems<Item: Serialize>>(
-    item: &Item,
-    emitted: &mut Vec<Item>,
-    function: impl FnOnce(T) -> G,
-) -> Result<()> {
-    let value = from_value(&item.value)?;
-    call_and_collect(item, emitted, || function(value))
-}
-
-/// Calls `function` and appends its results to `emitted`, with the origin and metadata of `item`.
-fn call_and_collect<G: IntoItems<Item: Serialize>>(
-    item: &Item,
-    emitted: &mut Vec<Item>,
-    function: impl FnOnce() -> G,
-) -> Result<()> {
-    let returned = catch_unwind(AssertUnwindSafe(function)).map_err(|panic| Error::panicked(&*panic))?;
+/// Appends the items that a function has `returned` to `values`.
+fn collect<G: IntoItems<Item: Serialize>>(returned: G, values: &mut Vec<Value>) -> Result<()> {
     for value in returned.given().map_err(|message| Error::node("function.failed", message))? {
-        emitted.push(item.with_value(to_value(&value)?));
+        values.push(to_value(&value)?);
     }
     Ok(())
 }
@@ -239,74 +199,9 @@ where
     S: Serialize + DeserializeOwned + Clone + Send + Sync + 'static,
     G: IntoItems<Item: Serialize>,
 {
-    let functions = Arc::new((move |item: &T| key(item).into(), function));
-    let open = move |_: Inputs, _: &Context| {
-        let states = HashMap::new();
-        let dirty = HashSet::new();
-        let functions = Arc::clone(&functions);
-        let initial = state.clone();
-        let saved = StageState::default();
-        let input_type = PhantomData::<fn(T)>;
-        Ok(Box::new(KeyedStage { functions, initial, states, dirty, saved, input_type }) as Box<dyn Stage>)
+    let read = move |item: &Value| {
+        let argument: T = from_value(item)?;
+        Ok((key(&argument).into(), argument))
     };
-    Body::stage(open).blocking()
-}
-
-struct KeyedStage<K, F, S, T> {
-    functions: Arc<(K, F)>,
-    initial: S,
-    states: HashMap<Text, S>,
-    /// The keys whose states have changed since they were saved.
-    dirty: HashSet<Text>,
-    saved: StageState,
-    input_type: PhantomData<fn(T)>,
-}
-
-#[async_trait]
-impl<T, S, G, K, F> Stage for KeyedStage<K, F, S, T>
-where
-    T: DeserializeOwned + 'static,
-    S: Serialize + DeserializeOwned + Clone + Send + Sync,
-    G: IntoItems<Item: Serialize>,
-    K: Fn(&T) -> Text + Send + Sync,
-    F: Fn(&mut S, T) -> G + Send + Sync,
-{
-    async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
-        process_each(items, cx, out, |item, emitted| self.call(item, emitted)).await
-    }
-
-    async fn finish(&mut self, _: &Context, _: &mut dyn Emit) -> Result<Outputs> {
-        Ok(Outputs::default())
-    }
-
-    fn state(&mut self) -> Option<&mut StageState> {
-        for key in self.dirty.drain() {
-            if let Some(state) = self.states.get(&key) {
-                save_state(&mut self.saved, key, state);
-            }
-        }
-        Some(&mut self.saved)
-    }
-}
-
-impl<T, S, G, K, F> KeyedStage<K, F, S, T>
-where
-    T: DeserializeOwned,
-    S: DeserializeOwned + Clone,
-    G: IntoItems<Item: Serialize>,
-    K: Fn(&T) -> Text,
-    F: Fn(&mut S, T) -> G,
-{
-    fn call(&mut self, item: &Item, emitted: &mut Vec<Item>) -> Result<()> {
-        let (key_of, function) = &*self.functions;
-        let value: T = from_value(&item.value)?;
-        let key = key_of(&value);
-        if !self.states.contains_key(&key) {
-            let saved = self.saved.get(&key).map(from_value).transpose()?;
-            self.states.insert(key.clone(), saved.unwrap_or_else(|| self.initial.clone()));
-        }
-        let Some(state) = self.states.get_mut(&key) else { return Ok(()) };
-        self.dirty.insert(key);
-        call_and_collect(item, emitted, || function(state, value))
-    }
+    keyed_stage(state, read, move |state, argument, values| collect(function(state, argument), values))
 }

@@ -106,7 +106,7 @@ impl<'de> MapAccess<'de> for InputEntries<'_> {
     }
 }
 
-fn read_item<A: DeserializeOwned + 'static>(item: Value) -> Result<A> {
+pub(super) fn read_item<A: DeserializeOwned + 'static>(item: Value) -> Result<A> {
     // A `Value` is passed on without a copy.
     let mut slot = Some(item);
     if let Some(same) = (&mut slot as &mut dyn Any).downcast_mut::<Option<A>>().and_then(Option::take) {

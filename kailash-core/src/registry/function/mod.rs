@@ -2,21 +2,26 @@
 
 mod arguments;
 mod call;
+mod options;
 mod returned;
 mod signature;
+mod stateful;
 
 use std::sync::Arc;
 
 use arguments::Arguments;
 pub use arguments::AsItem;
 pub use call::NodeFunction;
+pub use options::FunctionOptions;
+use options::WarmupSlot;
 pub use returned::{FunctionOutput, NodeResult};
 pub(super) use signature::{FunctionTypes, Signature};
 
 use super::{RegisteredType, Registry};
 use crate::{
     Result,
-    node::{Body, BuildContext, Configured, Effect, SharedNode, Spec, StreamAdapter},
+    locks::MutexExt,
+    node::{Body, BuildContext, Configured, SharedNode, StreamAdapter},
 };
 
 impl Registry {
@@ -57,70 +62,50 @@ impl Registry {
     ) -> Result<FunctionOptions<'_>> {
         let signature = F::signature();
         let function = Arc::new(function);
-        let node = |arguments| -> SharedNode {
+        let warmup = WarmupSlot::default();
+        let node = |arguments| {
             let body = Arc::clone(&function).into_body(arguments).with_stream_adapter(StreamAdapter::PerItem);
-            Arc::new(FunctionNode { body, always_emits: signature.always_emits })
+            FunctionNode::shared(body, &signature, &warmup)
         };
 
         let mut registered = RegisteredType::from_node(signature.spec(name), node(signature.arguments()));
         if let Some(input) = signature.whole_struct_input() {
             registered = registered.with_item_form(input, node(Arguments::WHOLE));
         }
-        self.add(&Arc::new(registered.with_signature(signature)))?;
+        self.add_function(registered.with_signature(signature), warmup)
+    }
+
+    fn add_function(
+        &mut self,
+        registered: RegisteredType,
+        warmup: WarmupSlot,
+    ) -> Result<FunctionOptions<'_>> {
+        self.add(&Arc::new(registered))?;
 
         // The type was just added, so no workflow or other registry shares it yet.
         let added = Arc::make_mut(&mut self.types).last_mut();
-        Ok(FunctionOptions(added.and_then(Arc::get_mut).map(RegisteredType::spec_mut)))
+        Ok(FunctionOptions { spec: added.and_then(Arc::get_mut).map(RegisteredType::spec_mut), warmup })
     }
 }
 
 struct FunctionNode {
     body: Body,
     always_emits: bool,
+    warmup: WarmupSlot,
+}
+
+impl FunctionNode {
+    fn shared(body: Body, signature: &Signature, warmup: &WarmupSlot) -> SharedNode {
+        Arc::new(Self { body, always_emits: signature.always_emits, warmup: Arc::clone(warmup) })
+    }
 }
 
 impl Configured for FunctionNode {
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        Ok(self.body.clone())
+        Ok(Body { ready: self.warmup.locked().clone(), ..self.body.clone() })
     }
 
     fn always_emits(&self, _: &str) -> bool {
         self.always_emits
-    }
-}
-
-/// The properties of a function node that its types cannot show. Returned by [`Registry::function`].
-pub struct FunctionOptions<'r>(Option<&'r mut Spec>);
-
-impl FunctionOptions<'_> {
-    fn change(mut self, change: impl FnOnce(&mut Spec)) -> Self {
-        self.0.as_deref_mut().map(change);
-        self
-    }
-
-    /// Declares that the result depends only on the inputs. After a crash, the function runs again.
-    pub fn pure(self) -> Self {
-        self.change(|spec| spec.effect = Effect::Pure)
-    }
-
-    /// Declares that a repeated call changes nothing, such as a read. After a crash, the function runs again.
-    pub fn idempotent(self) -> Self {
-        self.change(|spec| spec.effect = Effect::Idempotent)
-    }
-
-    /// Declares that the function sends [`Context::idempotency_key`](crate::node::Context::idempotency_key) to a
-    /// service that deduplicates by it. After a crash, the function runs again.
-    pub fn honours_key(self) -> Self {
-        self.change(|spec| spec.honours_key = true)
-    }
-
-    /// Declares that the function uses state of its process, so it is never sent to workers.
-    pub fn host_local(self) -> Self {
-        self.change(|spec| spec.stays = true)
-    }
-
-    /// Sets the version of the type; see [`Spec::version`].
-    pub fn version(self, version: u32) -> Self {
-        self.change(|spec| spec.version = version)
     }
 }
