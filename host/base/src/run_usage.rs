@@ -32,7 +32,7 @@ struct WorkflowUse {
     seconds: Option<f64>,
 }
 
-/// Records the start times and durations of runs. Durations have no alert thresholds, because the expected duration of
+/// Records the start times and durations of runs. Durations have no default thresholds, because the expected duration of
 /// a workflow is unknown.
 pub struct RunUsageRecorder {
     monitoring: Monitoring,

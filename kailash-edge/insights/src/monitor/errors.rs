@@ -3,7 +3,7 @@
 use kailash_core::{Error, ErrorKind};
 
 use super::{
-    MonitorSettings, NotFinite,
+    MonitorSettings,
     series::{BadKey, RecordError},
 };
 
@@ -27,12 +27,6 @@ impl From<RecordError> for Error {
 impl From<BadKey> for Error {
     fn from(key: BadKey) -> Self {
         Self::invalid("monitor.key", key.to_string()).with_source(key)
-    }
-}
-
-impl From<NotFinite> for Error {
-    fn from(error: NotFinite) -> Self {
-        Self::invalid("monitor.threshold", error.to_string()).with_source(error)
     }
 }
 

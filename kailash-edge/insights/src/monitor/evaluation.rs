@@ -1,7 +1,7 @@
 //! Evaluates new samples against thresholds and detectors, and updates alerts and edge health.
 
 use super::{
-    MetricType, Monitor, Severity,
+    Comparison, MetricType, Monitor, Severity, Threshold,
     alerts::{Cause, Finding, Resolution},
     cpu_load::SustainedLoad,
     series::{SeriesId, SeriesKey},
@@ -34,7 +34,8 @@ impl Monitor {
         state.latest = at;
         state.value = value;
         let previous = state.severity;
-        let breached = state.metric.and_then(|metric| self.thresholds.grade(metric, previous, value));
+        let thresholds = self.store.key(id).and_then(|key| self.thresholds.of(state.metric, key));
+        let breached = thresholds.and_then(|set| set.grade(previous, value));
         let level = state.effective_severity(breached, self.settings.health.busy);
         let detector = state.detector.as_mut().filter(|_| self.anomaly_detection);
         let scored = detector.map(|detector| (detector.observe(at, value), detector.alarm()));
@@ -58,11 +59,18 @@ impl Monitor {
             }
             sync_findings(&mut self.edges, state);
         }
-        if let (Some(severity), Some(metric)) = (level, state.metric) {
-            let threshold = self.thresholds.get(metric, severity);
-            let finding = Finding { series: key, cause: Cause::Threshold, severity, value, threshold };
-            self.alert_store
-                .report(now, &finding, || breach_message(metric, key, severity, value, threshold));
+
+        let thresholds = self.thresholds.of(state.metric, key);
+        if let Some(threshold) = level.and_then(|severity| thresholds?.get(severity)) {
+            let severity = threshold.severity;
+            let finding = Finding {
+                series: key,
+                cause: Cause::Threshold,
+                severity,
+                value,
+                threshold: Some(threshold.value),
+            };
+            self.alert_store.report(now, &finding, || breach_message(key, value, threshold));
         }
     }
 
@@ -145,19 +153,24 @@ pub(super) fn sync_findings(edges: &mut super::edges::EdgeTable, state: &SeriesS
 }
 
 /// Describes a threshold breach: "latency on west is 2.400 s: critical from 2.000 s upwards".
-pub(super) fn breach_message(
-    metric: MetricType,
-    key: &SeriesKey,
-    severity: Severity,
-    value: f64,
-    threshold: Option<f64>,
-) -> String {
+pub(super) fn breach_message(key: &SeriesKey, value: f64, threshold: Threshold) -> String {
     let edge = if key.edge().is_empty() { String::new() } else { format!(" on {}", key.edge()) };
     let tags: Vec<_> = key.tags().map(|(name, value)| format!("{name} {value}")).collect();
     let tags = if tags.is_empty() { String::new() } else { format!(" ({})", tags.join(", ")) };
-    let threshold = threshold.map_or_else(String::new, |threshold| {
-        let side = if metric.lower_is_worse() { "down" } else { "up" };
-        format!(" from {} {side}wards", metric.show(threshold))
-    });
-    format!("{metric}{edge}{tags} is {}: {severity}{threshold}", metric.show(value))
+
+    let metric = key.metric();
+    let show = |value: f64| match MetricType::from_name(metric) {
+        Some(metric) => metric.show(value),
+        None => value.to_string(),
+    };
+    let side = match threshold.comparison {
+        Comparison::AtLeast => "upwards",
+        Comparison::AtMost => "downwards",
+    };
+    format!(
+        "{metric}{edge}{tags} is {}: {} from {} {side}",
+        show(value),
+        threshold.severity,
+        show(threshold.value)
+    )
 }

@@ -8,7 +8,10 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, Weak},
+    sync::{
+        Arc, Mutex, MutexGuard, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -18,12 +21,12 @@ use kailash_core::{
     locks::MutexExt,
 };
 use tokio::{
-    sync::Notify,
+    sync::{Notify, futures::Notified},
     time::{MissedTickBehavior, interval},
 };
 
 use super::{
-    Detectors, Measurement, Metrics, Monitor, MonitorSettings, Query,
+    Detectors, Measurement, Metrics, Monitor, MonitorSettings, Query, Severity, Threshold,
     collect::Collector,
     collector_thread::{CollectorThread, stop_all},
     journal::{JournalStorage, MIN_VALID_CLOCK, RestoredMonitor},
@@ -49,8 +52,9 @@ struct Inner {
     /// Offset added to the clock while the clock is not set, in microseconds.
     clock_offset: i64,
     monitor: Mutex<Monitor>,
-    /// Notified when the outbox of alerts is no longer empty.
-    outbox_filled: Notify,
+    /// Notified for each new notification of an alert, and when the monitor ends.
+    changed: Notify,
+    has_ended: AtomicBool,
     /// The journal, if the monitor is persistent. The lock serializes writes.
     storage: Arc<tokio::sync::Mutex<Option<JournalHandle>>>,
     /// When the detectors were saved; `i64::MIN` if the next write must save them.
@@ -115,7 +119,8 @@ impl Monitoring {
             clock: Arc::new(SystemClock::default()),
             clock_offset,
             monitor: Mutex::new(monitor),
-            outbox_filled: Notify::new(),
+            changed: Notify::new(),
+            has_ended: AtomicBool::new(false),
             storage: Arc::new(tokio::sync::Mutex::new(storage)),
             detectors_saved: Mutex::new(
                 SystemClock::default().now().unix_micros().saturating_add(clock_offset),
@@ -130,14 +135,56 @@ impl Monitoring {
         self.0.update(|monitor| f(monitor, now))
     }
 
+    /// Records a `value` of `metric` for this host. `GET /metrics` shows the latest one.
+    ///
+    /// # Errors
+    /// Kind `Invalid` for an empty name, or a value that is not finite; kind `Limit` if the memory for samples is full.
+    pub fn record(&self, metric: &str, value: f64) -> Result<()> {
+        self.record_tagged(metric, &[], value)
+    }
+
+    /// Like [`record`](Self::record), in the series with these `tags`. Each series raises its own alerts.
+    ///
+    /// # Errors
+    /// As [`record`](Self::record).
+    pub fn record_tagged(&self, metric: &str, tags: &[(&str, &str)], value: f64) -> Result<()> {
+        let measurement = Measurement { edge_node: LOCAL, metric, tags, value, at: None };
+        Ok(self.with(|monitor, now| monitor.record_exported(now, &measurement))?)
+    }
+
+    /// Sets the threshold of `metric` for its severity. It applies to the latest values at once, and survives a restart.
+    ///
+    /// # Errors
+    /// Kind `Invalid` for an empty name, or a value that is not finite; kind `Limit` if 1,000 custom metrics already have
+    /// thresholds.
+    pub fn set_threshold(&self, metric: &str, threshold: Threshold) -> Result<()> {
+        self.with(|monitor, now| monitor.set_threshold(now, metric, threshold))
+    }
+
+    /// Removes the threshold of `metric` for `severity`.
+    pub fn remove_threshold(&self, metric: &str, severity: Severity) {
+        self.with(|monitor, now| monitor.remove_threshold(now, metric, severity));
+    }
+
     /// Waits while the outbox of alerts is empty.
     #[doc(hidden)]
     pub async fn wait_for_notification(&self) {
-        // Register before checking, so that no notification is lost.
-        let filled = self.0.outbox_filled.notified();
-        if !has_notification(&self.0.monitor.locked()) {
-            filled.await;
+        loop {
+            // Register before checking, so that no notification is lost.
+            let changed = self.changed();
+            if has_notification(&self.0.monitor.locked()) {
+                return;
+            }
+            changed.await;
         }
+    }
+
+    pub(super) fn changed(&self) -> Notified<'_> {
+        self.0.changed.notified()
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.0.has_ended.load(Ordering::SeqCst)
     }
 
     /// Returns the time in microseconds since the epoch. While the clock is not set, time continues from the last
@@ -203,11 +250,13 @@ impl Monitoring {
         self.stop_where(|name, watch| !watch.is_permanent && edge.is_none_or(|edge| edge == name))
     }
 
-    /// Stops all watches, and makes the next [`write`](Self::write) save the detectors. Returns whether any watch was
-    /// stopped. Blocks for at most one second.
+    /// Stops all watches and receivers of alerts, and makes the next [`write`](Self::write) save the detectors. Returns
+    /// whether any watch was stopped. Blocks for at most one second.
     pub fn end(&self) -> bool {
         let any_stopped = self.stop_where(|_, _| true);
         *self.0.detectors_saved.locked() = i64::MIN;
+        self.0.has_ended.store(true, Ordering::SeqCst);
+        self.0.changed.notify_waiters();
         any_stopped
     }
 
@@ -270,10 +319,10 @@ impl Inner {
 
     fn update<T>(&self, change: impl FnOnce(&mut Monitor) -> T) -> T {
         let mut monitor = self.monitor.locked();
-        let had_notification = has_notification(&monitor);
+        let sequence = monitor.alert_store().outbox().next_sequence();
         let result = change(&mut monitor);
-        if !had_notification && has_notification(&monitor) {
-            self.outbox_filled.notify_waiters();
+        if monitor.alert_store().outbox().next_sequence() != sequence {
+            self.changed.notify_waiters();
         }
         result
     }

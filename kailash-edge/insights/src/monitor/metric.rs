@@ -1,4 +1,4 @@
-//! Metric types that have thresholds, and alert severities.
+//! The built-in metric types, which have units and default thresholds, and alert severities.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -10,6 +10,7 @@
 //!
 //! The JSON Schemas describe reports as nodes and the HTTP API return them, with times as text.
 
+mod alert_receiver;
 pub mod alerts;
 pub mod analytics;
 pub mod collect;
@@ -32,6 +33,7 @@ pub mod series;
 mod series_state;
 pub mod sketch;
 mod state;
+mod threshold;
 mod thresholds;
 #[doc(hidden)]
 pub mod varint;
@@ -39,6 +41,7 @@ pub mod varint;
 #[cfg(test)]
 mod tests;
 
+pub use alert_receiver::AlertReceiver;
 pub use detector::{Detector, Detectors, Judgement};
 #[doc(hidden)]
 pub use faults::FaultKind;
@@ -46,4 +49,5 @@ pub use host::{LOCAL, Monitoring};
 pub use metric::{MetricType, Severity};
 pub use queries::{Health, MetricValue, Metrics, Query, RecentValues, Summary};
 pub use state::{Measurement, Monitor, MonitorSettings};
-pub use thresholds::{NotFinite, Thresholds};
+pub use threshold::{Comparison, Threshold};
+pub use thresholds::Thresholds;

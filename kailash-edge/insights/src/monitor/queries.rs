@@ -240,11 +240,9 @@ impl Monitor {
             health.issues.extend(findings.iter().take(MAX_ISSUES).filter_map(|(id, level)| {
                 let watch = self.series_states.get(**id)?;
                 let key = self.store.key(**id)?;
-                let (Some(metric), Some(severity)) = (watch.metric, **level) else {
-                    return Some(format!("{} is unusual", key.metric()));
-                };
-                let threshold = self.thresholds.get(metric, severity);
-                Some(super::evaluation::breach_message(metric, key, severity, watch.value, threshold))
+                let Some(severity) = **level else { return Some(format!("{} is unusual", key.metric())) };
+                let threshold = self.thresholds.of(watch.metric, key)?.get(severity)?;
+                Some(super::evaluation::breach_message(key, watch.value, threshold))
             }));
         }
         if health.status == HealthStatus::Unknown {

@@ -7,7 +7,7 @@ pub(super) struct SeriesState {
     pub(super) id: SeriesId,
     /// The slot of the series' edge in the edge table.
     pub(super) edge: u32,
-    /// The metric type, if the metric has thresholds.
+    /// The metric type, if the metric is a built-in one.
     pub(super) metric: Option<MetricType>,
     pub(super) severity: Option<Severity>,
     /// For CPU usage: how long the load has been high.
@@ -20,6 +20,8 @@ pub(super) struct SeriesState {
     pub(super) detector: Option<Box<dyn Detector>>,
     /// Whether the series' key has been written to the journal.
     pub(super) journalled: bool,
+    /// Whether a program or a node records the series, as opposed to the host, which has metrics for its own.
+    pub(super) is_exported: bool,
 }
 
 impl SeriesState {
@@ -77,6 +79,10 @@ impl SeriesStates {
 
     pub(super) fn get(&self, id: SeriesId) -> Option<&SeriesState> {
         self.slots.get(id.slot as usize)?.as_ref().filter(|state| state.id == id)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &SeriesState> {
+        self.slots.iter().flatten()
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut SeriesState> {

@@ -8,17 +8,18 @@
 //! One lock protects all state, because a sample takes a fraction of a microsecond. A host that needs more throughput
 //! can shard edges across several monitors: only the summary combines edges.
 
+use kailash_core::Error;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Detectors, MetricType, NotFinite, Severity, Thresholds,
+    Detectors, MetricType, Severity, Threshold, Thresholds,
     alerts::{AlertSettings, AlertStore},
     cpu_load::SustainedLoad,
     edges::EdgeTable,
     health::HealthSettings,
     journal::JournalBuffer,
     overrides::SettingsOverrides,
-    series::{RecordError, SeriesId, SeriesKey, Store, StoreSettings},
+    series::{RecordError, Selector, SeriesId, SeriesKey, Store, StoreSettings},
     series_state::{SeriesState, SeriesStates},
 };
 
@@ -39,7 +40,7 @@ pub struct MonitorSettings {
 pub struct Measurement<'a> {
     /// The edge that was measured; may be empty.
     pub edge_node: &'a str,
-    /// The metric name: that of a [`MetricType`], or a custom name, which has no thresholds.
+    /// The metric name: that of a [`MetricType`], or a custom one.
     pub metric: &'a str,
     /// Tags that distinguish the series from others.
     pub tags: &'a [(&'a str, &'a str)],
@@ -109,6 +110,32 @@ impl Monitor {
         Ok(id)
     }
 
+    /// Like [`Monitor::record_metric`], for a value of a program or a node. Its series is then among the
+    /// [exported](Monitor::exported) ones.
+    ///
+    /// # Errors
+    /// [`RecordError`]; the store counts the rejection.
+    pub fn record_exported(&mut self, now: i64, measurement: &Measurement<'_>) -> Result<(), RecordError> {
+        let id = self.record_metric(now, measurement)?;
+        if let Some(state) = self.series_states.get_mut(id) {
+            state.is_exported = true;
+        }
+        Ok(())
+    }
+
+    /// Returns the latest value of each series that a program or a node has recorded, unless it has fallen silent.
+    pub fn exported(&self, now: i64) -> impl Iterator<Item = (&SeriesKey, f64)> {
+        let current =
+            self.series_states.iter().filter(move |state| state.is_exported && self.is_current(now, state));
+        current.filter_map(|state| Some((self.store.key(state.id)?, state.value)))
+    }
+
+    /// Returns whether the latest value of a series still describes its state.
+    fn is_current(&self, now: i64, state: &SeriesState) -> bool {
+        let is_recent = |written: i64| now.saturating_sub(written) < self.settings.health.silence;
+        state.latest > i64::MIN && self.store.written(state.id).is_some_and(is_recent)
+    }
+
     /// Returns the id of the series `key`, and creates the series if necessary. Callers that record often can cache the
     /// id.
     ///
@@ -131,6 +158,7 @@ impl Monitor {
                 last_anomaly: None,
                 detector: self.detectors.as_ref().filter(below_limit).map(|detectors| detectors.create(key)),
                 journalled: false,
+                is_exported: false,
             };
             self.series_states.insert(state);
         }
@@ -153,38 +181,40 @@ impl Monitor {
         Ok(())
     }
 
-    /// Sets a threshold of a metric type, or removes it for `None`. Re-evaluates the latest values immediately.
+    /// Sets the threshold of `metric` for its severity. Re-evaluates the latest values immediately.
     ///
     /// # Errors
-    /// [`NotFinite`].
-    pub fn set_threshold(
-        &mut self,
-        now: i64,
-        metric: MetricType,
-        severity: Severity,
-        value: Option<f64>,
-    ) -> Result<(), NotFinite> {
-        self.thresholds.set(metric, severity, value)?;
+    /// Kind `Invalid` for an invalid name, or a value that is not finite; kind `Limit`, code `monitor.thresholds`.
+    pub fn set_threshold(&mut self, now: i64, metric: &str, threshold: Threshold) -> Result<(), Error> {
+        self.thresholds.set(metric, threshold)?;
+        self.apply_thresholds(now, metric);
+        Ok(())
+    }
+
+    /// Removes the threshold of `metric` for `severity`. Re-evaluates the latest values immediately.
+    pub fn remove_threshold(&mut self, now: i64, metric: &str, severity: Severity) {
+        self.thresholds.remove(metric, severity);
+        self.apply_thresholds(now, metric);
+    }
+
+    fn apply_thresholds(&mut self, now: i64, metric: &str) {
         if let Some(journal) = &mut self.journal {
             journal.settings_changed = true;
         }
-        // A stale value does not describe the current state.
-        let HealthSettings { silence, busy, .. } = self.settings.health;
-        let recent = |state: &&mut SeriesState| {
-            let written = self.store.written(state.id);
-            state.latest > i64::MIN && written.is_some_and(|written| now.saturating_sub(written) < silence)
-        };
-        let affected =
-            self.series_states.iter_mut().filter(|state| state.metric == Some(metric)).filter(recent);
-        let affected = affected.map(|state| {
+
+        for id in self.store.select(&Selector { metric: Some(metric), ..Selector::default() }) {
+            if !self.series_states.get(id).is_some_and(|state| self.is_current(now, state)) {
+                continue;
+            }
+            let (Some(state), Some(key)) = (self.series_states.get_mut(id), self.store.key(id)) else {
+                continue;
+            };
+            let value = state.value;
             // Drop a severity that only the hysteresis of the old threshold sustained.
-            let breached = self.thresholds.grade(metric, None, state.value);
-            (state.id, state.effective_severity(breached, busy), state.value)
-        });
-        for (id, level, value) in affected.collect::<Vec<_>>() {
+            let breached = self.thresholds.of(state.metric, key).and_then(|set| set.grade(None, value));
+            let level = state.effective_severity(breached, self.settings.health.busy);
             self.update_severity(now, id, level, value);
         }
-        Ok(())
     }
 
     /// Returns the current thresholds.

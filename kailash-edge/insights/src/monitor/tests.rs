@@ -116,9 +116,11 @@ fn new_threshold_applies_to_the_latest_values() {
     record(&mut monitor, 0, "throughput", 5.0);
     record(&mut monitor, 0, "latency", 0.6);
     assert_eq!(active(&monitor).len(), 1);
-    monitor.set_threshold(START, MetricType::Throughput, Severity::Error, Some(10.0)).unwrap();
+    monitor
+        .set_threshold(START, "throughput", Threshold::at_most(10.0).with_severity(Severity::Error))
+        .unwrap();
     assert_eq!(active(&monitor).len(), 2);
-    monitor.set_threshold(START, MetricType::Latency, Severity::Warning, Some(0.61)).unwrap();
+    monitor.set_threshold(START, "latency", Threshold::at_least(0.61)).unwrap();
     assert_eq!(active(&monitor).len(), 1);
 }
 

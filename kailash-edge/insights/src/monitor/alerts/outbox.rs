@@ -3,12 +3,17 @@
 //! The sender reads the oldest notifications, delivers them with its own retries, and confirms the last sequence
 //! number. Delivery is at least once: a crash can cause duplicates, and only an overflow of the queue loses
 //! notifications.
+//!
+//! The newest notifications stay after their delivery, for the receivers within the process. Those confirm nothing.
 
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
 use super::Alert;
+
+/// The number of notifications that stay although they no longer wait.
+const MAX_RETAINED: usize = 1000;
 
 /// A notification with a snapshot of its alert.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -36,6 +41,8 @@ pub enum Event {
 pub struct Outbox {
     next: u64,
     waiting: VecDeque<Notification>,
+    /// The newest notifications that precede `waiting`.
+    retained: VecDeque<Notification>,
     /// Number of notifications dropped on overflow.
     dropped: u64,
 }
@@ -49,9 +56,23 @@ impl Outbox {
 
     fn truncate(&mut self, capacity: usize) {
         while self.waiting.len() > capacity {
-            self.waiting.pop_front();
+            self.retire_oldest();
             self.dropped += 1;
         }
+    }
+
+    fn retire_oldest(&mut self) {
+        if self.retained.len() == MAX_RETAINED {
+            self.retained.pop_front();
+        }
+        self.retained.extend(self.waiting.pop_front());
+    }
+
+    /// Returns the oldest notification whose number is at least `sequence`, whether or not it still waits.
+    pub(in crate::monitor) fn first_from(&self, sequence: u64) -> Option<&Notification> {
+        [&self.retained, &self.waiting].into_iter().find_map(|notifications| {
+            notifications.get(notifications.partition_point(|notification| notification.sequence < sequence))
+        })
     }
 
     /// Raises the next sequence number to at least `min`.
@@ -60,7 +81,7 @@ impl Outbox {
     }
 
     /// Returns the sequence number of the next notification.
-    pub(super) fn next_sequence(&self) -> u64 {
+    pub(in crate::monitor) fn next_sequence(&self) -> u64 {
         self.next
     }
 
@@ -71,6 +92,8 @@ impl Outbox {
         self.waiting.retain(|notification| notification.sequence >= first_pending);
         self.next = self.next.max(next);
         self.truncate(capacity);
+        // No receiver within this process has existed yet.
+        self.retained.clear();
     }
 
     /// Returns the pending notifications, oldest first.
@@ -86,7 +109,9 @@ impl Outbox {
 
     pub(super) fn mark_delivered(&mut self, sequence: u64) -> bool {
         let before = self.waiting.len();
-        self.waiting.retain(|notification| notification.sequence > sequence);
+        while self.waiting.front().is_some_and(|notification| notification.sequence <= sequence) {
+            self.retire_oldest();
+        }
         self.waiting.len() < before
     }
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use super::{
     super::{
-        Monitor,
+        Monitor, Thresholds,
         alerts::{AlertFilter, Cause, Resolution},
         evaluation::sync_findings,
         series::{SeriesId, SeriesKey},
@@ -105,7 +105,7 @@ impl Replay {
                 self.monitor.alert_store.load(&mut saved).ok()?;
             }
             EntryKind::Thresholds => {
-                self.monitor.thresholds = rmp_serde::from_slice(varint::read_bytes(rest)?).ok()?;
+                self.monitor.thresholds = Thresholds::decode(varint::read_bytes(rest)?)?;
             }
             EntryKind::Overrides => {
                 let overrides = rmp_serde::from_slice(varint::read_bytes(rest)?).ok()?;

@@ -73,7 +73,9 @@ fn crash_loses_only_unflushed_data() {
     let mut storage = opened.kept;
     assert!(opened.damage.is_none());
     record(&mut monitor, 0, "west", 3.0);
-    monitor.set_threshold(START, MetricType::Throughput, Severity::Error, Some(7.0)).unwrap();
+    monitor
+        .set_threshold(START, "throughput", Threshold::at_most(7.0).with_severity(Severity::Error))
+        .unwrap();
     pollster::block_on(storage.write(monitor.flush(START).unwrap())).unwrap();
     record(&mut monitor, 1, "west", 4.0);
     // A copy of the files is the state that a killed process would leave.

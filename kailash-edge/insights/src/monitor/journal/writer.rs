@@ -147,7 +147,7 @@ impl Monitor {
             journal.push_blob(EntryKind::Alerts, &rmp_serde::to_vec(&self.alert_store.save(starts_round))?);
         }
         if std::mem::take(&mut journal.settings_changed) || starts_round {
-            journal.push_blob(EntryKind::Thresholds, &rmp_serde::to_vec(&self.thresholds)?);
+            journal.push_blob(EntryKind::Thresholds, &self.thresholds.encode()?);
             journal.push_blob(EntryKind::Overrides, &rmp_serde::to_vec(&self.overrides)?);
         }
         journal.credit += samples as i64;

@@ -42,7 +42,7 @@ ports! {
         METRIC_TYPE as Data: optional(
             Kind::Text,
             "The metric: latency (seconds), throughput (per second), error_rate, resource_usage, availability or \
-             cache_hit_rate (0 to 1). Any other name can be recorded and queried, but has no thresholds.",
+             cache_hit_rate (0 to 1), or any other name.",
         ),
         VALUE: optional(Kind::Number, "The measured value; for record_metric."),
         TAGS as Data: with_default(
@@ -84,6 +84,11 @@ ports! {
             Kind::Bool,
             true,
             "Whether anomalies also raise alerts, if the host can detect them; for start_monitor.",
+        ),
+        COMPARISON as Data: optional(
+            Kind::Text,
+            "Which values reach the threshold: at_least or at_most `threshold_value`; for set_threshold. If omitted, \
+             throughput, availability and cache_hit_rate use at_most, and all other metrics at_least.",
         ),
     }
 }

@@ -2,7 +2,7 @@
 
 use kailash_core::{Error, ErrorKind, Result, Value, node::Context, value};
 use kailash_edge::monitor::{
-    LOCAL, MetricType, MetricValue, Monitoring, Query, Severity,
+    Comparison, LOCAL, Measurement, MetricValue, Monitoring, Query, Severity, Threshold,
     alerts::{Alert, AlertFilter},
     series::{Aggregate, Selector, SeriesKey},
 };
@@ -100,10 +100,13 @@ fn record(monitoring: &Monitoring, inputs: &OperationInputs) -> Result<Operation
     let metric = metric_name(inputs)?;
     let value = inputs.required_number("value")?;
     let tags = parse_tags(inputs)?;
-    let series = SeriesKey::new(metric, edge_name(inputs), borrow_tags(&tags))?;
+    let tags = borrow_tags(&tags);
+    let edge_node = edge_name(inputs);
+    let series = SeriesKey::new(metric, edge_node, tags.iter().copied())?;
+
+    let measurement = Measurement { edge_node, metric, tags: &tags, value, at: None };
     let samples = monitoring.with(|monitor, now| {
-        let id = monitor.series(now, &series)?;
-        monitor.record(now, id, now, value).map(|()| Aggregate::sample(now, value))
+        monitor.record_exported(now, &measurement).map(|()| Aggregate::sample(now, value))
     })?;
     let metric = readable(&MetricValue { series, samples })?;
     Ok(success([("metric_recorded", true.into()), ("metric", metric)]))
@@ -172,13 +175,14 @@ async fn analytics(
 }
 
 fn set_threshold(monitoring: &Monitoring, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let metric = parse_metric_type(inputs)?;
+    let metric = threshold_metric(inputs)?;
     let value = inputs.required_number("threshold_value")?;
     let severity = parse_severity(inputs)?.unwrap_or(Severity::Warning);
-    monitoring.with(|monitor, now| monitor.set_threshold(now, metric, severity, Some(value)))?;
+    let comparison = parse_comparison(inputs, metric)?;
+    monitoring.set_threshold(metric, Threshold::new(comparison, value).with_severity(severity))?;
     Ok(success([
         ("threshold_set", true.into()),
-        ("metric_type", metric.name().into()),
+        ("metric_type", metric.into()),
         ("severity", severity.name().into()),
         ("value", value.into()),
     ]))
@@ -215,14 +219,25 @@ fn metric_name(inputs: &OperationInputs) -> Result<&str> {
     inputs.required_text("metric_type", "name the metric, such as latency")
 }
 
-/// Returns the metric, which must be one that supports thresholds.
-fn parse_metric_type(inputs: &OperationInputs) -> Result<MetricType> {
+/// Returns the metric of a threshold, which must be a name that a series can have.
+fn threshold_metric(inputs: &OperationInputs) -> Result<&str> {
     let name = metric_name(inputs)?;
-    MetricType::from_name(name).ok_or_else(|| {
-        Error::invalid("monitoring.metric", format!("metric `{name}` has no thresholds"))
-            .at("metric_type")
-            .with_hint(format!("one of: {}", MetricType::ALL.map(MetricType::name).join(" ")))
-    })
+    if let Err(reason) = SeriesKey::new(name, "", []) {
+        let error = Error::invalid("monitoring.metric", reason.to_string()).at("metric_type");
+        return Err(error.with_hint("use a name such as queue_depth"));
+    }
+    Ok(name)
+}
+
+fn parse_comparison(inputs: &OperationInputs, metric: &str) -> Result<Comparison> {
+    match inputs.text("comparison") {
+        None => Ok(Comparison::usual_for(metric)),
+        Some("at_least") => Ok(Comparison::AtLeast),
+        Some("at_most") => Ok(Comparison::AtMost),
+        Some(other) => Err(Error::invalid("monitoring.comparison", format!("unknown comparison `{other}`"))
+            .at("comparison")
+            .with_hint("one of: at_least at_most")),
+    }
 }
 
 /// Returns the severity, if the inputs name one.

@@ -176,7 +176,11 @@ async fn invalid_input_is_rejected_with_a_hint() {
         (record("latency", f64::NAN), "monitoring.value"),
         (value!({"operation": "get_alerts", "severity": "bad"}), "monitoring.severity"),
         (value!({"operation": "set_threshold", "metric_type": "latency"}), "monitoring.input"),
-        (value!({"operation": "set_threshold", "metric_type": "speed"}), "monitoring.metric"),
+        (value!({"operation": "set_threshold", "metric_type": "a\nb"}), "monitoring.metric"),
+        (
+            value!({"operation": "set_threshold", "metric_type": "speed", "threshold_value": 1, "comparison": "<"}),
+            "monitoring.comparison",
+        ),
         (value!({"operation": "query_metrics", "tags": {"a": []}}), "monitoring.tag"),
         (value!({"operation": "query_metrics", "time_range_minutes": 0}), "config.seconds"),
         (value!({"operation": "start_monitor", "alert_cooldown": (-1)}), "config.seconds"),
