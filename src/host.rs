@@ -11,6 +11,7 @@
 
 pub use kailash_core::exec::FencingToken;
 pub use kailash_host::{exposure, lifecycle::Host, preflight::check_files, prices};
+pub use kailash_host_base::metrics::prometheus_client;
 pub use kailash_host_base::{
     artifacts, audit,
     cluster_token::check_cluster_token,
@@ -88,6 +89,16 @@ pub mod hub {
 /// See [`kailash_host_base::keys`].
 pub mod keys {
     pub use kailash_host_base::keys::{Key, Keys, Restrictions, Scope, Scopes};
+}
+
+/// The monitor of a host: samples, their thresholds, and alerts.
+///
+/// See [`kailash_edge::monitor`].
+pub mod monitor {
+    pub use kailash_edge::monitor::{
+        AlertReceiver, Comparison, Monitoring, Severity, Threshold,
+        alerts::{Alert, AlertResolution, Cause, Resolution},
+    };
 }
 
 /// Placed flows: flows whose nodes the cluster assigns to hosts, restarts elsewhere and migrates.

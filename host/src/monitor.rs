@@ -19,7 +19,7 @@ use kailash_edge::{
 use kailash_host_base::{
     config::Config,
     folder_lock::when_unlocked,
-    metrics::{MachineMetrics, Metrics},
+    metrics::{MachineMetrics, Metrics, SampleMetrics},
     service::{HostService, STOP_TIMEOUT, Startup},
     supervisor::FailurePolicy,
     unusable_files::UnusableFiles,
@@ -122,6 +122,7 @@ impl MonitorSampler {
 impl HostService for MonitorSampler {
     fn register_metrics(&self, metrics: &Metrics) {
         metrics.register(MachineMetrics::new(self.monitoring.clone(), self.max_age_micros));
+        metrics.register(SampleMetrics::new(self.monitoring.clone()));
     }
 
     async fn start(&self, startup: &mut Startup<'_>) {

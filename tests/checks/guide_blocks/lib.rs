@@ -47,6 +47,17 @@ mod language_models {}
 #[doc = include_str!("../../../guides/library.md")]
 mod library {}
 
+#[cfg(feature = "serve")]
+#[doc = include_str!("../../../guides/metrics-and-traces.md")]
+mod metrics_and_traces {}
+
+#[doc = include_str!("../../../guides/migration.md")]
+mod migration {}
+
+#[cfg(feature = "serve")]
+#[doc = include_str!("../../../guides/monitoring.md")]
+mod monitoring {}
+
 #[cfg(feature = "testing")]
 #[doc = include_str!("../../../guides/testing.md")]
 mod testing {}

@@ -2,12 +2,14 @@
 //!
 //! Each service registers its own. This module has those that belong to no single service.
 
+mod list;
 mod machine;
 mod nodes;
 #[cfg(feature = "otlp")]
 pub mod otlp;
 #[cfg(feature = "redis")]
 mod queues;
+mod samples;
 #[cfg(feature = "redis")]
 mod worker;
 
@@ -16,20 +18,18 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use kailash_core::{Error, Event, Result, SyncBox, Text, event::EventKind, locks::MutexExt};
 use kailash_nodes_kit::metrics::NodeMetrics;
 use kailash_runtime::Hook;
+pub use prometheus_client;
 use prometheus_client::{
     collector::Collector,
-    encoding::{
-        EncodeLabelSet, EncodeLabelValue, LabelValueEncoder,
-        text::{encode_eof, encode_registry},
-    },
+    encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder, text::encode},
     metrics::{counter::Counter, family::Family, histogram::Histogram},
     registry::{Registry, Unit},
 };
 
-pub use self::machine::MachineMetrics;
 use self::nodes::NodeMetricsCollector;
 #[cfg(feature = "redis")]
 pub use self::worker::WorkerMetrics;
+pub use self::{list::MetricList, machine::MachineMetrics, samples::SampleMetrics};
 
 /// The bucket bounds of duration histograms, in seconds.
 pub const DURATION_BUCKETS: [f64; 12] =
@@ -40,12 +40,12 @@ pub const DURATION_BUCKETS: [f64; 12] =
 pub struct Metrics(Arc<SyncBox<Inner>>);
 
 struct Inner {
-    registry: Mutex<Registry>,
+    registry: Mutex<MetricList>,
     /// The queue metrics from Redis, if workers run the nodes.
     #[cfg(feature = "redis")]
     queues: std::sync::OnceLock<queues::QueueMetrics>,
     /// The metrics that nodes define, without the prefix `kailash`.
-    node_registry: Mutex<Registry>,
+    node_registry: Mutex<MetricList>,
     nodes: Family<NodeLabels, Counter>,
     node_seconds: Histogram,
     requests: Family<RequestLabels, Counter>,
@@ -87,7 +87,7 @@ impl Default for Metrics {
             requests: Family::default(),
             request_seconds: seconds(),
         };
-        let mut registry = Registry::with_prefix("kailash");
+        let mut registry = MetricList::default();
         registry.register("nodes", "Node attempts, by outcome", inner.nodes.clone());
         let histogram = inner.node_seconds.clone();
         registry.register_with_unit("node_duration", "Duration of a node attempt", Unit::Seconds, histogram);
@@ -138,19 +138,19 @@ impl Metrics {
     /// Adds metrics that `collector` reads at each scrape. Their names get the prefix `kailash_`.
     #[doc(hidden)]
     pub fn register(&self, collector: impl Collector) {
-        self.registry().register_collector(Box::new(collector));
+        self.registry().register_collector(Arc::new(collector));
     }
 
     /// Locks the registry, to add counters, gauges and histograms that a service updates itself.
     #[doc(hidden)]
-    pub fn registry(&self) -> MutexGuard<'_, Registry> {
+    pub fn registry(&self) -> MutexGuard<'_, MetricList> {
         self.0.registry.locked()
     }
 
     /// Adds the metrics that nodes define.
     #[doc(hidden)]
     pub fn add_nodes(&self, metrics: NodeMetrics) {
-        self.0.node_registry.locked().register_collector(Box::new(NodeMetricsCollector(metrics)));
+        self.0.node_registry.locked().register_collector(Arc::new(NodeMetricsCollector(metrics)));
     }
 
     /// Adds the queue and worker metrics from Redis.
@@ -159,6 +159,22 @@ impl Metrics {
     pub fn add_queues(&self, fleet: kailash_runtime::Fleet) {
         let queues = self.0.queues.get_or_init(|| queues::QueueMetrics::new(fleet));
         self.register(queues.clone());
+    }
+
+    /// Adds all metrics to the `registry` of a program, which then serves them beside its own.
+    pub fn register_in(&self, registry: &mut Registry) {
+        // A scrape of that registry cannot wait for Redis.
+        #[cfg(feature = "redis")]
+        if let Some(queues) = self.0.queues.get() {
+            queues.refresh_in_background();
+        }
+        self.fill(registry);
+    }
+
+    fn fill(&self, registry: &mut Registry) {
+        self.0.registry.locked().fill(registry.sub_registry_with_prefix("kailash"));
+        // A registry of their own puts them after the metrics of the host.
+        self.0.node_registry.locked().fill(registry.sub_registry_with_labels(std::iter::empty()));
     }
 
     /// Encodes all metrics in the OpenMetrics text format. Waits at most a few seconds for values from Redis.
@@ -170,13 +186,11 @@ impl Metrics {
         if let Some(queues) = self.0.queues.get() {
             queues.refresh().await;
         }
+        let mut registry = Registry::default();
+        self.fill(&mut registry);
+
         let mut text = String::new();
-        let mut encode = || {
-            encode_registry(&mut text, &self.0.registry.locked())?;
-            encode_registry(&mut text, &self.0.node_registry.locked())?;
-            encode_eof(&mut text)
-        };
-        encode().map_err(|error| Error::internal(error.to_string()))?;
+        encode(&mut text, &registry).map_err(|error| Error::internal(error.to_string()))?;
         Ok(text)
     }
 }

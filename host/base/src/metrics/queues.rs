@@ -7,13 +7,16 @@ use std::{
 };
 
 use kailash_core::{Error, ErrorKind, Result, locks::MutexExt};
-use kailash_runtime::{Fleet, QueueState, WorkerInfo};
+use kailash_runtime::{Fleet, QueueState, WorkerInfo, task};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric},
     metrics::{MetricType, gauge::ConstGauge},
 };
-use tokio::time::Instant;
+use tokio::{
+    runtime::Handle,
+    time::{Instant, sleep},
+};
 
 /// How long a snapshot is served without a new query.
 const CACHE_TTL: Duration = Duration::from_secs(5);
@@ -26,6 +29,7 @@ pub(super) struct QueueMetrics(Arc<Inner>);
 
 struct Inner {
     fleet: Fleet,
+    executor: Handle,
     /// The time of the last refresh. Locked during a refresh, so that concurrent scrapes share one result.
     refreshed_at: tokio::sync::Mutex<Option<Instant>>,
     /// `None` if the last query failed.
@@ -53,9 +57,23 @@ impl QueueMetrics {
     pub(super) fn new(fleet: Fleet) -> Self {
         Self(Arc::new(Inner {
             fleet,
+            executor: Handle::current(),
             refreshed_at: tokio::sync::Mutex::default(),
             snapshot: Mutex::default(),
         }))
+    }
+
+    /// Keeps the snapshot recent for as long as this collector exists.
+    pub(super) fn refresh_in_background(&self) {
+        let weak = Arc::downgrade(&self.0);
+        let refreshing = async move {
+            while let Some(inner) = weak.upgrade() {
+                Self(inner).refresh().await;
+                sleep(CACHE_TTL).await;
+            }
+        };
+        let _entered = self.0.executor.enter();
+        task::spawn(refreshing);
     }
 
     /// Queries Redis, unless the snapshot is recent.

@@ -1,9 +1,7 @@
 //! The metrics of a hub. None has a label for the device, so their number does not grow with the fleet.
 
-use prometheus_client::{
-    metrics::{counter::Counter, gauge::Gauge},
-    registry::Registry,
-};
+use kailash_host_base::metrics::MetricList;
+use prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 
 /// The counters and gauges of a hub. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -25,7 +23,7 @@ pub(crate) struct HubMetrics {
 }
 
 impl HubMetrics {
-    pub(super) fn register(&self, registry: &mut Registry) {
+    pub(super) fn register(&self, registry: &mut MetricList) {
         registry.register("hub_uploads", "Uploads of devices, with or without records", self.uploads.clone());
         registry.register("hub_results", "Results that the hub has stored", self.results.clone());
         registry.register(

@@ -2,11 +2,12 @@
 
 use kailash_core::exec::{Clock, SystemClock};
 use kailash_edge::coordination::{Coordination, GroupEvent, Role, Status};
+use kailash_host_base::metrics::MetricList;
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric},
     metrics::{counter::Counter, family::Family, gauge::ConstGauge, histogram::Histogram},
-    registry::{Registry, Unit},
+    registry::Unit,
 };
 
 /// The bucket bounds of disk and network latencies, in seconds.
@@ -46,7 +47,7 @@ impl ClusterCounters {
     }
 
     /// Adds the metrics to `registry`.
-    pub(super) fn register(&self, registry: &mut Registry) {
+    pub(super) fn register(&self, registry: &mut MetricList) {
         let commit = "Time from a proposal of this host to its response";
         registry.register_with_unit("cluster_commit_duration", commit, Unit::Seconds, self.commit.clone());
         let sync = "Time to sync the log to disk";
