@@ -1,52 +1,104 @@
-//! Warms registered workflows: prepares and caches their plans, connections and processes before the first run.
+//! Decides where a name is warmed: in the place where its work will run.
 //!
 //! ```text
-//! name ──> newest version ──> its plan, with the bodies of its nodes ──> cached by the runtime
-//!                                               └──> connections, processes ──> held by their pools
+//! a workflow ─┬─ this host may execute it ──> its runtime: the plan, local resources, workers
+//!             └─ `place` sends it elsewhere ──> each member that may get its runs
+//! a member ──> its own workflows, and those that this host sends there
 //! ```
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use async_trait::async_trait;
-use kailash_core::{Error, ErrorKind, Result};
-use kailash_edge::warming::{Warm, WarmReport};
-use kailash_host_runs::workflows::Workflows;
-use kailash_runtime::Runtime;
-use tokio::time::Instant;
+use kailash_core::{Error, ErrorKind, Result, Text, Workflow};
+use kailash_edge::warming::{Warm, WarmReport, Warming};
+use kailash_host_fleet::placement::{LocalWarmer, MemberWarmer, Placement};
+use kailash_host_runs::{runs::Runs, workflows::Workflows};
+use tokio::{sync::watch, time::Instant};
 
-/// Warms the workflows of a host. Holds only a weak reference to the runtime.
-pub(crate) struct WorkflowWarmer {
-    workflows: Workflows,
-    runtime: Weak<dyn Runtime>,
+/// Connects the warming service in two steps, because runs resume, and may warm, before placement starts.
+pub(crate) struct WarmingSetup(watch::Sender<Option<Arc<WarmingPlaces>>>);
+
+impl WarmingSetup {
+    /// Makes the host the target of `warming`. Requests wait for [`WarmingSetup::open`].
+    pub(crate) fn serve(warming: Option<&Warming>, workflows: &Workflows) -> Self {
+        let (sender, places) = watch::channel(None);
+        if let Some(warming) = warming {
+            warming.serve(Arc::new(HostWarmer { workflows: workflows.clone(), places }));
+        }
+        Self(sender)
+    }
+
+    pub(crate) fn open(self, id: &str, workflows: &Workflows, runs: &Runs, placement: &Placement) {
+        let local = LocalWarmer::new(workflows, runs);
+        self.0.send_replace(Some(Arc::new(WarmingPlaces {
+            id: id.into(),
+            local,
+            members: placement.member_warmer(),
+        })));
+    }
 }
 
-impl WorkflowWarmer {
-    /// Creates a warmer for `workflows`, which `runtime` runs.
-    pub(crate) fn new(workflows: Workflows, runtime: &Arc<dyn Runtime>) -> Self {
-        Self { workflows, runtime: Arc::downgrade(runtime) }
+struct HostWarmer {
+    workflows: Workflows,
+    places: watch::Receiver<Option<Arc<WarmingPlaces>>>,
+}
+
+impl HostWarmer {
+    async fn places(&self) -> Result<Arc<WarmingPlaces>> {
+        let mut places = self.places.clone();
+        let opened = places.wait_for(Option::is_some).await.ok().and_then(|places| places.clone());
+        opened
+            .ok_or_else(|| Error::new(ErrorKind::Unavailable, "warming.stopped", "the host has not started"))
     }
 }
 
 #[async_trait]
-impl Warm for WorkflowWarmer {
+impl Warm for HostWarmer {
     async fn warm(&self, name: &str) -> Result<WarmReport> {
+        let places = self.places().await?;
         let started = Instant::now();
-        let version = self.workflows.newest(name)?;
-        let stopped = || Error::new(ErrorKind::Unavailable, "warming.stopped", "the host has stopped");
-        let runtime = self.runtime.upgrade().ok_or_else(stopped)?;
-        let reports = runtime.warm(&version.workflow).await?;
-        let mut description =
-            format!("version {}: plan of {} nodes", version.number, version.workflow.nodes().len());
-        for report in reports {
-            match report.outcome {
-                Ok(()) => description += &format!(", {}", report.what),
-                Err(error) => description += &format!(", without {} ({error})", report.what),
+        let what = match self.workflows.newest(name) {
+            Ok(version) => {
+                let what = places.warm_workflow(&version.workflow).await?;
+                format!("version {}: {what}", version.number)
             }
-        }
-        Ok(WarmReport { what: description, took: started.elapsed() })
+            Err(_) if places.has_host(name) => places.warm_host(name).await?,
+            Err(unknown) => return Err(unknown),
+        };
+        Ok(WarmReport { what, took: started.elapsed() })
     }
 
     fn knows(&self, name: &str) -> bool {
         self.workflows.newest(name).is_ok()
+            || self.places.borrow().as_ref().is_some_and(|places| places.has_host(name))
+    }
+}
+
+/// This host, and the other members if it has a cluster.
+struct WarmingPlaces {
+    id: Text,
+    local: LocalWarmer,
+    members: Option<MemberWarmer>,
+}
+
+impl WarmingPlaces {
+    fn has_host(&self, id: &str) -> bool {
+        self.id == id || self.members.as_ref().is_some_and(|members| members.has_member(id))
+    }
+
+    async fn warm_workflow(&self, workflow: &Workflow) -> Result<String> {
+        let Err(rejection) = self.local.check_place(workflow) else { return self.local.warm(workflow).await };
+        let Some(members) = &self.members else { return Err(rejection) };
+        members.warm_workflow(workflow).await?.ok_or(rejection)
+    }
+
+    async fn warm_host(&self, id: &str) -> Result<String> {
+        let Some(members) = self.members.as_ref().filter(|_| self.id != id) else {
+            return self.local.warm_with_own(Vec::new()).await;
+        };
+
+        let is_forwarded = |workflow: &Workflow| self.local.check_place(workflow).is_err();
+        let forwarded: Vec<Workflow> = self.local.registered().filter(is_forwarded).collect();
+        members.warm_member(id, &forwarded).await
     }
 }

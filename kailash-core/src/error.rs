@@ -236,6 +236,14 @@ impl Error {
         self
     }
 
+    /// Puts `subject` before the message. Unlike [`Error::at`], it keeps what an earlier call has added.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn about(mut self, subject: &str) -> Self {
+        self.0.message = crate::secrets::mask_message(format!("{subject}: {}", self.0.message));
+        self
+    }
+
     /// Sets a hint on how to fix the error.
     #[must_use]
     pub fn with_hint(mut self, hint: impl Into<String>) -> Self {

@@ -115,13 +115,13 @@ pub use journal::{
     TimedHistoryEntry, TimelineEntry,
 };
 pub use memory_limits::MemoryLimits;
-pub use plan::Plan;
+pub use plan::{Plan, WarmupReport};
 #[doc(hidden)]
 pub use run::spans;
 pub use run::{
     ClockReading, Events, Hook, NodeError, NodeStatus, NodeWarning, Outcome, OutputRetention, Permit,
     Prepared, Results, RunControl, RunError, RunHandle, Settings, StartOptions, SteadyTime, TimerClock,
-    Unfinished, WarmupReport,
+    Unfinished,
 };
 #[cfg(feature = "parallel")]
 pub use runtime::ParallelRuntime;

@@ -10,10 +10,10 @@ use kailash_core::{
 use crate::distributed::DistributedRuntime;
 use crate::{
     journal::{JournaledRun, Replayer},
-    plan::{BodyInterceptor, Plan},
+    plan::{BodyInterceptor, Plan, WarmupReport},
     run::{
         ComputeMode, Engine, Outcome, Prepared, Results, RunError, RunHandle, Settings, StartOptions,
-        WarmupReport, execute, execute_blocking, prepare_new, prepare_resumed, warm,
+        execute, execute_blocking, prepare_new, prepare_resumed, warm,
     },
 };
 
@@ -122,7 +122,7 @@ pub trait Runtime: Send + Sync {
 
     /// Compiles and caches the plan of `workflow`, including its node bodies. Then runs the warmups of the bodies
     /// ([`Body::with_warmup`](kailash_core::node::Body::with_warmup)) for up to several seconds and reports each
-    /// outcome. Bodies that run on workers are not warmed up. No node runs.
+    /// outcome. A body that runs on workers is warmed up on each worker that may get it. No node runs.
     ///
     /// # Errors
     /// A service is missing, a document parameter is invalid, or a body cannot be built.
@@ -228,7 +228,7 @@ macro_rules! runtime {
 
             fn remote_nodes(&self, workflow: &Workflow) -> Result<Vec<(u64, Text)>, Issues> {
                 let plan = self.0.plan(workflow)?;
-                Ok(plan.remote_nodes.iter().map(|node| (node.workflow, node.node.clone())).collect())
+                Ok(plan.remote_nodes.iter().map(|node| (node.workflow.number(), node.node.clone())).collect())
             }
 
             fn warm<'a>(

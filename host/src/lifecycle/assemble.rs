@@ -63,7 +63,7 @@ use crate::{
     plant::{self, PlantService},
     rollout_subjects, runtime,
     sets::{Sets, devices::SetAgent},
-    warming::WorkflowWarmer,
+    warming::WarmingSetup,
     webhook::Webhook,
 };
 
@@ -143,9 +143,7 @@ impl Host {
         let settings = runtime_settings(&config, storage.as_ref(), &clock, &metrics, &spans, &bus);
         let runtime = runtime::build(services.clone(), settings, &mut startup).await?;
         let warming = services.get::<Warming>().cloned();
-        if let Some(warming) = &warming {
-            warming.serve(Arc::new(WorkflowWarmer::new(workflows.clone(), &runtime)));
-        }
+        let warming_setup = WarmingSetup::serve(warming.as_ref(), &workflows);
         startup.add_optional(warming.clone().map(StateSaver)).await;
         startup.add_optional(services.get::<Allocation>().cloned().map(StateSaver)).await;
         startup.add(MonitorSaver(monitoring.clone())).await;
@@ -214,6 +212,7 @@ impl Host {
         };
         let placement = Placement::open(&parts)?;
         startup.add(placement.clone()).await;
+        warming_setup.open(&identity.id, &workflows, &runs, &placement);
         let rollouts = Rollouts::new(&config, &placement, &monitoring, clock);
         startup.add(DataReplicator(data.clone())).await;
         #[cfg(feature = "sql")]

@@ -21,6 +21,7 @@ mod remote_body;
 mod reply_reader;
 mod runtime;
 mod submit;
+mod warmup;
 mod wire;
 mod worker;
 mod worker_registry;

@@ -15,12 +15,13 @@ use super::{
     calls::{CallRequest, TaskDispatcher},
     chain::{ChainedNode, NodeChains},
     format::current_format,
+    warmup::warm_workers,
     wire::{NodeDefinition, TaskMessage},
     worker_registry::{PlacedRoute, WorkerRegistry},
 };
 use crate::{
     journal::Payload,
-    plan::{RemoteExecution, RemoteNode},
+    plan::{RemoteExecution, RemoteNode, WarmupReport},
     trace::Tracer,
 };
 
@@ -83,13 +84,9 @@ impl RemoteExecutor {
 }
 
 impl RemoteExecution for RemoteExecutor {
-    fn remote_body(
-        &self,
-        workflow: &Workflow,
-        node: usize,
-        requirements: &RemoteNode,
-        folder: Option<&DocumentFolder>,
-    ) -> Arc<dyn RunAsync> {
+    fn remote_body(&self, requirements: &RemoteNode) -> Arc<dyn RunAsync> {
+        let workflow = &requirements.workflow;
+        let node = requirements.position;
         let planned = &workflow.nodes()[node];
         let config = &planned.config;
         Arc::new(RemoteBody(Arc::new(Inner {
@@ -98,7 +95,7 @@ impl RemoteExecution for RemoteExecutor {
             route: self.route(requirements),
             workflow: workflow.clone(),
             node,
-            folder: folder.cloned(),
+            folder: requirements.folder.clone(),
             at_most_once: config.effect == Effect::Effectful && !config.honours_key,
             chains: self.chains(workflow),
             template: OnceLock::new(),
@@ -107,6 +104,10 @@ impl RemoteExecution for RemoteExecutor {
 
     fn check(&self, nodes: &[RemoteNode]) -> Result<(), Issues> {
         self.registry.check(nodes, &self.default_queue_name)
+    }
+
+    fn warm<'a>(&'a self, nodes: &'a [RemoteNode], cx: Context) -> BoxFuture<'a, Vec<WarmupReport>> {
+        Box::pin(warm_workers(&self.dispatcher, nodes, &self.default_queue_name, cx))
     }
 }
 

@@ -161,7 +161,7 @@ impl PlacedRoute {
 }
 
 /// Returns the reason why a worker cannot run a node, if there is one.
-fn incompatibility(worker: &WorkerInfo, node: &RemoteNode, queue: &str) -> Option<String> {
+pub(super) fn incompatibility(worker: &WorkerInfo, node: &RemoteNode, queue: &str) -> Option<String> {
     let name = &worker.name;
     if !worker.serves(queue) {
         return Some(format!("{name} does not serve the queue"));

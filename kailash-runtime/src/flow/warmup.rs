@@ -7,8 +7,8 @@ use tokio::runtime::Handle;
 
 use super::FlowRuntime;
 use crate::{
-    plan::FlowPlan,
-    run::{WarmupReport, WarmupScope, run_warmups},
+    plan::{FlowPlan, WarmupReport},
+    run::{WarmupScope, run_warmups},
 };
 
 impl FlowRuntime {

@@ -67,6 +67,9 @@ impl Plan {
         if !issues.is_empty() {
             return Err(Issues(issues));
         }
+        let sent: HashSet<_> =
+            remote_nodes.iter().map(|node| (node.workflow.number(), node.position)).collect();
+        let warmups = warmups.into_iter().filter(|(node, _)| !sent.contains(node)).map(|(_, warmup)| warmup);
         let unsupplied = unsupplied_inputs(workflow, &template, &input_offsets);
         let members = &scopes[0].members;
         let mut document_order: Vec<u32> = (0..position(members.len())).collect();
@@ -83,7 +86,7 @@ impl Plan {
             document_order,
             versions,
             remote_nodes,
-            warmups,
+            warmups: warmups.collect(),
             encoded_document: OnceLock::new(),
         })
     }
@@ -160,7 +163,8 @@ pub(super) struct PlanCompiler<'s> {
     template: Vec<Option<Value>>,
     versions: NodeVersions,
     pub(super) remote_nodes: Vec<RemoteNode>,
-    warmups: Vec<Arc<Warmup>>,
+    /// Each warmup with the number of its workflow and the position of its node.
+    warmups: Vec<((u64, usize), Arc<Warmup>)>,
     issues: Vec<Issue>,
 }
 
@@ -191,15 +195,14 @@ impl PlanCompiler<'_> {
         let mut bodies = Vec::with_capacity(nodes.len());
         for (index, node) in nodes.iter().enumerate() {
             let mut body = self.body_of(node)?;
-            // Warming up a body locally is useless if it runs remotely.
-            if self.remote.is_none() {
-                self.warmups.extend(body.ready.clone());
-            }
             if let Some(items) = node.item_input().filter(|_| is_repeated[index]) {
                 check_only_first_output(workflow, index)?;
                 let max_concurrency = concurrent_elements(&node.options);
                 let repeat = Repeat::ForEach { items, max_concurrency, on_error: OnItemError::Fail };
                 body = Body::scope(node.alone(body, node.options.clone(), repeat));
+            }
+            if let Some(warmup) = &body.ready {
+                self.warmups.push(((workflow.number(), index), Arc::clone(warmup)));
             }
             bodies.push(Some(body));
             self.versions.record(node.registered.spec());

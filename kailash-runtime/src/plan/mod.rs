@@ -27,6 +27,7 @@ mod scope_builder;
 mod sequence;
 mod variables;
 mod versions;
+mod warmup_report;
 
 pub(crate) use bind::BoundParams;
 pub(crate) use flow::{FlowEnvironment, FlowLink, FlowMember, FlowPlan, colocation_groups, replica_name};
@@ -38,3 +39,4 @@ pub(crate) use model::{
 };
 pub(crate) use remote::{RemoteExecution, RemoteNode};
 pub(crate) use versions::NodeVersions;
+pub use warmup_report::WarmupReport;

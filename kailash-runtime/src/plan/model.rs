@@ -40,7 +40,7 @@ pub struct Plan {
     pub(crate) versions: NodeVersions,
     /// The nodes that run remotely.
     pub(crate) remote_nodes: Vec<RemoteNode>,
-    /// The warmups of its bodies, including those in nested workflows.
+    /// The warmups of the bodies that run in this process, including those in nested workflows.
     pub(crate) warmups: Vec<Arc<Warmup>>,
     /// The workflow's document in the journal's encoding, cached on first use.
     pub(crate) encoded_document: OnceLock<Bytes>,

@@ -4,27 +4,27 @@ use std::sync::Arc;
 
 use kailash_core::{
     Text, Workflow,
-    node::RunAsync,
+    node::{BoxFuture, Context, RunAsync},
     validate::Issues,
     workflow::{DocumentFolder, PlaceRules},
 };
 
+use super::WarmupReport;
+
 /// Executes node bodies remotely.
 pub(crate) trait RemoteExecution: Send + Sync {
-    /// Returns the local proxy for the body of node `node` of `workflow`, whose paths start at `folder`.
-    fn remote_body(
-        &self,
-        workflow: &Workflow,
-        node: usize,
-        requirements: &RemoteNode,
-        folder: Option<&DocumentFolder>,
-    ) -> Arc<dyn RunAsync>;
+    /// Returns the local proxy for the body of `node`.
+    fn remote_body(&self, node: &RemoteNode) -> Arc<dyn RunAsync>;
 
     /// Checks, before a run starts, that workers can execute these nodes.
     ///
     /// # Errors
     /// Every node type that no worker supports.
     fn check(&self, nodes: &[RemoteNode]) -> Result<(), Issues>;
+
+    /// Has every worker that may get one of `nodes` build its body and run its warmup. Reports each worker, and each
+    /// node without one.
+    fn warm<'a>(&'a self, nodes: &'a [RemoteNode], cx: Context) -> BoxFuture<'a, Vec<WarmupReport>>;
 }
 
 /// The requirements for executing one node remotely.
@@ -34,8 +34,11 @@ pub(crate) trait RemoteExecution: Send + Sync {
 )]
 #[derive(Clone)]
 pub(crate) struct RemoteNode {
-    /// The number of the workflow that has the node.
-    pub(crate) workflow: u64,
+    /// The workflow that has the node, and the position of the node in it.
+    pub(crate) workflow: Workflow,
+    pub(crate) position: usize,
+    /// The folder at which its paths start.
+    pub(crate) folder: Option<DocumentFolder>,
     pub(crate) node: Text,
     pub(crate) type_name: &'static str,
     pub(crate) version: u32,
@@ -46,13 +49,20 @@ pub(crate) struct RemoteNode {
 }
 
 impl RemoteNode {
-    pub(super) fn new(workflow: &Workflow, node: usize, enclosing_rules: &[PlaceRules]) -> Self {
-        let node = &workflow.nodes()[node];
+    pub(super) fn new(
+        workflow: &Workflow,
+        position: usize,
+        folder: Option<&DocumentFolder>,
+        enclosing_rules: &[PlaceRules],
+    ) -> Self {
+        let node = &workflow.nodes()[position];
         let spec = node.registered.spec();
         let mut place = enclosing_rules.to_vec();
         place.extend(worker_rules(workflow, &node.id));
         Self {
-            workflow: workflow.number(),
+            workflow: workflow.clone(),
+            position,
+            folder: folder.cloned(),
             node: node.id.clone(),
             type_name: spec.name,
             version: spec.version,

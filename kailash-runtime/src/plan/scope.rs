@@ -164,9 +164,10 @@ impl PlanCompiler<'_> {
                 let remote = self.remote.filter(|_| !host_local);
                 let work = match (whole, remote) {
                     (Some(Whole::Compute(_) | Whole::Future(_)), Some(remote)) => {
-                        let requirements = RemoteNode::new(source.workflow, *node, &self.enclosing_rules);
-                        let body =
-                            remote.remote_body(source.workflow, *node, &requirements, self.services.get());
+                        let folder = self.services.get();
+                        let requirements =
+                            RemoteNode::new(source.workflow, *node, folder, &self.enclosing_rules);
+                        let body = remote.remote_body(&requirements);
                         self.remote_nodes.push(requirements);
                         UnitWork::Remote(definition.with_computed_inputs(body))
                     }

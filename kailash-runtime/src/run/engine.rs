@@ -7,14 +7,14 @@ use std::{
 };
 
 use kailash_core::{
-    Error, Result, Services, Text, Workflow, exec::Breaker, locks::MutexExt, validate::Issues,
+    Error, Result, Services, Text, Workflow, exec::Breaker, locks::MutexExt, node::Context, validate::Issues,
 };
 #[cfg(feature = "parallel")]
 use rayon::{ThreadPool, ThreadPoolBuilder};
 use tokio::sync::Semaphore;
 
 use super::{Settings, timeout_pool::TimeoutPool};
-use crate::plan::{BodyInterceptor, Plan, RemoteExecution};
+use crate::plan::{BodyInterceptor, Plan, RemoteExecution, WarmupReport};
 
 /// The capacity of the plan cache.
 const MAX_PLANS: usize = 64;
@@ -93,6 +93,14 @@ impl Engine {
     /// Returns whether time is simulated. Waits then last exactly as long as the document sets them.
     pub(crate) fn has_test_clock(&self) -> bool {
         self.interceptor.is_some()
+    }
+
+    /// Warms up the remote nodes of `plan` on their workers.
+    pub(crate) async fn warm_remote(&self, plan: &Plan, cx: Context) -> Vec<WarmupReport> {
+        match &self.remote {
+            Some(remote) if !plan.remote_nodes.is_empty() => remote.warm(&plan.remote_nodes, cx).await,
+            _ => Vec::new(),
+        }
     }
 
     /// Checks that the workers can execute the remote nodes of `plan`.

@@ -53,7 +53,8 @@ pub(crate) use stream_warnings::report_deferred_warning;
 #[cfg(feature = "redis")]
 pub(crate) use timeout_pool::TimeoutPool;
 pub use timer_clock::{ClockReading, SteadyTime, TimerClock};
-pub use warmup::WarmupReport;
+#[cfg(feature = "redis")]
+pub(crate) use warmup::WARMUP_TIMEOUT;
 pub(crate) use warmup::{WarmupScope, run_warmups, warm};
 pub use warning_log::NodeWarning;
 pub(crate) use warning_log::WarningLog;

@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! workflow ──> plan, with its node bodies ──> their warmups: connections, processes
+//!                 └──> the nodes that workers run ──> the same on each worker
 //! ```
 
 use std::{collections::HashSet, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt, StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, future::join, stream};
 use kailash_core::{
-    Error, ErrorKind, Result, RunId, Text, UnitId, Workflow,
+    Error, ErrorKind, Result, RunId, UnitId, Workflow,
     event::EventKind,
     exec::Clock,
     node::{Context, RunScope, UnitKey, Warmup},
@@ -20,19 +21,11 @@ use tokio::{
 };
 
 use super::{Engine, shared_state::current_executor};
+use crate::plan::WarmupReport;
 
 /// The timeout for all warmups of a workflow together, except the long ones.
-const WARMUP_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const WARMUP_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_CONCURRENT_WARMUPS: usize = 16;
-
-/// The outcome of warming up one resource of a node before the first run.
-#[derive(Debug)]
-pub struct WarmupReport {
-    /// A description of the resource.
-    pub what: Text,
-    /// The error, if the warmup failed. The first run then tries again, as any run would.
-    pub outcome: Result<()>,
-}
 
 /// Compiles the plan of `workflow` and runs the warmups of its bodies.
 pub(crate) async fn warm(engine: &Arc<Engine>, workflow: &Workflow) -> Result<Vec<WarmupReport>, Issues> {
@@ -42,8 +35,12 @@ pub(crate) async fn warm(engine: &Arc<Engine>, workflow: &Workflow) -> Result<Ve
     // Bodies may read files when they are built.
     let plan = tokio.spawn_blocking(move || planner.plan(&planned)).await;
     let plan = plan.map_err(|error| Error::internal(format!("the planning task failed: {error}")))??;
-    let clock = Arc::clone(&engine.settings.clock);
-    Ok(run_warmups(&plan.warmups, WarmupScope { clock, tokio }).await)
+
+    let scope = || WarmupScope { clock: Arc::clone(&engine.settings.clock), tokio: tokio.clone() };
+    let on_workers = engine.warm_remote(&plan, Context::new(Arc::new(scope()), UnitKey::default(), 1, None));
+    let (mut reports, of_workers) = join(run_warmups(&plan.warmups, scope()), on_workers).await;
+    reports.extend(of_workers);
+    Ok(reports)
 }
 
 /// Runs each distinct warmup in `warmups` within [`WARMUP_TIMEOUT`].

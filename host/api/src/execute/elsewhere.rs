@@ -94,11 +94,8 @@ fn interrupted(member: &str, cause: &hyper::Error, has_key: bool) -> Error {
 
 /// Returns `workflow` with the number of its version here, or with 0 if it is not the newest registered one.
 pub(super) fn with_local_version(app: &App, workflow: Workflow) -> (Workflow, u32) {
-    if let Ok(newest) = app.0.host.workflows.newest(workflow.name())
-        && newest.workflow.fingerprint() == workflow.fingerprint()
-        && newest.workflow.document().place == workflow.document().place
-    {
-        return (newest.workflow, newest.number);
+    match app.0.host.workflows.newest_like(&workflow) {
+        Some(newest) => (newest.workflow, newest.number),
+        None => (workflow, 0),
     }
-    (workflow, 0)
 }

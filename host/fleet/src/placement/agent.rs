@@ -30,6 +30,7 @@ use super::{
     server::StreamServer,
     spares::connect_ahead,
     transfers::Transfers,
+    warming::LocalWarmer,
 };
 use crate::directory::LoadProbe;
 
@@ -86,6 +87,7 @@ impl Agent {
             functions: FunctionEndpoint::default(),
             rollouts: RolloutEndpoint::default(),
             run_api: RunApiEndpoint::default(),
+            warmer: LocalWarmer::new(host.workflows, host.runs),
         });
         let migrations = Arc::new(MigrationRunner {
             cluster: Arc::clone(&cluster),

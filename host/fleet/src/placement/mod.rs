@@ -40,6 +40,7 @@ mod status;
 mod succession;
 mod target;
 mod transfers;
+mod warming;
 
 use std::sync::Arc;
 
@@ -60,6 +61,7 @@ pub use self::{
     api_streams::{ForwardedClient, MemberStream, RunApi, RunLookup, StreamHandler},
     data_links::DataLinks,
     state::{PartState, PartStatus, PlacedFlow},
+    warming::{LocalWarmer, MemberWarmer},
 };
 use crate::directory::{Discovery, LoadProbe};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kailash_core::{Map, RunId, Text};
+use kailash_core::{Map, RunId, Text, Value};
 use kailash_edge::orchestration::{Failure, PartId, Workload};
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +54,18 @@ pub(super) enum StreamRequest {
     KnowsSuccessions,
     /// Continues with a request for the records of `part`, which is sealed for the deployment `heir`.
     Inherit { part: PartId, heir: RunId },
+    /// Warms workflows, and returns a `Result` of its own with what it has prepared. A release that cannot warm for
+    /// other hosts fails to read it.
+    Warm(WarmRequest),
+}
+
+/// The workflows that a host is to warm.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct WarmRequest {
+    /// The documents of workflows whose runs the sender forwards to it.
+    pub(super) documents: Vec<Value>,
+    /// Whether it also warms those of its own workflows that it may execute.
+    pub(super) includes_own: bool,
 }
 
 /// What the owner of a part reports about it.

@@ -12,6 +12,7 @@ use kailash_host_runs::runs::{SubmitKey, satisfies_place};
 use super::{
     Placement,
     api_streams::{ForwardedClient, MemberStream, OPEN_TIMEOUT},
+    client::ClusterClient,
     protocol::StreamRequest,
 };
 
@@ -33,19 +34,8 @@ impl Placement {
         key: Option<SubmitKey>,
     ) -> Result<Option<MemberStream>> {
         let cluster = self.0.cluster()?;
-        let view = cluster.view();
-        let mut eligible = candidates(&view);
-        eligible.retain(|host| host.profile.id != cluster.host && satisfies_place(&host.profile, workflow));
+        let eligible = eligible_members(cluster, workflow)?;
         if eligible.is_empty() {
-            // Shortly after a start, the member that satisfies the rules may not have described itself yet.
-            let members = cluster.coordinator.status().members;
-            let is_described = |id: &Text| {
-                *id == cluster.host || view.hosts.get(id).is_some_and(|host| host.profile.is_some())
-            };
-            if members.is_empty() || !members.iter().all(|member| is_described(&member.host)) {
-                let message = "a member that could take the run has not published its labels and zones";
-                return Err(Error::new(ErrorKind::Unavailable, "place.unreachable", message));
-            }
             return Ok(None);
         }
 
@@ -56,9 +46,7 @@ impl Placement {
         };
         let mut failure = None;
         if members.is_empty() {
-            let message =
-                format!("no member that satisfies the `place` of `{}` is available", workflow.name());
-            failure = Some(Error::new(ErrorKind::Unavailable, "place.unreachable", message));
+            failure = Some(none_available(workflow));
         }
 
         let request = StreamRequest::StartApi(client);
@@ -76,6 +64,42 @@ impl Placement {
             None => Ok(None),
         }
     }
+}
+
+/// Returns the other members that satisfy the `place` of `workflow`.
+pub(super) fn eligible_members(cluster: &ClusterClient, workflow: &Workflow) -> Result<Vec<Candidate>> {
+    let view = cluster.view();
+    let mut eligible = candidates(&view);
+    eligible.retain(|host| host.profile.id != cluster.host && satisfies_place(&host.profile, workflow));
+    if !eligible.is_empty() {
+        return Ok(eligible);
+    }
+
+    // Shortly after a start, the member that satisfies the rules may not have described itself yet.
+    let members = cluster.coordinator.status().members;
+    let is_described =
+        |id: &Text| *id == cluster.host || view.hosts.get(id).is_some_and(|host| host.profile.is_some());
+    if members.is_empty() || !members.iter().all(|member| is_described(&member.host)) {
+        let message = "a member that could take the run has not published its labels and zones";
+        return Err(Error::new(ErrorKind::Unavailable, "place.unreachable", message));
+    }
+    Ok(eligible)
+}
+
+/// Returns every member that may get a run of `workflow` now. The list is empty if none satisfies its `place`.
+pub(super) fn available_members(cluster: &ClusterClient, workflow: &Workflow) -> Result<Vec<Text>> {
+    let eligible = eligible_members(cluster, workflow)?;
+    if eligible.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let members = by_score(eligible, &ranking_request(workflow));
+    if members.is_empty() { Err(none_available(workflow)) } else { Ok(members) }
+}
+
+fn none_available(workflow: &Workflow) -> Error {
+    let message = format!("no member that satisfies the `place` of `{}` is available", workflow.name());
+    Error::new(ErrorKind::Unavailable, "place.unreachable", message)
 }
 
 /// Returns what ranks the members for a run: its node types, and the soft rules of its nodes in document order.

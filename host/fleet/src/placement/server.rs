@@ -27,6 +27,7 @@ use super::{
     protocol::{PartActivity, StreamRequest},
     rollout_links::RolloutEndpoint,
     transfers::Transfers,
+    warming::LocalWarmer,
 };
 
 /// The maximum number of open streams: one for each link and standby, and a few for requests.
@@ -54,6 +55,7 @@ pub(super) struct StreamServer {
     pub(super) functions: FunctionEndpoint,
     pub(super) rollouts: RolloutEndpoint,
     pub(super) run_api: RunApiEndpoint,
+    pub(super) warmer: LocalWarmer,
 }
 
 impl StreamServer {
@@ -137,6 +139,7 @@ impl StreamServer {
             }
             StreamRequest::KnowsSuccessions => send_reply(&mut stream, &Ok(())).await,
             StreamRequest::Inherit { part, heir } => self.serve_heir(&part, heir, stream).await,
+            StreamRequest::Warm(request) => self.warmer.serve(request, stream).await,
             StreamRequest::Data => serve_data(&self.data, peer, stream).await,
             StreamRequest::Rollouts(request) => self.rollouts.serve(request, stream).await,
         }

@@ -261,6 +261,15 @@ impl Workflows {
         newest.ok_or_else(|| self.unknown(name))
     }
 
+    /// Returns the newest version of the name of `workflow`, if it is the same workflow under the same `place`.
+    #[doc(hidden)]
+    pub fn newest_like(&self, workflow: &Workflow) -> Option<Version> {
+        self.newest(workflow.name()).ok().filter(|newest| {
+            newest.workflow.fingerprint() == workflow.fingerprint()
+                && newest.workflow.document().place == workflow.document().place
+        })
+    }
+
     /// Returns version `number` of workflow `name`.
     ///
     /// # Errors

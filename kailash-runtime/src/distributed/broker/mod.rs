@@ -134,6 +134,16 @@ impl Broker {
         (queue, Priority::named(priority).unwrap_or_default())
     }
 
+    /// Returns the key of the stream of warmup tasks, which only `worker` reads.
+    pub(super) fn warmups_key(&self, worker: &str) -> String {
+        self.key("warmups", worker)
+    }
+
+    /// Returns whether `stream` holds the warmup tasks of a worker, and so belongs to no queue.
+    pub(super) fn is_for_warmups(&self, stream: &str) -> bool {
+        stream.starts_with(&self.warmups_key(""))
+    }
+
     /// Returns the key that stores the rate limit of a queue.
     pub(super) fn limit_key(&self, queue: &str) -> String {
         self.key("limit", queue)

@@ -48,7 +48,13 @@ impl CallTable {
                 commands.arg(&**task).arg(*call).arg(DRIVER_KEYS_TTL_S).arg(*epoch).arg(u8::from(*resend));
             }
             for OutgoingTask { queue, .. } in &tasks {
-                if !registered.contains(queue) {
+                if registered.contains(queue) {
+                    continue;
+                }
+                if self.broker.is_for_warmups(queue) {
+                    // A worker that is lost cannot delete its stream.
+                    commands.cmd("EXPIRE").arg(&**queue).arg(DRIVER_KEYS_TTL_S);
+                } else {
                     let name = self.broker.queue_of(queue).0;
                     commands.cmd("SADD").arg(self.broker.key("known", QUEUES)).arg(name);
                     registered.insert(Arc::clone(queue));

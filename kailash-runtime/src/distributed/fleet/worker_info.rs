@@ -40,6 +40,9 @@ pub struct WorkerInfo {
     /// The message format that the worker writes and reads. It also reads the previous major version.
     #[serde(default = "initial_format")]
     pub format: FormatVersion,
+    /// Whether the worker runs warmups. Workers of release 0.2.0 and earlier do not.
+    #[serde(default)]
+    pub warms: bool,
 }
 
 /// Returns the format of workers that do not publish one.

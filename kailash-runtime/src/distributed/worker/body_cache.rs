@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Registry, Result, Retry, Services, Value,
     locks::MutexExt,
-    node::{BuildContext, Context, Inputs, Whole},
+    node::{BuildContext, Context, Inputs, Warmup, Whole},
     validate::{Issue, Nesting},
 };
 
@@ -38,6 +38,7 @@ pub(super) fn is_release_mismatch(error: &Error) -> bool {
 pub(super) struct CachedBody {
     pub(super) body: Whole,
     pub(super) constants: Arc<[Option<Value>]>,
+    pub(super) warmup: Option<Arc<Warmup>>,
 }
 
 impl BodyCache {
@@ -84,8 +85,9 @@ impl BodyCache {
         let configured = registered.configure(&definition.config, &self.registry, &Nesting::default());
         let configured = configured.map_err(|issues| config_error(&issues))?;
         let cx = BuildContext { services: &services, node: &definition.node, inputs: &definition.inputs };
-        let whole = configured.build(&cx)?.whole;
-        let body = whole
+        let built = configured.build(&cx)?;
+        let body = built
+            .whole
             .ok_or_else(|| Error::internal("only bodies that accept whole values can run on a worker"))?;
         let body = match body {
             Whole::Future(run) if is_for_item => {
@@ -93,7 +95,7 @@ impl BodyCache {
             }
             body => body,
         };
-        Ok(CachedBody { body, constants: constants(&configured).into() })
+        Ok(CachedBody { body, constants: constants(&configured).into(), warmup: built.ready })
     }
 }
 

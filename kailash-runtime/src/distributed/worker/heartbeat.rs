@@ -50,6 +50,7 @@ impl WorkerShared {
             since: SystemClock::default().now(),
             kailash: env!("CARGO_PKG_VERSION").into(),
             format: current_format(),
+            warms: true,
         }
     }
 
@@ -87,7 +88,10 @@ impl WorkerShared {
     /// Removes the worker from the broker.
     pub(super) async fn deregister(&self) {
         let mut commands = redis::pipe();
-        commands.cmd("DEL").arg(self.broker.key("worker", &self.name));
+        commands
+            .cmd("DEL")
+            .arg(self.broker.key("worker", &self.name))
+            .arg(self.broker.warmups_key(&self.name));
         commands.cmd("SREM").arg(self.broker.key("known", WORKERS)).arg(&self.name);
         self.add_change_entry(&mut commands);
         if let Err(error) = self.broker.query(&commands).await {

@@ -22,6 +22,7 @@ mod scope;
 mod settings;
 mod spans;
 mod stats;
+mod warmup;
 
 use std::sync::Arc;
 
@@ -153,6 +154,7 @@ impl Worker {
                 .boxed(),
         );
         let mut fetchers = JoinSet::new();
+        fetchers.spawn(stop.clone().run_until_cancelled_owned(warmup::serve(Arc::clone(&shared))).boxed());
         for queue in 0..shared.queues.len() {
             let for_fetch = Arc::clone(&shared);
             let for_reclaim = Arc::clone(&shared);

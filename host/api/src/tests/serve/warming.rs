@@ -71,17 +71,14 @@ async fn the_next_run_of_a_warmed_workflow_is_measured() {
     let outputs = run(&host, "prepare").await;
     assert_eq!(
         (outputs.get("status"), outputs.get("warmed_count")),
-        (Some(&value!("success")), Some(&value!(3)))
+        (Some(&value!("success")), Some(&value!(2)))
     );
     let entries = outputs.get("warming").and_then(Value::as_list).unwrap();
     let text =
         |index: usize, name: &str| entries[index].get(name).and_then(Value::as_str).unwrap().to_owned();
     assert!(text(0, "what").contains("1 Python process"), "{outputs:?}");
     assert!(text(1, "what").ends_with(", 1 of at most 5 connections to sqlite::memory:"), "{outputs:?}");
-    assert!(
-        text(2, "what").contains(", without 1 of at most 5 connections to sqlite:/away/shop.db"),
-        "{outputs:?}"
-    );
+    assert!(text(2, "error").contains("1 of at most 5 connections to sqlite:/away/shop.db: "), "{outputs:?}");
     assert!(text(3, "error").contains("there is no workflow `nothing`"), "{outputs:?}");
     assert_eq!(run(&host, "report").await.get("result"), Some(&value!(1)));
 

@@ -36,7 +36,7 @@ ports! {
         ),
         EDGE_NODE as Data: optional(
             Kind::Text,
-            "The edge; to be warmed, it must be the name of a workflow on the host. For record_usage and evaluate.",
+            "The edge; to be warmed, it must be a workflow of the host or a member of its cluster. For record_usage and evaluate.",
         ),
         USER_ID as Data: optional(Kind::Text, "The user; for record_usage, and as a filter for predict."),
         LOCATION as Data: optional(
@@ -69,7 +69,7 @@ ports! {
             false,
             "Whether predict also warms its predictions. Without `nodes_to_warm`, warm_nodes then does the same.",
         ),
-        NODES_TO_WARM as Data: optional(Kind::List, "The names of the targets to warm; for warm_nodes."),
+        NODES_TO_WARM as Data: optional(Kind::List, "The workflows, or the ids of members of the cluster, to warm; for warm_nodes."),
         WAS_USED: optional(Kind::Bool, "Whether the edge was used as predicted; for evaluate."),
         HISTORY_WINDOW: with_default(
             Kind::Number,
