@@ -10,7 +10,12 @@
 // The crates under `host/` also export names for each other, so the stable ones are listed here.
 
 pub use kailash_core::exec::FencingToken;
-pub use kailash_host::{exposure, lifecycle::Host, preflight::check_files, prices};
+pub use kailash_host::{
+    exposure,
+    lifecycle::{Host, HostBuilder, HostComponents},
+    preflight::check_files,
+    prices,
+};
 pub use kailash_host_base::metrics::prometheus_client;
 pub use kailash_host_base::{
     artifacts, audit,
@@ -24,7 +29,10 @@ pub use kailash_host_base::{
     trace,
 };
 pub use kailash_host_devices::uplink;
-pub use kailash_host_runs::cluster::{Cluster, ClusterEvent};
+pub use kailash_host_runs::{
+    cluster::{Cluster, ClusterEvent},
+    runs::DurableRun,
+};
 
 /// The host config, merged from layers in this order: defaults, file, environment, flags. Later layers win.
 ///

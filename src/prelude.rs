@@ -4,6 +4,8 @@
 
 #[cfg(feature = "parallel")]
 pub use crate::ParallelRuntime;
+#[cfg(feature = "serve")]
+pub use crate::host::Host;
 pub use crate::{
     AsItem, Error, ErrorKind, FlowRuntime, Graph, LocalRuntime, Map, NodeResult, Params, Registry, Result,
     Results, Runtime, Settings, System, Value, Workflow, WorkflowBuilder, catalog, services_in, tokio, value,

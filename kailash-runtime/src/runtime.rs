@@ -26,7 +26,10 @@ pub trait Runtime: Send + Sync {
     ///
     /// # Errors
     /// Same as [`Runtime::execute_async`].
-    fn execute(&self, workflow: &Workflow, params: Params) -> Outcome;
+    fn execute(&self, workflow: &Workflow, params: Params) -> Outcome {
+        let run = async { self.prepare(workflow, params, StartOptions::default())?.drive().await };
+        execute_blocking(Box::pin(run), current_thread_executor)
+    }
 
     /// Starts `workflow` with `params` as a task on the current tokio executor.
     ///
@@ -158,7 +161,7 @@ macro_rules! runtime {
             /// # Errors
             /// Same as [`Self::execute_async`].
             pub fn execute(&self, workflow: &Workflow, params: Params) -> Outcome {
-                execute_blocking(&self.0, workflow, params, $executor)
+                execute_blocking(Box::pin(execute(&self.0, workflow, params)), $executor)
             }
 
             /// Starts `workflow` with `params` as a task on the current tokio executor.
@@ -190,7 +193,7 @@ macro_rules! runtime {
             }
 
             fn execute(&self, workflow: &Workflow, params: Params) -> Outcome {
-                execute_blocking(&self.0, workflow, params, $executor)
+                execute_blocking(Box::pin(execute(&self.0, workflow, params)), $executor)
             }
 
             fn prepare(

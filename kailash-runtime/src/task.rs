@@ -19,6 +19,17 @@ use tokio::{
     time::{Instant, Sleep, sleep_until},
 };
 
+/// Returns a handle to the current tokio executor.
+///
+/// # Errors
+/// Kind `Invalid`, code `runtime.executor`, if there is none.
+pub fn current_executor() -> Result<Handle> {
+    Handle::try_current().map_err(|_| {
+        Error::invalid("runtime.executor", "a run must be started inside a tokio executor")
+            .with_hint("call it from async code under tokio, or use `execute`")
+    })
+}
+
 /// Like [`tokio::spawn`].
 pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     tokio::spawn(future.boxed())

@@ -53,6 +53,7 @@ mod local {
     use super::*;
 
     kailash_runtime::runtime_conformance!(LocalRuntime::with_settings);
+    kailash_runtime::journal_conformance!(LocalRuntime::with_settings);
     kailash_runtime::shared_memory_conformance!(LocalRuntime::with_settings);
 
     fn new_harness() -> Harness {
@@ -85,6 +86,7 @@ mod parallel {
     use super::*;
 
     kailash_runtime::runtime_conformance!(ParallelRuntime::with_settings);
+    kailash_runtime::journal_conformance!(ParallelRuntime::with_settings);
     kailash_runtime::shared_memory_conformance!(ParallelRuntime::with_settings);
 
     fn new_harness() -> Harness {

@@ -8,7 +8,12 @@ use kailash_core::{
     Workflow,
     validate::{Issue, Issues},
 };
-use kailash_host::{exposure, lifecycle::Host, preflight::check_files};
+use kailash_host::{
+    exposure,
+    lifecycle::{Host, HostBuilder},
+    preflight::check_files,
+    sets::devices::ProgramInstaller,
+};
 use kailash_host_api::{
     ControlSocket, Listener, OwnerApi, Socket,
     workflows::{TrialReport, TrialRequest},
@@ -16,7 +21,6 @@ use kailash_host_api::{
 use kailash_host_base::{
     config::{Config, LogFormat},
     keys::Keys,
-    service::HostPurpose,
     tls::Tls,
 };
 use kailash_runtime::task;
@@ -194,8 +198,8 @@ async fn serve(mut config: Config, telemetry: &TelemetryGuard) -> Result<ExitCod
     let socket = Socket::bind(&config.http, &keys).await.map_err(Refusal::from)?;
     let registry = crate::local::load::registry();
     let installer = Arc::new(DeviceInstaller::new(&config.host.data));
-    let host =
-        Host::start_upgradable(HostPurpose::Serve, config, registry, Some(Arc::clone(&installer) as _));
+    let upgrades: Arc<dyn ProgramInstaller> = Arc::clone(&installer) as _;
+    let host = HostBuilder::from(config).node_types(registry).service(upgrades).start();
     let host = Arc::new(host.await.map_err(Refusal::from)?);
     telemetry.forward_warnings(&host);
     let listener =

@@ -81,7 +81,8 @@ impl Listener {
     ///
     /// # Errors
     /// As [`Socket::bind`].
-    pub async fn bind(host: Arc<Host>) -> Result<Self> {
+    pub async fn bind(host: impl Into<Arc<Host>>) -> Result<Self> {
+        let host = host.into();
         let socket = Socket::bind(&host.config.http, &host.keys).await?;
         Self::on(socket, host)
     }

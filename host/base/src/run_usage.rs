@@ -1,4 +1,4 @@
-//! Reports the usage of registered workflows to predictive warming, and the duration and failures of runs to the monitor.
+//! Reports the usage of workflows to predictive warming, and the duration and failures of runs to the monitor.
 //!
 //! ```text
 //! a run starts or ends ─┬─> Monitoring (run_duration)
@@ -25,7 +25,7 @@ const MAX_QUEUED_USES: usize = 4096;
 /// the use.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The start of a run of a registered workflow, or its end if `seconds` is set.
+/// The start of a run of a workflow, or its end if `seconds` is set.
 struct WorkflowUse {
     workflow: Text,
     started: i64,
@@ -51,13 +51,13 @@ impl RunUsageRecorder {
         Self { monitoring, uses }
     }
 
-    /// Records the start of a run, if its workflow is registered.
-    pub fn record_start(&self, workflow: &Text, version: u32, started: Timestamp) {
-        self.send_use(workflow, version, started, None);
+    /// Records the start of a run of `workflow`.
+    pub fn record_start(&self, workflow: &Text, started: Timestamp) {
+        self.send_use(workflow, started, None);
     }
 
-    fn send_use(&self, workflow: &Text, version: u32, started: Timestamp, seconds: Option<f64>) {
-        let Some(uses) = self.uses.as_ref().filter(|_| version > 0) else { return };
+    fn send_use(&self, workflow: &Text, started: Timestamp, seconds: Option<f64>) {
+        let Some(uses) = &self.uses else { return };
         let workflow_use =
             WorkflowUse { workflow: workflow.clone(), started: started.unix_micros(), seconds };
         if uses.try_send(workflow_use).is_err() {
@@ -75,22 +75,24 @@ impl RunUsageRecorder {
         self.monitoring.with(|monitor, now| monitor.clear_fault(now, RUN_FAILED, workflow));
     }
 
-    /// Records the duration of a run that has ended.
-    pub fn record_end(&self, workflow: &Text, version: u32, began: Timestamp, at: Timestamp) {
+    /// Records the duration of a run that has ended, under the name of its `workflow` if that counts.
+    pub fn record_end(&self, workflow: Option<&Text>, began: Timestamp, at: Timestamp) {
         let seconds = at.saturating_since(began).as_secs_f64();
-        // Inline documents can have any name, so only registered workflows get a tag.
-        let tags = [("workflow", workflow.as_str())];
+        let tag = workflow.map(|workflow| ("workflow", workflow.as_str()));
         let measurement = Measurement {
             edge_node: LOCAL,
             metric: "run_duration",
-            tags: if version > 0 { &tags } else { &[] },
+            tags: tag.as_slice(),
             value: seconds,
             at: None,
         };
         if let Err(error) = self.monitoring.with(|monitor, now| monitor.record_metric(now, &measurement)) {
             tracing::debug!(target: "kailash::host::run_usage", %error, "cannot record the duration of a run");
         }
-        self.send_use(workflow, version, began, Some(seconds));
+
+        if let Some(workflow) = workflow {
+            self.send_use(workflow, began, Some(seconds));
+        }
     }
 }
 

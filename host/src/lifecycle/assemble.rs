@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kailash_core::{Registry, Result, Services};
+use kailash_core::{Result, SyncBox};
 use kailash_edge::{lifecycle::Signal, monitor::Monitoring, resources::Allocation, warming::Warming};
 #[cfg(feature = "otlp")]
 use kailash_host_base::metrics::otlp::MetricsExporter;
@@ -43,8 +43,9 @@ use kailash_host_runs::{
 use kailash_nodes::{logic::RunLauncherSlot, ops::NodeMetrics, policy::NodePolicy, wait::LinkHostSlot};
 use kailash_runtime::Settings;
 use kailash_runtime::task;
+use tokio::sync::OnceCell;
 
-use super::{Host, turns::Turns};
+use super::{Host, HostComponents, start::HostSetup, turns::Turns};
 #[cfg(feature = "http")]
 use crate::language_models;
 #[cfg(feature = "sql")]
@@ -70,12 +71,9 @@ use crate::{
 impl Host {
     /// Opens and starts each service after those that it depends on.
     pub(super) async fn assemble(
-        purpose: HostPurpose,
-        config: Config,
+        HostSetup { purpose, config, mut registry, services, workflows: of_program, settings }: HostSetup,
         identity: Identity,
         unusable: UnusableFiles,
-        mut registry: Registry,
-        services: Services,
         cluster: Cluster,
     ) -> Result<Self> {
         let launcher = RunLauncherSlot::default();
@@ -109,8 +107,11 @@ impl Host {
         let profile = directory::profile(&config, &identity.id, &registry);
         let data_links = DataLinks::of(&cluster);
         let data = data::open(&config, profile.clone(), &services, &cluster, data_links.clone()).await?;
-        let workflows =
-            Workflows::open(registry, &config, flows::deployed_version(&config.host.data), &unusable);
+        let deployed_version = flows::deployed_version(&config.host.data);
+        let workflows = Workflows::open(registry, &of_program, &config, deployed_version, &unusable);
+        for workflow in of_program {
+            workflows.register(workflow).await?;
+        }
         exposure::schedule_findings(&config, &workflows).iter().for_each(Finding::log);
         confinement::workflow_findings(&config, &workflows).iter().for_each(Finding::log);
 
@@ -140,7 +141,8 @@ impl Host {
         let language_models = language_models::open(&config, &services, &metrics)?;
         let bus = Bus::default();
         let spans = cluster.spans().clone();
-        let settings = runtime_settings(&config, storage.as_ref(), &clock, &metrics, &spans, &bus);
+        let settings = settings.unwrap_or_else(|| configured_settings(&config));
+        let settings = runtime_settings(settings, storage.as_ref(), &clock, &metrics, &spans, &bus);
         let runtime = runtime::build(services.clone(), settings, &mut startup).await?;
         let warming = services.get::<Warming>().cloned();
         let warming_setup = WarmingSetup::serve(warming.as_ref(), &workflows);
@@ -261,7 +263,7 @@ impl Host {
             startup.add(SetAgent::new(&config, &services, device, &sets, &artifacts)?).await;
         }
 
-        let host = Self {
+        let components = HostComponents {
             services: startup.finish(),
             config,
             identity,
@@ -297,7 +299,11 @@ impl Host {
             node_policy: NodePolicy::of(&services),
             unusable,
             turns: Turns::start(),
+            node_services: services,
+            drained: OnceCell::new(),
+            stopped: OnceCell::new(),
         };
+        let host = Self(Arc::new(SyncBox::new(components)));
         host.report_ready();
         Ok(host)
     }
@@ -320,24 +326,31 @@ async fn join_cluster(
     Ok(storage)
 }
 
-/// Returns the settings that all runs of the host share.
+/// Returns the limits that `config` sets for each run.
+fn configured_settings(config: &Config) -> Settings {
+    Settings {
+        max_concurrency: config.runs.max_concurrency,
+        max_value_bytes: config.memory_limits().run_bytes,
+        timeout: (config.runs.timeout_s > 0).then(|| Duration::from_secs(config.runs.timeout_s)),
+        ..Settings::default()
+    }
+}
+
+/// Completes `settings` with the journal, the clock and the observers of the host.
 fn runtime_settings(
-    config: &Config,
+    mut settings: Settings,
     storage: Option<&RunStorage>,
     clock: &HostClock,
     metrics: &Metrics,
     spans: &Spans,
     bus: &Bus,
 ) -> Settings {
+    settings.hooks.extend([metrics.hook(), spans.hook(), bus.hook()].into_iter().chain(log_hook()));
     Settings {
-        max_concurrency: config.runs.max_concurrency,
-        max_value_bytes: config.memory_limits().run_bytes,
-        timeout: (config.runs.timeout_s > 0).then(|| Duration::from_secs(config.runs.timeout_s)),
-        hooks: [metrics.hook(), spans.hook(), bus.hook()].into_iter().chain(log_hook()).collect(),
         tracer: Some(Arc::new(spans.clone())),
         journal: storage.map(|storage| storage.journal.clone()),
         park: storage.is_some(),
         timer_clock: Some(Arc::new(clock.clone())),
-        ..Settings::default()
+        ..settings
     }
 }

@@ -1,13 +1,19 @@
 //! The [`Host`] type: its parts, and how it shuts down.
 
 mod assemble;
+mod builder;
+mod execution;
 mod findings;
+mod founders;
 mod start;
 #[cfg(test)]
 mod tests;
 mod turns;
 
-use kailash_core::{Error, ErrorKind, Result, Retry, RunId, Workflow, exec::Priority, workflow::Params};
+use std::{ops::Deref, sync::Arc};
+
+use futures_util::FutureExt;
+use kailash_core::{Services, SyncBox};
 use kailash_edge::{data::DataService, lifecycle::Signal, monitor::Monitoring};
 use kailash_host_base::{
     artifacts::Artifacts,
@@ -27,13 +33,30 @@ use kailash_host_fleet::{
 use kailash_host_runs::{
     cluster::{Cluster, ClusterKeys},
     flows::Flows,
-    runs::{Request, RunLinks, Runs},
+    runs::{RunLinks, Runs},
     workflows::Workflows,
 };
-use kailash_runtime::Results;
+use tokio::sync::OnceCell;
 
-/// A running host.
-pub struct Host {
+pub use self::builder::HostBuilder;
+
+/// A running host: a [`Runtime`](kailash_runtime::Runtime) whose runs are durable, and a member of a cluster.
+///
+/// [`Host::builder`] starts one. Clones share it, and its [components](HostComponents) read like fields, as in
+/// `host.monitoring`.
+#[derive(Clone)]
+pub struct Host(Arc<SyncBox<HostComponents>>);
+
+impl Deref for Host {
+    type Target = HostComponents;
+
+    fn deref(&self) -> &HostComponents {
+        &self.0
+    }
+}
+
+/// The components of a [`Host`].
+pub struct HostComponents {
     /// The config.
     pub config: Config,
     /// The id and the credentials.
@@ -98,7 +121,10 @@ pub struct Host {
     pub cluster_keys: ClusterKeys,
     pub(crate) unusable: UnusableFiles,
     turns: turns::Turns,
+    node_services: Services,
     services: HostServices,
+    drained: OnceCell<()>,
+    stopped: OnceCell<()>,
 }
 
 impl Host {
@@ -112,34 +138,10 @@ impl Host {
         );
     }
 
-    /// Runs `workflow` on this host, like `execute_async` of a runtime. Its edge nodes use the host's cluster, monitor and
-    /// warming. [`Runs::execute`] also takes a priority and an idempotency key, and returns a run that is suspended.
-    ///
-    /// # Errors
-    /// Those of [`Runs::execute`], and the error of a run that does not complete.
-    pub async fn execute_async(&self, workflow: &Workflow, params: Params) -> Result<(Results, RunId)> {
-        let request = Request {
-            workflow: workflow.clone(),
-            version: 0,
-            params,
-            priority: Priority::default(),
-            key: None,
-            listened: false,
-            parent: None,
-        };
-        let outcome = self.runs.execute(request).await?.ended;
-
-        match (&outcome.error, &outcome.results) {
-            (Some(error), _) => Err(error.clone()),
-            (None, Some(results)) => Ok((results.clone(), outcome.run)),
-            (None, None) => {
-                let message = format!(
-                    "the run {} waits for a time or a signal, and continues on the host",
-                    outcome.run
-                );
-                Err(Error::new(ErrorKind::Unavailable, "run.suspended", message).with_retry(Retry::Never))
-            }
-        }
+    /// Returns the services of the nodes, with the host's cluster, monitor and warming, for a runtime of your own.
+    #[must_use]
+    pub fn services(&self) -> Services {
+        self.node_services.clone()
     }
 
     /// Returns the service of type `S`, if this host has one.
@@ -154,11 +156,14 @@ impl Host {
         self.unusable.count()
     }
 
-    /// Rejects new runs, lets active runs finish or suspends them, stops the flows, and hands placed nodes to their
-    /// standbys. Call [`Host::stop`] afterwards.
+    /// Begins to [stop](Host::stop): rejects new runs, lets active runs finish or suspends them, stops the flows, and hands
+    /// placed nodes to their standbys. Call it only if you have work of your own between that and the end.
     pub async fn shutdown(&self) {
-        self.cluster.signal(Signal::Drain);
-        self.services.drain(self.config.drain()).await;
+        let drain = async || {
+            self.cluster.signal(Signal::Drain);
+            self.services.drain(self.config.drain()).await;
+        };
+        self.drained.get_or_init(drain).boxed().await;
     }
 
     /// Frees the memory of the models that runs have used, when a device stops.
@@ -173,10 +178,17 @@ impl Host {
         self.services.failed().await;
     }
 
-    /// Stops the background tasks in reverse start order, and saves their state. Other handles to the host may still
-    /// exist.
+    /// Stops the host in order: [leaves](Host::leave) its cluster's work to the others, [drains](Host::shutdown), resigns
+    /// its leaderships, and saves its state. It cancels no run that has a journal. Other handles may still exist.
     pub async fn stop(&self) {
-        self.services.stop().await;
-        tracing::info!(target: "kailash::host::lifecycle", host = %self.identity.id, "host stopped");
+        let stop = async || {
+            if !self.runs.is_draining() && !self.is_leaving() {
+                self.leave().await;
+            }
+            self.shutdown().await;
+            self.services.stop().await;
+            tracing::info!(target: "kailash::host::lifecycle", host = %self.identity.id, "host stopped");
+        };
+        self.stopped.get_or_init(stop).boxed().await;
     }
 }

@@ -1,8 +1,6 @@
 //! The constructors of a [`Host`]: they open the data folder, and prepare the cluster and the services of the nodes.
 
-use std::sync::Arc;
-
-use kailash_core::{Registry, Result, Services};
+use kailash_core::{Registry, Result, Services, Workflow, node::BoxFuture};
 use kailash_edge::{coordination::Coordination, resources::Allocation, warming::Warming};
 use kailash_host_base::{
     config::{ClusterSection, Config, DiscoverySection},
@@ -15,9 +13,56 @@ use kailash_host_base::{
 };
 use kailash_host_runs::cluster::Cluster;
 use kailash_nodes::{ServiceOptions, policy::NodePolicy};
+use kailash_runtime::Settings;
 
 use super::Host;
-use crate::{confinement, monitor, persistence, prices, sets::devices::ProgramInstaller};
+use crate::{confinement, monitor, persistence, prices};
+
+/// What a host is started with.
+pub(super) struct HostSetup {
+    pub(super) purpose: HostPurpose,
+    pub(super) config: Config,
+    pub(super) registry: Registry,
+    pub(super) services: Services,
+    /// The workflows of the program, which are registered before any run resumes.
+    pub(super) workflows: Vec<Workflow>,
+    /// The settings of the runtime, in place of those that the config gives.
+    pub(super) settings: Option<Settings>,
+}
+
+impl HostSetup {
+    pub(super) fn new(config: Config, registry: Registry) -> Self {
+        let purpose = HostPurpose::Serve;
+        Self {
+            purpose,
+            config,
+            registry,
+            services: Services::default(),
+            workflows: Vec::new(),
+            settings: None,
+        }
+    }
+
+    /// Starts the host with the services that its config describes, and those of the setup on top.
+    // Boxed, because the nested futures would bring a caller's crate to the compiler's recursion limit.
+    pub(super) fn start(mut self) -> BoxFuture<'static, Result<Host>> {
+        Box::pin(async move {
+            self.config.validate()?;
+            if self.purpose == HostPurpose::Access {
+                // Otherwise the host would listen for peers, vote, and announce itself.
+                self.config.cluster = ClusterSection::default();
+                self.config.discovery = DiscoverySection::default();
+            }
+
+            let policy = self.config.node_policy()?;
+            let (identity, unusable) = open_data_folder(&self.config)?;
+            let cluster = Cluster::prepare(&self.config, &identity);
+            let services = open_services(&self.config, policy, &cluster, &unusable).await?;
+            self.services = services.overlaid_with(&self.services);
+            Host::assemble(self, identity, unusable, cluster).await
+        })
+    }
+}
 
 impl Host {
     /// Builds a host with every node type of this build.
@@ -30,42 +75,17 @@ impl Host {
 
     /// Builds a host with the node types of `registry`, and the services that `config` describes.
     ///
-    /// The [node policy](Config::node_policy) applies to every type of `registry`. [`Host::with`] takes other services.
+    /// The [node policy](Config::node_policy) applies to every type of `registry`. [`Host::builder`] also takes services.
     ///
     /// # Errors
     /// As [`Host::with`].
     pub async fn start_with(config: Config, registry: Registry) -> Result<Self> {
-        Self::start_for(HostPurpose::Serve, config, registry).await
+        HostSetup::new(config, registry).start().await
     }
 
     #[doc(hidden)]
     pub async fn start_for(purpose: HostPurpose, config: Config, registry: Registry) -> Result<Self> {
-        Self::start_upgradable(purpose, config, registry, None).await
-    }
-
-    /// With `installer`, the hub of a device can replace the program.
-    #[doc(hidden)]
-    pub async fn start_upgradable(
-        purpose: HostPurpose,
-        mut config: Config,
-        registry: Registry,
-        installer: Option<Arc<dyn ProgramInstaller>>,
-    ) -> Result<Self> {
-        config.validate()?;
-        if purpose == HostPurpose::Access {
-            // Otherwise the host would listen for peers, vote, and announce itself.
-            config.cluster = ClusterSection::default();
-            config.discovery = DiscoverySection::default();
-        }
-        let policy = config.node_policy()?;
-        let (identity, unusable) = open_data_folder(&config)?;
-        let cluster = Cluster::prepare(&config, &identity);
-        let mut services = open_services(&config, policy, &cluster, &unusable).await?;
-        if let Some(installer) = installer {
-            services = services.overlaid(installer);
-        }
-        // Without the box, the nested futures bring a caller's crate to the compiler's recursion limit.
-        Box::pin(Self::assemble(purpose, config, identity, unusable, registry, services, cluster)).await
+        HostSetup { purpose, ..HostSetup::new(config, registry) }.start().await
     }
 
     /// Builds a host with the node types of `registry` and their `services`, and resumes interrupted and due runs.
@@ -85,8 +105,9 @@ impl Host {
             Some(provided) => Cluster::with_coordination(provided.clone(), &config)?,
             None => Cluster::prepare(&config, &identity),
         };
-        let purpose = HostPurpose::Serve;
-        Box::pin(Self::assemble(purpose, config, identity, unusable, registry, services, cluster)).await
+        let setup = HostSetup { services, ..HostSetup::new(config, registry) };
+        // Without the box, the nested futures bring a caller's crate to the compiler's recursion limit.
+        Box::pin(Self::assemble(setup, identity, unusable, cluster)).await
     }
 }
 

@@ -19,11 +19,11 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Host;
 
-/// How often a leaving host checks whether its cluster still needs it.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a host that starts or leaves checks the members of its cluster.
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// With fewer voters each one is always needed, so waiting is of no use.
-const MIN_VOTERS: usize = 3;
+/// With fewer voters, a cluster always needs each of them.
+pub(super) const MIN_VOTERS: usize = 3;
 
 /// How long a restarted member may take to hear from its leader. Kubernetes caches the old address of a pod for 30 s.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -78,8 +78,8 @@ impl Host {
         self.turns.is_leaving.load(Relaxed)
     }
 
-    /// Keeps working for `host.linger_s`, and for up to `cluster.stop_wait_s` while the cluster needs this host. Call
-    /// [`Host::shutdown`] afterwards.
+    /// Keeps working for `host.linger_s`, and for up to `cluster.stop_wait_s` while the cluster needs this host.
+    /// [`Host::stop`] begins with this.
     pub async fn leave(&self) {
         let linger = Duration::from_secs(self.config.host.linger_s);
         let limit = Duration::from_secs(self.config.cluster.stop_wait_s);

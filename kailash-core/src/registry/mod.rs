@@ -22,7 +22,7 @@ pub use registered::RegisteredType;
 pub use suggest::nearest;
 
 use crate::{
-    Error, ErrorKind, Map, Result, Value,
+    Error, ErrorKind, Map, Result, Value, Workflow,
     node::{Body, BuildContext, NodeType, Role, Spec},
 };
 
@@ -163,6 +163,18 @@ impl Registry {
             drop(self.add(registered));
         }
         self.table_reader = self.table_reader.or(other.table_reader);
+    }
+
+    /// Like [`Registry::extend`], with the types that the nodes of `workflow` and of its nested workflows have.
+    #[doc(hidden)]
+    pub fn extend_from(&mut self, workflow: &Workflow) {
+        for node in workflow.nodes() {
+            // On a name conflict, the existing type wins.
+            drop(self.add(&node.registered));
+            if let Some(scope) = node.config.scope() {
+                self.extend_from(&scope.workflow);
+            }
+        }
     }
 
     /// Declares a type that documents may use but this build lacks. Lookups of the type fail with `hint`.

@@ -41,6 +41,14 @@ impl Services {
         Self(Arc::new(handles))
     }
 
+    /// Returns these services with those of `other` added, or in place of the handles of their types.
+    #[must_use]
+    pub fn overlaid_with(&self, other: &Self) -> Self {
+        let mut handles = HashMap::clone(&self.0);
+        handles.extend(HashMap::clone(&other.0));
+        Self(Arc::new(handles))
+    }
+
     /// Checks that the service of `requirement` is present.
     ///
     /// # Errors

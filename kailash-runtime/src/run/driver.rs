@@ -52,8 +52,10 @@ pub(crate) struct Run {
     pub(crate) engine: Arc<Engine>,
     pub(crate) shared: Arc<SharedRunState>,
     pub(crate) deadline: Option<Monotonic>,
-    /// Whether the task of the caller drives the run. Its own timeout can only fire while no body blocks that task.
+    /// See [`StartOptions::is_on_callers_task`](super::StartOptions::is_on_callers_task).
     pub(super) is_on_callers_task: bool,
+    /// Whether the run is suspended as soon as it only waits.
+    pub(super) parks: bool,
     state: Mutex<RunState>,
     /// Notified when the driver has work.
     pub(super) driver_notify: Notify,
@@ -145,6 +147,7 @@ impl Run {
             shared,
             deadline,
             is_on_callers_task: false,
+            parks: false,
             state: Mutex::new(state),
             driver_notify: Notify::new(),
             journal_notify: Notify::new(),

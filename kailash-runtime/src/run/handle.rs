@@ -17,7 +17,15 @@ use crate::journal::EndRecorder;
 pub struct Prepared {
     run: Arc<Run>,
     events: Option<Events>,
-    admission: Option<BoxFuture<'static, Permit>>,
+    driver: PreparedDriver,
+}
+
+/// What drives a prepared run.
+enum PreparedDriver {
+    /// The runtime, once the run has its permit.
+    Runtime { admission: Option<BoxFuture<'static, Permit>> },
+    /// A host, which also records the start and the end.
+    Host(BoxFuture<'static, Outcome>),
 }
 
 impl Prepared {
@@ -26,7 +34,14 @@ impl Prepared {
         events: Option<Events>,
         admission: Option<BoxFuture<'static, Permit>>,
     ) -> Self {
-        Self { run, events, admission }
+        Self { run, events, driver: PreparedDriver::Runtime { admission } }
+    }
+
+    /// Returns the run of `control`, which `future` drives to its end.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_host(control: RunControl, events: Option<Events>, future: BoxFuture<'static, Outcome>) -> Self {
+        Self { run: control.0, events, driver: PreparedDriver::Host(future) }
     }
 
     /// Returns the id of the run.
@@ -53,7 +68,10 @@ impl Prepared {
 
     /// Drives the run to its end. Dropping the future abandons the run.
     pub async fn drive(self) -> Outcome {
-        run_to_end(&self.run, self.admission).await
+        match self.driver {
+            PreparedDriver::Runtime { admission } => run_to_end(&self.run, admission).await,
+            PreparedDriver::Host(future) => future.await,
+        }
     }
 
     /// Spawns the run as a task on the tokio executor that it was prepared on.

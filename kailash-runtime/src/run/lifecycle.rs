@@ -20,7 +20,7 @@ use super::{
     Engine, Events, OutputRetention, Permit, Prepared, Results, Run, RunError, StartOptions, StopReason,
     Unfinished, WarningLog,
     events::EventHub,
-    shared_state::{SharedRunState, current_executor},
+    shared_state::SharedRunState,
     spans::{RunSpans, in_span, instrumented},
 };
 use crate::{
@@ -30,6 +30,7 @@ use crate::{
     },
     plan::Plan,
     schedule::Schedule,
+    task::current_executor,
 };
 
 /// The outcome of a run: its results and id, or an error.
@@ -38,24 +39,21 @@ pub type Outcome = Result<(Results, RunId), RunError>;
 /// Runs a workflow on the task that awaits this.
 pub(crate) async fn execute(engine: &Arc<Engine>, workflow: &Workflow, params: Params) -> Outcome {
     let run = {
-        let (mut run, _) = build_run(engine, workflow, &params, &StartOptions::default(), None)?;
-        run.is_on_callers_task = true;
-        Arc::new(run)
+        let start = StartOptions { is_on_callers_task: true, ..StartOptions::default() };
+        Arc::new(build_run(engine, workflow, &params, &start, None)?.0)
     };
     run_to_end(&run, None).await
 }
 
-/// Runs a workflow on the calling thread with a dedicated executor.
+/// Drives `run` on the calling thread with a dedicated executor.
 pub(crate) fn execute_blocking(
-    engine: &Arc<Engine>,
-    workflow: &Workflow,
-    params: Params,
+    run: BoxFuture<'_, Outcome>,
     executor: fn() -> std::io::Result<tokio::runtime::Runtime>,
 ) -> Outcome {
     let block_on = || {
         let executor =
             executor().map_err(|error| Error::internal(format!("cannot start an executor: {error}")))?;
-        let outcome = executor.block_on(execute(engine, workflow, params));
+        let outcome = executor.block_on(run);
         executor.shutdown_background();
         outcome
     };
@@ -230,7 +228,10 @@ fn build_run(
         spans: spans.map_or_else(OnceLock::new, OnceLock::from),
         tokio,
     });
-    Ok((Run::new(Arc::clone(engine), shared, schedule, deadline, writer, signals), events))
+    let mut run = Run::new(Arc::clone(engine), shared, schedule, deadline, writer, signals);
+    run.is_on_callers_task = start.is_on_callers_task;
+    run.parks = settings.park && !start.waits_in_memory;
+    Ok((run, events))
 }
 
 /// Builds the first journal record of a run.

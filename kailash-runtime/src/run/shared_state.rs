@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use kailash_core::{
-    Error, MemoryBudget, Result, RunId, Text, UnitId,
+    Error, MemoryBudget, RunId, Text, UnitId,
     event::EventKind,
     exec::{Clock, Priority, Timestamp},
     node::{RunScope, UnitKey},
@@ -24,17 +24,6 @@ use crate::{
     plan::{Plan, UnitPlan},
     schedule::FrameLineage,
 };
-
-/// Returns a handle to the current tokio executor.
-///
-/// # Errors
-/// Kind `Invalid`, code `runtime.executor`, if there is none.
-pub(super) fn current_executor() -> Result<Handle> {
-    Handle::try_current().map_err(|_| {
-        Error::invalid("runtime.executor", "a run must be started inside a tokio executor")
-            .with_hint("call it from async code under tokio, or use `execute`")
-    })
-}
 
 /// The part of a run's state that its bodies share.
 pub(crate) struct SharedRunState {

@@ -30,6 +30,12 @@ pub struct StartOptions {
     pub logical_time: Option<Timestamp>,
     /// The results of an earlier run, which make this one its retry. It needs a journal.
     pub carried: Option<CarriedResults>,
+    /// Whether the run waits in memory although [`Settings::park`](crate::Settings::park) is set.
+    #[doc(hidden)]
+    pub waits_in_memory: bool,
+    /// Whether the task of the caller drives the run. Its own timeout can only fire while no body blocks that task.
+    #[doc(hidden)]
+    pub is_on_callers_task: bool,
 }
 
 /// The permit that an admission future returns.

@@ -97,8 +97,7 @@ impl Run {
         let suspend_requested = self.is_suspend_requested();
         let has_ready = || !state.futures.is_empty() || !state.compute.is_empty();
         let has_deferred = || state.journal_writer.as_ref().is_none_or(JournalWriter::has_deferred_units);
-        let is_idle =
-            || self.engine.settings.park && !state.suspended.is_empty() && !has_ready() && !has_deferred();
+        let is_idle = || self.parks && !state.suspended.is_empty() && !has_ready() && !has_deferred();
         if !suspend_requested && !is_idle() {
             return None;
         }

@@ -20,8 +20,8 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{Engine, shared_state::current_executor};
-use crate::plan::WarmupReport;
+use super::Engine;
+use crate::{plan::WarmupReport, task::current_executor};
 
 /// The timeout for all warmups of a workflow together, except the long ones.
 pub(crate) const WARMUP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -124,6 +124,7 @@ pub fn run_named<R: Runtime + 'static>(
     let check = checks()
         .into_iter()
         .chain(shared_memory_checks())
+        .chain(journal_checks())
         .find(|(candidate, _)| *candidate == name)
         .expect("the check is in the suite")
         .1;
@@ -139,6 +140,37 @@ suite! {
     }
     warming {
         warming_opens_the_resources_of_bodies_and_a_run_does_not,
+    }
+}
+
+// Guarantees of runtimes whose caller decides whether there is a journal, and resumes its runs. A host does both by
+// itself, and its journal holds each value until that is written.
+suite! {
+    $ journal_checks journal_conformance
+    memory {
+        output_with_several_readers_lives_until_the_last,
+        last_reader_of_a_list_may_change_it_in_place,
+    }
+    resumed {
+        every_value_survives_a_task_and_the_journal,
+        now_is_the_journaled_start_of_the_run,
+        memory_of_another_process_is_restored,
+        failed_stream_node_is_named_after_a_restart,
+        time_limit_ends_a_wait_across_a_restart,
+    }
+    suspended_runs {
+        suspended_run_resumes_where_it_stopped,
+        suspended_run_wakes_for_a_timer_that_expired_meanwhile,
+        signal_sent_before_suspension_is_not_lost,
+        unawaited_signal_is_stored_without_resuming_the_run,
+        run_with_a_full_signal_buffer_accepts_the_awaited_signal,
+        event_numbers_continue_after_suspension,
+        event_numbers_are_not_reused_after_an_interruption,
+        suspend_finishes_running_nodes_and_the_run_resumes_later,
+        run_without_a_journal_cannot_be_suspended,
+        run_is_recorded_before_admission_and_holds_its_permit_to_the_end,
+        run_cancelled_before_admission_runs_nothing,
+        results_are_recalled_from_the_journal,
     }
 }
 
@@ -309,8 +341,6 @@ suite! {
     }
     memory {
         all_outputs_are_retained_by_default_and_dropped_with_the_results,
-        output_with_several_readers_lives_until_the_last,
-        last_reader_of_a_list_may_change_it_in_place,
     }
     streams {
         items_flow_through_stream_adapted_bodies_to_a_sink,
@@ -333,13 +363,6 @@ suite! {
         stream_runs_with_an_optional_input_on_an_untaken_branch,
         skipped_stream_node_does_not_skip_its_siblings,
         invalid_input_of_a_stream_node_names_that_node,
-    }
-    resumed {
-        every_value_survives_a_task_and_the_journal,
-        now_is_the_journaled_start_of_the_run,
-        memory_of_another_process_is_restored,
-        failed_stream_node_is_named_after_a_restart,
-        time_limit_ends_a_wait_across_a_restart,
     }
     stream_faults {
         failed_consumer_stops_its_producer_and_is_named,
@@ -366,20 +389,6 @@ suite! {
         waiting_run_can_be_cancelled_or_time_out,
         many_items_wait_at_once,
         signal_buffer_is_bounded,
-    }
-    suspended_runs {
-        suspended_run_resumes_where_it_stopped,
-        suspended_run_wakes_for_a_timer_that_expired_meanwhile,
-        signal_sent_before_suspension_is_not_lost,
-        unawaited_signal_is_stored_without_resuming_the_run,
-        run_with_a_full_signal_buffer_accepts_the_awaited_signal,
-        event_numbers_continue_after_suspension,
-        event_numbers_are_not_reused_after_an_interruption,
-        suspend_finishes_running_nodes_and_the_run_resumes_later,
-        run_without_a_journal_cannot_be_suspended,
-        run_is_recorded_before_admission_and_holds_its_permit_to_the_end,
-        run_cancelled_before_admission_runs_nothing,
-        results_are_recalled_from_the_journal,
     }
     threads {
         blocking_execution_works_outside_any_executor,

@@ -36,3 +36,4 @@ fn distributed(services: Services, settings: Settings) -> Result<DistributedRunt
 }
 
 kailash_runtime::runtime_conformance!(distributed);
+kailash_runtime::journal_conformance!(distributed);

@@ -103,7 +103,9 @@ impl Cluster {
             let message =
                 "a coordination service was passed in, and the config has a `[cluster]` section too";
             let error = Error::new(ErrorKind::Conflict, "cluster.twice", message);
-            return Err(error.with_hint("remove one of them").with_retry(Retry::Never));
+            return Err(error
+                .with_hint("give your own services to `Host::builder` instead, or remove the section")
+                .with_retry(Retry::Never));
         }
         let stop = CancellationToken::new();
         let tasks = TaskTracker::new();

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::OptionFuture;
 use kailash_core::{Error, ErrorKind, Result, Retry, RunId, RunStatus, locks::MutexExt, node::BoxFuture};
 use kailash_host_base::config::RunsSection;
 use kailash_runtime::Permit;
@@ -44,12 +45,23 @@ impl RunAdmission {
         }))
     }
 
+    /// Admits a run that waits in memory, after the `admission` of its caller. It takes no permit, because it could
+    /// keep that for days.
+    pub(super) fn admit_without_limit(
+        self: &Arc<Self>,
+        run: RunId,
+        admission: Option<BoxFuture<'static, Permit>>,
+    ) -> BoxFuture<'static, Permit> {
+        let this = Arc::clone(self);
+        Box::pin(async move { this.mark_running(run, OptionFuture::from(admission).await) })
+    }
+
     /// Waits for the permit of a due run, which stays suspended meanwhile and so does not count as waiting.
     pub(super) async fn admit_due(&self, run: RunId) -> RunPermit {
         self.limiter.acquire(self.store.priority(run)).await
     }
 
-    fn mark_running(&self, run: RunId, permit: RunPermit) -> Permit {
+    fn mark_running(&self, run: RunId, permit: impl Send + 'static) -> Permit {
         self.store.state.locked().table.set(run, RunStatus::Running, None, None);
         Box::new(permit)
     }

@@ -92,7 +92,7 @@ impl RunCanceller {
             errors: Vec::new(),
             wait: None,
         };
-        self.metrics.record_run(&outcome);
+        self.metrics.record_run(&outcome, (outcome.version > 0).then_some(&outcome.workflow));
         Ok(Arc::new(outcome))
     }
 }

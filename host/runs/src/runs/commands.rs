@@ -6,14 +6,14 @@ use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, Text, Value, node::BoxFuture};
 use kailash_edge::coordination::{RunRequest, state::Encoded};
 use kailash_host_base::keys::Key;
+use kailash_runtime::StartOptions;
 
 use super::{
-    ExecutedRun, Request, RunOutcome, Runs, SubmitError, SubmittedRun, Submitter, cluster::run_on_owner,
-    completion::RunFuture, origin::KeyCallPermit,
+    ExecutedRun, Request, RunOutcome, Runs, SubmitError, SubmittedRun, Submitter,
+    cluster::run_on_owner,
+    completion::RunFuture,
+    origin::{KeyCallPermit, LIBRARY},
 };
-
-/// The route of runs that an embedding program submits.
-const LIBRARY: &str = "library";
 
 impl Runs {
     /// Starts a run, or returns the run that an earlier request with the same key started.
@@ -43,7 +43,7 @@ impl Runs {
         submitter: Submitter,
         prepare: impl FnOnce(RunId) -> T,
     ) -> Result<(SubmittedRun, T), SubmitError> {
-        let start = self.0.starter.start(request, submitter).await?;
+        let start = self.0.starter.start(request, submitter, StartOptions::default()).await?;
         let (submitted, future) = SubmittedRun::new(start, self.clone());
         let prepared = prepare(submitted.run);
         future.into_iter().for_each(RunFuture::spawn);
@@ -67,7 +67,7 @@ impl Runs {
         request: Request,
         submitter: Submitter,
     ) -> Result<ExecutedRun, SubmitError> {
-        let start = self.0.starter.start(request, submitter).await?;
+        let start = self.0.starter.start(request, submitter, StartOptions::default()).await?;
         let (submitted, future) = SubmittedRun::new(start, self.clone());
         let repeated = submitted.repeated;
         let outcome = match future {

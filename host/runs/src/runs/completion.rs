@@ -7,7 +7,8 @@ use std::{
 };
 
 use kailash_core::{
-    Error, ErrorKind, Result, RunId, RunStatus, Workflow, exec::Timestamp, locks::MutexExt, node::BoxFuture,
+    Error, ErrorKind, Result, RunId, RunStatus, Text, Workflow, exec::Timestamp, locks::MutexExt,
+    node::BoxFuture,
 };
 use kailash_host_base::run_usage::RunUsageRecorder;
 use kailash_runtime::{Prepared, Runtime};
@@ -99,14 +100,19 @@ impl RunExecutor {
         let control = prepared.control();
         let run = prepared.id();
         let active = ActiveRun { control: control.clone(), outcome, is_moving: false };
-        {
+        let name = self.counted_name(run, workflow, version);
+        let has_caller_left = {
             let mut state = self.store.state.locked();
             state.active.insert(run, active.clone());
             // Use the journal's start time, so that it is the same after a restart.
             state.table.set_start_time(run, control.began());
-            if !resumed && let Some(summary) = state.table.get(run) {
-                self.usage.record_start(&summary.workflow, version, summary.began);
+            if !resumed && let (Some(name), Some(summary)) = (&name, state.table.get(run)) {
+                self.usage.record_start(name, summary.began);
             }
+            state.callers.get(&run).is_some_and(|caller| caller.has_left)
+        };
+        if has_caller_left {
+            control.cancel();
         }
         self.store.changed.notify_waiters();
         if self.gate.is_closed() {
@@ -121,10 +127,13 @@ impl RunExecutor {
             }
             let stop = executor.record_outcome(run, version, parts, control.ended(), keeps_journal);
             let outcome = Arc::clone(&stop.outcome);
+            executor.metrics.record_run(&outcome, name.as_ref());
             outcome.count_for_rollout(&executor.workflows);
-            outcome.update_alert(&executor.usage);
+            if name.is_some() {
+                outcome.update_alert(&executor.usage);
+            }
             if !resumed && outcome.status.is_end() {
-                executor.usage.record_end(&outcome.workflow, outcome.version, outcome.began, outcome.at);
+                executor.usage.record_end(name.as_ref(), outcome.began, outcome.at);
             }
             // There may be no receiver.
             sender.send_replace(Some(stop));
@@ -133,6 +142,14 @@ impl RunExecutor {
             outcome
         };
         (active, RunFuture { run: Some(Box::pin(drive)), tokio: Handle::current() })
+    }
+
+    /// Returns the name under which a run counts in metrics, alerts and warming. A document that came with a request
+    /// has none, because it can have any name.
+    fn counted_name(&self, run: RunId, workflow: &Workflow, version: u32) -> Option<Text> {
+        let is_from_program = self.store.state.locked().table.is_from_program(run);
+        let is_remembered = is_from_program && self.workflows.remember(workflow);
+        (version > 0 || is_remembered).then(|| workflow.name().clone())
     }
 
     /// Records the outcome of a run. `at` is the end time in its journal.
@@ -162,7 +179,7 @@ impl RunExecutor {
         }
         let (workflow, began) = match state.table.get(run) {
             Some(summary) => (summary.workflow.clone(), summary.began),
-            None => (kailash_core::Text::default(), at),
+            None => (Text::default(), at),
         };
         let wait = self.store.clock.to_wall_clock(wait);
         let outcome = RunOutcome { run, workflow, version, status, began, at, results, error, errors, wait };
@@ -189,7 +206,6 @@ impl RunExecutor {
             // The run may have ended here without a journal, or before its journal records the end.
             self.store.cluster().request_refresh(run);
         }
-        self.metrics.record_run(&outcome);
         RunStop { outcome, is_moving: was_moving && status == RunStatus::Suspended }
     }
 }

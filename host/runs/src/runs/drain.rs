@@ -1,14 +1,14 @@
 //! Drains the runs at shutdown: every run ends or is suspended.
 
-use std::{
-    sync::atomic::{AtomicBool, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
 use kailash_core::{RunStatus, locks::MutexExt};
 use kailash_runtime::RunControl;
 use tokio::time::{Instant, timeout_at};
-use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
+use tokio_util::{
+    sync::CancellationToken,
+    task::{TaskTracker, task_tracker::TaskTrackerToken},
+};
 
 use super::{RunStore, RunsState};
 
@@ -18,14 +18,19 @@ const SUSPEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Counts the tasks that start or drive a run, and admits no more of them once the host stops.
 #[derive(Default)]
 pub(super) struct DrainGate {
-    /// Set under the state lock.
-    closed: AtomicBool,
+    /// Cancelled under the state lock.
+    closed: CancellationToken,
     tasks: TaskTracker,
 }
 
 impl DrainGate {
     pub(super) fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::Acquire)
+        self.closed.is_cancelled()
+    }
+
+    /// Waits until the host begins to stop.
+    pub(super) async fn until_closed(&self) {
+        self.closed.cancelled().await;
     }
 
     /// Returns a token that delays the shutdown, or `None` if the host is draining. Requires the state lock.
@@ -40,7 +45,7 @@ impl DrainGate {
     pub(super) async fn drain(&self, store: &RunStore, drain_timeout: Duration) {
         {
             let _state = store.state.locked();
-            self.closed.store(true, Ordering::Release);
+            self.closed.cancel();
         }
         let deadline = Instant::now() + drain_timeout;
         suspend_matching(store, |status| status == RunStatus::Pending);

@@ -1,6 +1,6 @@
 //! The metrics of runs.
 
-use kailash_core::RunStatus;
+use kailash_core::{RunStatus, Text};
 use kailash_host_base::metrics::{DURATION_BUCKETS, LabelText, Metrics};
 use prometheus_client::{
     collector::Collector,
@@ -46,11 +46,9 @@ impl RunMetrics {
         this
     }
 
-    /// Counts a run that ended or was suspended.
-    pub(super) fn record_run(&self, outcome: &RunOutcome) {
-        // Inline documents can have any name, so only registered workflows get a label value.
-        let workflow =
-            if outcome.version > 0 { LabelText(outcome.workflow.clone()) } else { LabelText::default() };
+    /// Counts a run that ended or was suspended, under the name of its `workflow` if that counts.
+    pub(super) fn record_run(&self, outcome: &RunOutcome, workflow: Option<&Text>) {
+        let workflow = LabelText(workflow.cloned().unwrap_or_default());
         let labels = RunLabels { workflow: workflow.clone(), status: outcome.status.as_str() };
         self.runs.get_or_create(&labels).inc();
         if outcome.status.is_end() {

@@ -29,7 +29,8 @@
 //!
 //! # Parts
 //!
-//! [`Runs`] is a handle to these parts, with its methods in `commands`, `queries`, `search` and `retry`.
+//! [`Runs`] is a handle to these parts, with its methods in `commands`, `queries`, `search` and `retry`. Those for
+//! a program that embeds the host are in `caller`, `durable_run` and `ending`.
 //! A part holds only parts above it.
 //!
 //! | Part | File | Job |
@@ -50,12 +51,15 @@
 
 mod admission;
 mod backlog;
+mod caller;
 mod cancel;
 mod cluster;
 mod commands;
 mod completion;
 mod detached;
 mod drain;
+mod durable_run;
+mod ending;
 mod label;
 mod links;
 mod local_journal;
@@ -100,6 +104,7 @@ use tokio::sync::watch;
 
 use self::{
     admission::RunAdmission,
+    caller::WaitingCaller,
     cancel::RunCanceller,
     completion::{RunExecutor, RunStop},
     drain::DrainGate,
@@ -114,6 +119,7 @@ use self::{
 };
 pub use self::{
     cluster::RunHandOver,
+    durable_run::DurableRun,
     links::RunLinks,
     metrics::RunMetrics,
     origin::{RunOccasion, RunOrigin, Submitter},
@@ -163,6 +169,8 @@ struct RunsState {
     table: RunTable,
     /// The runs that this host is driving.
     active: HashMap<RunId, ActiveRun>,
+    /// The callers in this process that execute a run and wait for its end.
+    callers: HashMap<RunId, WaitingCaller>,
     /// The owner of each run that another host is driving.
     remote_owner: HashMap<RunId, Text>,
     /// The clustered runs that this host cannot resume but another host might, each with its record count at the failed

@@ -20,6 +20,9 @@ const ADDRESS: &str = "address";
 const ROUTE: &str = "route";
 const RETRY_OF: &str = "retry_of";
 
+/// The route of the runs that the program starts which embeds the host.
+pub(super) const LIBRARY: &str = "library";
+
 /// The caller that submits a run.
 pub struct Submitter {
     /// The caller's API key.

@@ -1,11 +1,11 @@
 //! The outcome of a run that ended or was suspended, as callers receive it.
 
 use kailash_core::{
-    Error, RunId, RunStatus, Text,
+    Error, ErrorKind, Retry, RunId, RunStatus, Text,
     exec::{TAKEN_OVER, Timestamp},
 };
 use kailash_host_base::run_usage::RunUsageRecorder;
-use kailash_runtime::{NodeError, Results, ResumeCondition, RunError};
+use kailash_runtime::{NodeError, Outcome, Results, ResumeCondition, RunError, Unfinished};
 
 use crate::workflows::Workflows;
 
@@ -35,6 +35,24 @@ pub struct RunOutcome {
 }
 
 impl RunOutcome {
+    /// Returns what `execute_async` of a runtime returns for such a run.
+    pub(super) fn to_runtime_outcome(&self) -> Outcome {
+        let Self { run, status, results, error, errors, wait, .. } = self.clone();
+        match (results, error) {
+            _ if !status.is_end() => Err(RunError::Suspended { run, wait: wait.unwrap_or_default() }),
+            (Some(results), None) => Ok((results, run)),
+            (Some(results), Some(error)) => {
+                Err(RunError::Unfinished(Box::new(Unfinished { run, status, error, errors, results })))
+            }
+            (None, Some(error)) => Err(RunError::Lost { run, error }),
+            (None, None) => {
+                let message = format!("run {run} has completed, but this host cannot rebuild its outputs");
+                let error = Error::new(ErrorKind::Conflict, "run.document", message).with_retry(Retry::Never);
+                Err(RunError::Lost { run, error })
+            }
+        }
+    }
+
     /// Counts a run that completed or failed for the gates of a rollout. Its duration includes suspensions, because
     /// callers wait for those too. A rejected input says nothing about the version.
     pub(super) fn count_for_rollout(&self, workflows: &Workflows) {
@@ -50,11 +68,10 @@ impl RunOutcome {
         }
     }
 
-    /// Raises the alert of a registered workflow if this run has failed, and ends it if the run has completed.
+    /// Raises the alert of the workflow if this run has failed, and ends it if the run has completed.
     pub(super) fn update_alert(&self, usage: &RunUsageRecorder) {
         let Self { run, workflow, .. } = self;
         match (self.status, &self.error) {
-            _ if self.version == 0 => {}
             (RunStatus::Completed, _) => usage.record_success(workflow),
             (RunStatus::Failed, Some(error)) if !is_rejected_input(error) && error.code() != TAKEN_OVER => {
                 // Without the error's message, which may quote values that some readers of alerts must not see.
@@ -89,8 +106,8 @@ pub(super) struct OutcomeParts {
     pub(super) wait: Option<ResumeCondition>,
 }
 
-impl From<kailash_runtime::Outcome> for OutcomeParts {
-    fn from(outcome: kailash_runtime::Outcome) -> Self {
+impl From<Outcome> for OutcomeParts {
+    fn from(outcome: Outcome) -> Self {
         let empty =
             Self { status: RunStatus::Failed, results: None, error: None, errors: Vec::new(), wait: None };
         match outcome {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Error, Result, RunId, RunStatus, Workflow, WorkflowBuilder};
-use kailash_runtime::{JournaledRun, Runtime, task};
+use kailash_core::{Result, RunId, RunStatus, Workflow, locks::MutexExt};
+use kailash_runtime::{JournaledRun, Runtime};
 
 use super::{RunOutcome, RunStore, RunSummary, resume::flatten_error, unknown};
 use crate::workflows::Workflows;
@@ -78,9 +78,13 @@ impl RunReplayer {
         }))
     }
 
-    /// Returns the workflow of a run: the registered one if it is unchanged, otherwise one built from the run's
-    /// document.
+    /// Returns the workflow of a run: that of its waiting caller, the registered one if it is unchanged, or one built
+    /// from the run's document.
     pub(super) fn workflow_of(&self, journaled: &JournaledRun, version: u32) -> Result<Workflow> {
+        if let Some(caller) = self.store.state.locked().callers.get(&journaled.run()) {
+            return Ok(caller.workflow.clone());
+        }
+
         let registered = self.workflows.version(&journaled.document().name, version);
         if let Ok(registered) = registered
             && registered.workflow.document() == journaled.document()
@@ -88,8 +92,7 @@ impl RunReplayer {
             return Ok(registered.workflow);
         }
 
-        let builder = WorkflowBuilder::from(journaled.document().clone());
-        task::compute_in_place(|| builder.build(self.workflows.registry())).map_err(Error::from)
+        Ok(self.workflows.rebuild(journaled.document())?)
     }
 
     /// Returns the workflow of a run that has not ended. Without a journal, only registered workflows are available.

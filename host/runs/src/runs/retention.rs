@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use kailash_core::{Error, ErrorKind, Result, RunId, exec::Timestamp, locks::MutexExt};
+use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, exec::Timestamp, locks::MutexExt};
 use kailash_host_base::{clock::RetentionCutoff, config::JournalSection};
 use kailash_runtime::task::next_tick;
 use tokio::sync::futures::Notified;
@@ -181,12 +181,21 @@ impl RunRetention {
     }
 }
 
-/// Returns the ended runs (oldest first), the total number of runs and the age cutoff.
+/// Returns the ended runs in the order in which they make room, the total number of runs and the age cutoff.
 pub(super) fn ended_runs(
     store: &RunStore,
     section: &JournalSection,
 ) -> (Vec<(RunId, Timestamp)>, usize, RetentionCutoff) {
     let retention = store.clock.retention(DAY * section.keep_days);
     let state = store.state.locked();
-    (state.table.ended().collect(), state.table.len(), retention)
+    // A program already has the result of such a run. So a busy service does not push out its submitted runs, whose
+    // ids would then start new ones.
+    let is_delivered = |run: RunId| {
+        let summary = state.table.get(run).filter(|_| state.table.is_from_program(run));
+        summary.is_some_and(|summary| summary.key.is_none() && summary.status == RunStatus::Completed)
+    };
+    let unawaited = state.table.ended().filter(|(run, _)| !state.callers.contains_key(run));
+    let (mut ended, others): (Vec<_>, Vec<_>) = unawaited.partition(|(run, _)| is_delivered(*run));
+    ended.extend(others);
+    (ended, state.table.len(), retention)
 }

@@ -2,7 +2,9 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use kailash_core::{Map, Result, RunId, RunStatus, Value, exec::Timestamp, locks::MutexExt};
+use kailash_core::{
+    Error, ErrorKind, Map, Result, RunId, RunStatus, Value, exec::Timestamp, locks::MutexExt,
+};
 use kailash_host_base::{
     audit::{AuditEntry, AuditLog, Series},
     trace::Spans,
@@ -42,27 +44,29 @@ pub(super) struct RunStarter {
 }
 
 impl RunStarter {
+    /// Starts a run. `options` has what neither `request` nor `submitter` says.
     pub(super) async fn start(
         self: &Arc<Self>,
         request: Request,
         submitter: Submitter,
+        options: StartOptions,
     ) -> Result<RunStart, SubmitError> {
         self.place.check_executor(&request.workflow)?;
         self.place.check_journal_zones(&request.workflow)?;
-        let run = RunId::generate();
+        let run = options.id.unwrap_or_else(RunId::generate);
         if self.store.storage.is_some() {
             self.store.cluster().check_writable().await?;
             self.place.require_journal_zones(&request.workflow).await?;
             self.store.clock.wait_for_sync().await;
         }
         let Some(key) = request.key.filter(|_| self.store.is_in_cluster()) else {
-            return self.start_with_id(run, request, &submitter);
+            return self.start_with_id(run, request, &submitter, options);
         };
         let starter = Arc::clone(self);
         // Boxed, because few requests take this branch.
         run_detached(async move {
             let result = match starter.store.cluster().reserve_key(&starter.store, run, key).await {
-                Ok(None) => starter.start_with_id(run, request, &submitter),
+                Ok(None) => starter.start_with_id(run, request, &submitter, options),
                 Ok(Some(first)) => Ok(RunStart::repeated(first, &starter.store.state.locked())),
                 Err(error) => Err(error.into()),
             };
@@ -78,6 +82,7 @@ impl RunStarter {
         run: RunId,
         request: Request,
         submitter: &Submitter,
+        mut options: StartOptions,
     ) -> Result<RunStart, SubmitError> {
         let storage = self.store.storage.as_ref();
         let recorder = storage.and_then(|storage| storage.recorder_for(request.workflow.document()));
@@ -103,6 +108,14 @@ impl RunStarter {
             {
                 return Ok(RunStart::repeated(first, &state));
             }
+            if state.table.get(run).is_some() {
+                return Err(Error::new(
+                    ErrorKind::Conflict,
+                    "run.exists",
+                    format!("run {run} exists already"),
+                )
+                .into());
+            }
             // A repeated request needs no room.
             room?;
             state.table.check_suspended(&summary, self.max_suspended)?;
@@ -114,19 +127,23 @@ impl RunStarter {
         if let Some(parent) = request.parent {
             self.spans.set_parent(run, parent);
         }
-        let labels =
-            if self.store.storage.is_some() { journal_labels(&request, submitter) } else { Map::new() };
+        if self.store.storage.is_some() {
+            add_journal_labels(&mut options.labels, &request, submitter);
+        }
         let Request { workflow, version, params, priority, listened, .. } = request;
-        let result = self.admission.admit(run).map_err(SubmitError::from).and_then(|admission| {
+        let admission = match options.waits_in_memory {
+            true => Ok(self.admission.admit_without_limit(run, options.admission.take())),
+            false => self.admission.admit(run),
+        };
+        let result = admission.map_err(SubmitError::from).and_then(|admission| {
             let start = StartOptions {
                 id: Some(run),
-                labels,
                 priority,
                 listened,
                 admission: Some(admission),
-                signal: None,
-                logical_time: submitter.occasion.logical_time(),
-                carried: submitter.occasion.carried(),
+                logical_time: submitter.occasion.logical_time().or(options.logical_time),
+                carried: submitter.occasion.carried().or(options.carried),
+                ..options
             };
             Ok(self.executor.runtime.prepare(&workflow, params, start)?)
         });
@@ -157,13 +174,11 @@ impl RunStarter {
     }
 }
 
-fn journal_labels(request: &Request, submitter: &Submitter) -> Map {
-    let mut labels = Map::with_capacity(6);
-    submitter.add_labels(&mut labels);
+fn add_journal_labels(labels: &mut Map, request: &Request, submitter: &Submitter) {
+    submitter.add_labels(labels);
     labels.insert(label::VERSION, i64::from(request.version));
     if let Some(SubmitKey { scope, payload }) = request.key {
         labels.insert(label::SCOPE, Value::from(format!("{scope:032x}")));
         labels.insert(label::PAYLOAD, Value::from(format!("{payload:032x}")));
     }
-    labels
 }

@@ -61,6 +61,15 @@ impl From<SubmitError> for Error {
     }
 }
 
+impl From<SubmitError> for RunError {
+    fn from(error: SubmitError) -> Self {
+        match error {
+            SubmitError::Run(error) => error,
+            SubmitError::Host(error) => error.into(),
+        }
+    }
+}
+
 impl std::fmt::Display for SubmitError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {

@@ -11,7 +11,9 @@ use kailash_core::{
     exec::{Priority, Timestamp},
 };
 
-use super::RunFacts;
+use tokio::sync::watch;
+
+use super::{RunFacts, origin::LIBRARY};
 
 /// The summary of a run.
 #[derive(Clone, Debug, PartialEq)]
@@ -89,6 +91,8 @@ pub(super) struct RunTable {
     backlog: BTreeSet<(Priority, Timestamp, RunId)>,
     /// The suspended runs that were due and cannot resume, each with the reason. Any change of a run removes it here.
     unresumable: BTreeMap<RunId, Error>,
+    /// The open runs whose end a caller awaits. Dropping a sender wakes those callers.
+    awaited: HashMap<RunId, watch::Sender<()>>,
     counts: RunCounts,
 }
 
@@ -150,6 +154,7 @@ impl RunTable {
     pub(super) fn mark_unresumable(&mut self, run: RunId, reason: Error) {
         if self.get(run).is_some_and(|summary| summary.status == RunStatus::Suspended) {
             self.unresumable.insert(run, reason);
+            self.awaited.remove(&run);
         }
     }
 
@@ -160,6 +165,21 @@ impl RunTable {
     /// Returns whether the run exists and has not ended.
     pub(super) fn is_open(&self, run: RunId) -> bool {
         self.get(run).is_some_and(|summary| !summary.status.is_end())
+    }
+
+    /// Returns whether the program that embeds the host has started the run.
+    pub(super) fn is_from_program(&self, run: RunId) -> bool {
+        self.summaries.get(&run).is_some_and(|(_, facts)| facts.trigger == LIBRARY)
+    }
+
+    /// Returns a receiver that closes when the run ends, is removed, or cannot resume.
+    pub(super) fn watch_end(&mut self, run: RunId) -> watch::Receiver<()> {
+        self.awaited.entry(run).or_default().subscribe()
+    }
+
+    /// Returns the run that has an idempotency key with this `scope`, whatever its payload.
+    pub(super) fn run_in_scope(&self, scope: u128) -> Option<RunId> {
+        self.keys.get(&scope).copied()
     }
 
     /// Adds a run.
@@ -208,6 +228,9 @@ impl RunTable {
         self.unresumable.remove(&run);
         self.remove_timer(run, priority, before);
         self.timers.extend(until.map(|until| (until, run)));
+        if status.is_end() {
+            self.awaited.remove(&run);
+        }
     }
 
     /// Adds a run from the journal at startup. If it is due at `now`, it joins the backlog.
@@ -248,6 +271,7 @@ impl RunTable {
         let Some((summary, _)) = self.summaries.remove(&run) else { return };
         self.counts.subtract(&summary);
         self.unresumable.remove(&run);
+        self.awaited.remove(&run);
         self.remove_timer(run, summary.priority, summary.until);
         if let Some(key) = summary.key
             && self.keys.get(&key.scope) == Some(&run)

@@ -2,6 +2,7 @@
 
 mod folder;
 mod name;
+mod program;
 mod rollout;
 mod source;
 mod store;
@@ -27,6 +28,7 @@ pub use self::{
     rollout::{held_by_set, mark as mark_rollout, without_mark},
 };
 use self::{
+    program::ProgramWorkflows,
     rollout::{ObservedRuns, rollout_kind},
     store::WorkflowStore,
 };
@@ -55,6 +57,7 @@ pub struct Workflows(Arc<SyncBox<Inner>>);
 
 struct Inner {
     registry: Registry,
+    program: ProgramWorkflows,
     store: WorkflowStore,
     deployed_version: DeployedVersion,
     /// Versions by name, the oldest first; never empty.
@@ -70,22 +73,27 @@ struct Inner {
 
 impl Workflows {
     /// Loads the stored workflows, then registers those in `workflows.folder`. Skips unusable files. Blocks.
+    ///
+    /// The workflows `of_program` lend their functions to the stored versions of the same name.
     #[doc(hidden)]
     pub fn open(
         registry: Registry,
+        of_program: &[Workflow],
         config: &Config,
         deployed_version: DeployedVersion,
         unusable: &UnusableFiles,
     ) -> Self {
         let store = store_of(config);
         store.create(unusable);
-        let StoredVersions { usable, skipped } = stored_versions(&store, &registry, unusable);
+        let program = ProgramWorkflows::of(of_program);
+        let StoredVersions { usable, skipped } = stored_versions(&store, &registry, &program, unusable);
         let names = RwLock::new(usable);
         let highest = Mutex::default();
         let registering = Arc::default();
         let observed = ObservedRuns::default();
         let this = Self(Arc::new(SyncBox::new(Inner {
             registry,
+            program,
             store,
             deployed_version,
             names,
@@ -349,7 +357,7 @@ impl Workflows {
 
 /// Reports the stored versions and the documents that a host with `config` would skip. Changes nothing. Blocks.
 pub fn check(registry: &Registry, config: &Config, unusable: &UnusableFiles) {
-    stored_versions(&store_of(config), registry, unusable);
+    stored_versions(&store_of(config), registry, &ProgramWorkflows::default(), unusable);
     if let Some(folder) = &config.workflows.folder {
         folder::workflows(folder, registry, unusable);
     }
@@ -358,7 +366,9 @@ pub fn check(registry: &Registry, config: &Config, unusable: &UnusableFiles) {
 /// Returns the newest version of each workflow that a host with `config` would have. Changes nothing. Blocks.
 pub fn newest_stored(registry: &Registry, config: &Config) -> Vec<Workflow> {
     let unusable = UnusableFiles::new(Keys::open_unchecked(&config.host.data));
-    let stored = stored_versions(&store_of(config), registry, &unusable).usable.into_values();
+    let stored = stored_versions(&store_of(config), registry, &ProgramWorkflows::default(), &unusable)
+        .usable
+        .into_values();
     let stored = stored.filter_map(|mut versions| Some(versions.pop()?.workflow));
     let of_folder =
         config.workflows.folder.iter().flat_map(|folder| folder::workflows(folder, registry, &unusable));
@@ -379,11 +389,16 @@ struct StoredVersions {
     skipped: HashMap<(Text, u32), Error>,
 }
 
-fn stored_versions(store: &WorkflowStore, registry: &Registry, unusable: &UnusableFiles) -> StoredVersions {
+fn stored_versions(
+    store: &WorkflowStore,
+    registry: &Registry,
+    program: &ProgramWorkflows,
+    unusable: &UnusableFiles,
+) -> StoredVersions {
     let mut names: BTreeMap<Text, Vec<Version>> = BTreeMap::new();
     let mut skipped = HashMap::new();
     for stored in store.load_all(unusable) {
-        match WorkflowBuilder::from(stored.document).build(registry) {
+        match program.build(stored.document, registry) {
             Ok(workflow) => {
                 let version = Version { number: stored.number, workflow, registered: stored.registered };
                 names.entry(stored.name).or_default().push(version);

@@ -37,7 +37,7 @@ impl DeviceHost {
         let coordination = services.get().unwrap();
         let monitoring = start_monitor(config);
         let clock = HostClock::open(config);
-        let workflows = Workflows::open(kailash_nodes::catalog(), config, Box::new(|_| None), &unusable);
+        let workflows = Workflows::open(kailash_nodes::catalog(), &[], config, Box::new(|_| None), &unusable);
 
         let mut storage = RunStorage::open(config, coordination, &unusable).await.unwrap();
         let recorder = ResultRecorder::attach(Some(&mut storage), config, &unusable).unwrap().unwrap();

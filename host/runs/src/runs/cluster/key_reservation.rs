@@ -47,6 +47,17 @@ impl ClusterStorage {
         Ok(Some(first))
     }
 
+    /// Loads the run that another host has just started with the key `scope`, if it is not in the table yet.
+    pub(in crate::runs) async fn discover_by_key(&self, store: &RunStore, scope: u128) -> Result<()> {
+        if store.state.locked().table.run_in_scope(scope).is_some() {
+            return Ok(());
+        }
+        match self.journals.run_of_key(&format!("{scope:032x}")).await? {
+            Some(run) => store.discover(run).await,
+            None => Ok(()),
+        }
+    }
+
     /// Releases the idempotency key of a run that never started. If the reservation commits later, the next refresh of
     /// the run releases it.
     pub(super) fn release_key(&self, run: RunId) {

@@ -34,6 +34,14 @@ impl ClusterStorage {
         self.journal.clone()
     }
 
+    /// Waits out an election, if this member has no quorum.
+    pub(in crate::runs) async fn wait_for_quorum(&self) -> Result<()> {
+        if !self.journals.has_quorum() && self.journals.catch_up().await.is_err() {
+            return Err(no_quorum());
+        }
+        Ok(())
+    }
+
     /// Returns the error that permanently prevents writes, if any.
     pub(in crate::runs) fn fatal_error(&self) -> Option<Error> {
         self.journals.fatal_error()
@@ -46,9 +54,7 @@ impl ClusterProtocol for ClusterStorage {
             return ready(self.journals.check_new());
         }
         boxed(async move {
-            if self.journals.catch_up().await.is_err() {
-                return Err(no_quorum());
-            }
+            self.wait_for_quorum().await?;
             self.journals.check_new()
         })
     }

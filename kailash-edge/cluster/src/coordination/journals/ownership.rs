@@ -8,7 +8,7 @@ use crate::coordination::{
     host_lifecycle::{HOST_TIMEOUT, driver_lease, member_of},
     state::{
         Command, CommandResponse, DRIVER, Fence, Holder, JournalCommand, JournalHead, Space, TimerKey,
-        is_held, name_of,
+        is_held, name_of, run_of_key,
     },
     store::ChangedRuns,
 };
@@ -110,6 +110,15 @@ impl Journals {
             }
         }
         Err(unstable_lease_error())
+    }
+
+    /// Returns the run for which any host has reserved the idempotency key `key`.
+    ///
+    /// # Errors
+    /// Failed or damaged storage; kind `Unavailable`, code `coordinate.no_quorum`.
+    pub async fn run_of_key(&self, key: &str) -> Result<Option<RunId>> {
+        self.catch_up().await?;
+        self.0.coordinator.0.machine.with_state(|machine, _| run_of_key(&machine.keys, key))
     }
 
     /// Deletes a run that has no record and will never start, together with its idempotency key.

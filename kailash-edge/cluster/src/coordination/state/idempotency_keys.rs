@@ -17,6 +17,12 @@ struct KeyReservation {
     payload: Text,
 }
 
+/// Returns the run that holds `key`.
+pub(crate) fn run_of_key<K: Keys>(keys: &K, key: &str) -> Result<Option<RunId>> {
+    let Some(bytes) = keys.get(&Space::Submitted.key(key))? else { return Ok(None) };
+    Ok(Some(decode_record::<KeyReservation>(&bytes)?.run))
+}
+
 pub(super) fn reserve<K: Keys>(
     cx: &mut ApplyContext<'_, K>,
     run: RunId,

@@ -30,6 +30,7 @@ pub use blobs::{Blob, Holder, piece_key};
 pub use change::{Change, ChangeKind};
 pub use command::{Command, Expect, Fence, NewEvent, Proposal, Request};
 pub use encoded_value::Encoded;
+pub(super) use idempotency_keys::run_of_key;
 pub(super) use journals::check_capacity;
 pub use journals::{DRIVER, JournalCommand, JournalHead, is_held, journal_bytes, record_key};
 pub use kailash_sync::Hlc;

@@ -1,0 +1,28 @@
+//! Hosts that the same few lines make members of one cluster.
+
+use kailash_core::{testing::reserve_address, value};
+
+use super::orders::{Orders, host_in};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_share_their_runs_and_outlive_the_founder() {
+    let folder = tempfile::tempdir().unwrap();
+    let orders = Orders::with_approval();
+    let members = ["a", "b", "c"].map(|id| (id, reserve_address()));
+    let start = |id| host_in(&folder, id).members(members).workflow(&orders.workflow).start();
+    let (c, b, a) = tokio::try_join!(start("c"), start("b"), start("a")).unwrap();
+    let inputs = value!({"charge": {"item": 5}});
+
+    let (on_a, on_b) =
+        tokio::try_join!(a.submit("order", "o-17", &inputs), b.submit("order", "o-17", &inputs)).unwrap();
+    assert_eq!(on_a.id(), on_b.id());
+    a.submit("order", "o-18", &inputs).await.unwrap();
+    let on_c = c.run("order", "o-18").await.unwrap();
+    a.stop().await;
+
+    let approve = async { b.run("order", "o-18").await?.signal("approve", ()).await };
+    let (results, ()) = tokio::try_join!(async { Ok(on_c.result().await?) }, approve).unwrap();
+    assert_eq!(results.read::<u32>("charge").unwrap(), 5);
+    assert_eq!(orders.charges(), 1);
+    assert_eq!(c.run("order", "o-19").await.unwrap_err().code(), "run.unknown");
+}
