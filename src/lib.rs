@@ -2,6 +2,9 @@
 #![doc = include_str!("front_page.md")]
 
 pub use async_trait::async_trait;
+pub use kailash_core::IntoValue;
+#[doc(hidden)]
+pub use kailash_core::OwnedData;
 pub use kailash_derive::data;
 pub use {bytes, schemars, serde, serde_json, tokio, tracing};
 

@@ -63,8 +63,9 @@ pub use services::{Services, ServicesBuilder};
 pub use sync_box::SyncBox;
 pub use trace::{ResponseSpan, TraceParent};
 pub use value::{
-    ARRAY_TAG, Array, BYTES_TAG, DEFAULT_MAX_VALUE_BYTES, Kind, List, MAX_DEPTH, Map, Numbers, Path, Size,
-    SizeCache, Text, Value, comparison, from_value, memory_of, to_ordered_value, to_value,
+    ARRAY_TAG, Array, BYTES_TAG, DEFAULT_MAX_VALUE_BYTES, IntoValue, Kind, List, MAX_DEPTH, Map, Numbers,
+    OwnedData, Path, Size, SizeCache, Text, Value, comparison, from_value, memory_of, to_ordered_value,
+    to_value,
 };
 #[doc(hidden)]
 pub use value::{data_warnings, order_check};

@@ -12,7 +12,7 @@ const DERIVES: &str = r#"
 "#;
 
 /// Derives `Serialize`, `Deserialize` and `JsonSchema` from the crates that `kailash` re-exports, so that a project
-/// needs no other dependency. The attributes of serde and schemars may follow it.
+/// needs no other dependency, and lets a program pass the type to a run. The attributes of serde and schemars may follow it.
 #[proc_macro_attribute]
 pub fn data(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let prefix = if arguments.is_empty() {
@@ -21,7 +21,14 @@ pub fn data(arguments: TokenStream, item: TokenStream) -> TokenStream {
         r#"compile_error!("`#[kailash::data]` takes no arguments");"#
     };
     let mut tokens: TokenStream = prefix.parse().unwrap_or_default();
-    tokens.extend(item);
+    tokens.extend(item.clone());
+
+    // The derives report an item that is not a type.
+    if let Ok(syn::DeriveInput { ident, generics, .. }) = syn::parse(item) {
+        let (parameters, arguments, bounds) = generics.split_for_impl();
+        let owned = quote::quote!(impl #parameters ::kailash::OwnedData for #ident #arguments #bounds {});
+        tokens.extend(TokenStream::from(owned));
+    }
     tokens
 }
 

@@ -37,7 +37,7 @@ pub(crate) fn serialize_unwrapped<T: Serialize>(data: &T) -> Result<(Value, Wrap
     Ok((value, wrapper.get()))
 }
 
-fn nested<T: Serialize + ?Sized>(data: &T) -> Result<Value, Mismatch> {
+pub(super) fn nested<T: Serialize + ?Sized>(data: &T) -> Result<Value, Mismatch> {
     data.serialize(ValueSerializer { outermost: None })
 }
 

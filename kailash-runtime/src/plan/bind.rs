@@ -205,6 +205,10 @@ impl<'p> ParamBinder<'p> {
     }
 
     fn bind(mut self, params: &Params) -> (ExtraParams, Vec<Issue>) {
+        if let Err(error) = params.check_conversions() {
+            self.issues.push(Issue::from_error(&error).at(self.origin));
+        }
+
         let params = self.workflow.translate_params(params);
         self.bind_global(&params);
         self.bind_per_node(&params);

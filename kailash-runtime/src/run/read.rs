@@ -63,6 +63,18 @@ impl Results {
         Some(values.collect())
     }
 
+    /// Returns the outputs that the workflow declares as one `T`, usually a struct with a field for each.
+    ///
+    /// # Errors
+    /// Code `result.unknown` if the workflow declares no outputs; code `value.type` if they are not a `T`.
+    pub fn read_outputs<T: DeserializeOwned>(&self) -> Result<T> {
+        let outputs = self.outputs().ok_or_else(|| {
+            Error::invalid("result.unknown", "the workflow declares no outputs")
+                .with_hint("declare them under `outputs`, or use `read` for the output of one node")
+        })?;
+        Value::from(outputs).read()
+    }
+
     fn value_at(&self, place: &ResolvedPlace) -> Result<Value> {
         let node = &self.workflow().nodes()[place.node];
         let id = &node.id;

@@ -1,8 +1,10 @@
 //! Typed results: places, and the errors for misspelt names, skipped branches and missing values.
 
+use std::collections::BTreeMap;
+
 use kailash::{
-    Error, Graph, LocalRuntime, OutputRetention, Params, Result, Results, Services, Settings, Value,
-    Workflow, exec::FailurePolicy, value,
+    AsItem, Error, Graph, LocalRuntime, OutputRetention, Params, Result, Results, RunError, Services,
+    Settings, Value, Workflow, exec::FailurePolicy, value,
 };
 
 fn workflow() -> Result<Workflow> {
@@ -113,5 +115,36 @@ fn output_of_a_failed_node_gives_the_failure() -> Result<()> {
     let error = error_at(error.partial().expect("partial results"), "Parse");
     assert_eq!(error.code(), "result.failed");
     assert_eq!(error.message(), "node `Parse` failed: invalid digit found in string");
+    Ok(())
+}
+
+#[kailash::data]
+struct Batch<T> {
+    rows: Vec<T>,
+}
+
+#[test]
+fn parameter_is_a_struct_or_a_list() -> Result<()> {
+    let sum = |AsItem(batch): AsItem<Batch<u32>>| batch.rows.iter().sum::<u32>();
+    let graph = Graph::new("typed");
+    graph.function("Sum", sum).declare_input("batch", "item");
+    graph.function("Count", |numbers: Vec<u32>| numbers.len()).declare_input("numbers", "item");
+
+    let params = Params::new().at("batch", Batch { rows: vec![3, 4] }).at("numbers", vec![1, 2]);
+    let (results, _) = kailash::runtime()?.execute(&graph.build()?, params)?;
+    assert_eq!(results.read::<u32>("Sum")?, 7);
+    assert_eq!(results.read::<u32>("Count")?, 2);
+    Ok(())
+}
+
+#[test]
+fn parameter_that_cannot_be_serialized_refuses_the_run() -> Result<()> {
+    let by_pair = BTreeMap::from([((1, 2), "a")]);
+
+    for params in [Params::new().at("sort.data", &by_pair), Params::from_inputs(7)] {
+        let outcome = kailash::runtime()?.execute(&workflow()?, params);
+        let Err(RunError::Refused(issues)) = outcome else { panic!("the run must be refused") };
+        assert_eq!(issues.0[0].code, "value.serialize");
+    }
     Ok(())
 }
