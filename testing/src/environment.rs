@@ -123,7 +123,7 @@ impl TestEnvironment {
         let work = move |clock| async move { self.execute(clock, &published).await };
         run_on_test_clock(start, limit, work, || {
             if let Some(control) = control.get() {
-                control.cancel();
+                control.terminate();
             }
         })
     }

@@ -34,6 +34,10 @@ pub trait RunScope: Send + Sync {
     fn unit_id(&self, unit: UnitKey) -> UnitId;
     /// Returns whether the run was cancelled.
     fn is_cancelled(&self) -> bool;
+    /// Returns whether a unit must stop. The units of a saga continue while their cancelled run compensates.
+    fn is_unit_cancelled(&self, _unit: UnitKey) -> bool {
+        self.is_cancelled()
+    }
     /// Returns the clock of the run.
     fn clock(&self) -> &dyn Clock;
     /// See [`Context::logical_time`].
@@ -234,7 +238,7 @@ impl Context {
     /// # Errors
     /// Kind `Cancelled` if the run was cancelled, kind `Timeout` after the deadline.
     pub fn check(&self) -> Result<()> {
-        if self.run.is_cancelled() {
+        if self.run.is_unit_cancelled(self.unit) {
             return Err(Error::new(ErrorKind::Cancelled, "run.cancelled", "the run was cancelled"));
         }
         if self.deadline().is_some_and(|remaining| remaining.is_zero()) {

@@ -37,7 +37,7 @@ pub use peer::PeerCheck;
 pub use port_list::{MAIN_PORT, PortList};
 pub(crate) use role::ROLE_KEY;
 pub use role::Role;
-pub use scope::{Feed, OnItemError, Repeat, Scope, Tap};
+pub use scope::{Feed, OnItemError, Repeat, SagaPart, Scope, Tap};
 pub use spec::{Effect, Input, Output, Ports, Requirement, Spec};
 pub use state::StageState;
 #[doc(hidden)]

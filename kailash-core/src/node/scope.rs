@@ -65,6 +65,35 @@ pub enum Repeat {
         /// What happens when an item fails.
         on_error: OnItemError,
     },
+    /// The inner workflow runs once, as a part of a saga. Only the saga node makes such scopes.
+    #[doc(hidden)]
+    Saga(SagaPart),
+}
+
+/// The part of a saga that a scope is. It decides what may still begin in a run that is ending.
+///
+/// The whole saga runs like [`Repeat::Once`] without further ports. The other parts have the map of all results at
+/// output 0, and the error at output 1.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SagaPart {
+    /// The saga, which a run that is ending waits for.
+    Whole,
+    /// An action, which fails with [`SagaPart::INTERRUPTED`] instead of beginning.
+    Action,
+    /// An action without work after the last step. Its failure lets the compensation of that step run.
+    Commit,
+    /// A compensation, which always runs.
+    Compensation,
+}
+
+impl SagaPart {
+    /// The code of an action that may neither begin nor wait, and of the saga that has compensated for that reason.
+    pub const INTERRUPTED: &str = "saga.interrupted";
+    /// The code of a saga in which a compensation has failed.
+    pub const COMPENSATION_FAILED: &str = "saga.compensation_failed";
+    /// The code of a saga whose failed action may have taken effect.
+    pub const IN_DOUBT: &str = "saga.in_doubt";
 }
 
 /// A nested workflow. It becomes part of the plan, so a body never calls a runtime.

@@ -165,14 +165,17 @@ impl Registry {
         self.table_reader = self.table_reader.or(other.table_reader);
     }
 
-    /// Like [`Registry::extend`], with the types that the nodes of `workflow` and of its nested workflows have.
-    #[doc(hidden)]
-    pub fn extend_from(&mut self, workflow: &Workflow) {
+    /// Adds the types of the nodes of `workflow` whose names are not registered yet, at any depth. The registry can then
+    /// build the workflow again from its document, as a host does to resume a run.
+    pub fn add_types_of(&mut self, workflow: &Workflow) {
         for node in workflow.nodes() {
-            // On a name conflict, the existing type wins.
-            drop(self.add(&node.registered));
+            // A saga registers its internal types itself.
+            if !node.registered.spec().name.starts_with("saga:") {
+                // On a name conflict, the existing type wins.
+                drop(self.add(&node.registered));
+            }
             if let Some(scope) = node.config.scope() {
-                self.extend_from(&scope.workflow);
+                self.add_types_of(&scope.workflow);
             }
         }
     }

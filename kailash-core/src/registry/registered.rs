@@ -113,7 +113,8 @@ impl RegisteredType {
     }
 
     /// Returns whether both are functions, and the inputs of this one are the fields of the struct that `other` returns.
-    pub(crate) fn takes_fields_of(&self, other: &Self) -> bool {
+    #[doc(hidden)]
+    pub fn takes_fields_of(&self, other: &Self) -> bool {
         self.function_types.argument.is_some() && self.function_types.argument == other.function_types.result
     }
 
@@ -122,7 +123,8 @@ impl RegisteredType {
     }
 
     /// Returns whether the type is a function that can take its struct whole.
-    pub(crate) fn has_item_form(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_item_form(&self) -> bool {
         self.item_form.is_some()
     }
 

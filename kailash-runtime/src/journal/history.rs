@@ -5,9 +5,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{
-    Journal, JournalRecord,
+    Journal, JournalRecord, UnitPath, interruptions,
     journaled_run::set_failed_member,
     reader::{RecordReader, unknown_run_error},
+    time_checks,
 };
 
 /// One journal record, without its values.
@@ -99,9 +100,14 @@ pub(super) async fn read_page(
         .collect()
 }
 
-/// Returns whether `record` is more than the driver's check of a cycle's time limit.
+/// Returns whether `record` is more than a note of the driver.
 pub(super) fn is_visible(record: &JournalRecord) -> bool {
-    !matches!(record, JournalRecord::Done { unit, .. } if super::time_checks::is_check(unit))
+    !matches!(record, JournalRecord::Done { unit, .. } if is_synthetic(unit))
+}
+
+/// Returns whether `unit` stands for a decision of the driver, and not for a node.
+pub(super) fn is_synthetic(unit: &UnitPath) -> bool {
+    time_checks::is_check(unit) || interruptions::is_interruption(unit)
 }
 
 pub(super) fn to_entry(run: RunId, seq: u64, record: JournalRecord) -> HistoryEntry {

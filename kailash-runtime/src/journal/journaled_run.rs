@@ -73,6 +73,8 @@ pub(crate) struct PriorRun {
     pub(crate) next_event: u64,
     /// Whether the run began under the rule that its results count as a reader of reported failures.
     pub(crate) results_read_reports: bool,
+    /// Whether its sagas compensate when it is interrupted.
+    pub(crate) compensates: bool,
 }
 
 /// How a run ended.
@@ -128,6 +130,11 @@ impl RecordedUnits {
     /// Returns whether `unit` started its side effects, so that its outcome is unknown unless a result is recorded.
     pub(crate) fn is_in_doubt(&self, unit: &UnitPath) -> bool {
         self.started.contains(unit)
+    }
+
+    /// Returns whether `unit` has a recorded result that was not taken yet.
+    pub(crate) fn has_result(&self, unit: &UnitPath) -> bool {
+        self.results.contains_key(unit)
     }
 
     /// Forgets that `unit` has started, and returns whether it had.
@@ -373,7 +380,7 @@ impl JournaledRun {
     /// Returns the number of units that completed or failed permanently.
     #[must_use]
     pub fn finished_units(&self) -> usize {
-        self.units.results.keys().filter(|unit| !super::time_checks::is_check(unit)).count()
+        self.units.results.keys().filter(|unit| !super::history::is_synthetic(unit)).count()
     }
 
     /// Returns the state that the run inherits when it resumes.
@@ -385,6 +392,7 @@ impl JournaledRun {
             logical_time,
             next_event: self.numbering.next(),
             results_read_reports,
+            compensates: super::interruptions::compensates(&self.labels),
         }
     }
 

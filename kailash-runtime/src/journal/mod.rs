@@ -11,6 +11,7 @@
 mod blocked_runs;
 mod end_recorder;
 mod history;
+pub(crate) mod interruptions;
 mod journaled_run;
 mod node_timer;
 mod notes;
@@ -47,7 +48,7 @@ pub(crate) use notes::PendingNotes;
 pub use record::ResumeCondition;
 pub(crate) use record::{FORMAT, JournalRecord, MemoryChange, Payload, StoredError, UnitPath};
 pub use replay::Replayer;
-pub(crate) use retry::CarriedResult;
+pub(crate) use retry::{CarriedResult, leaves_doubt};
 pub use retry::{CarriedResults, RetryOptions};
 pub use salvage::{SalvageOutcome, Salvaged};
 pub use signal_waits::SignalWaits;
@@ -177,8 +178,8 @@ impl Journal {
         suspended::buffer_signal(self, run, name, value).await
     }
 
-    /// Ends a run that has no driver as `Cancelled`, at time `at`. If a driver writes to the run concurrently, one of
-    /// the two writers fails.
+    /// Ends a run that has no driver as `Cancelled`, at time `at`. Its sagas compensate nothing. If a driver writes to
+    /// the run concurrently, one of the two writers fails.
     ///
     /// # Errors
     /// Kind `Missing`, code `run.unknown`; kind `Conflict`, code `run.ended`; a storage failure.

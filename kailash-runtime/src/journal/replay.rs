@@ -2,7 +2,12 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use kailash_core::{Map, Result, RunStatus, exec::FailurePolicy, validate::Issues};
+use kailash_core::{
+    Map, Result, RunStatus,
+    exec::FailurePolicy,
+    node::{Outputs, SagaPart},
+    validate::Issues,
+};
 
 use super::{JournaledRun, RecordedResult, RecordedUnits, TimelineEntry, UnitPath, time_checks};
 use crate::{
@@ -59,12 +64,16 @@ impl Replayer {
         let run = past.run();
         let logical_time = past.logical_time();
         let completed = past.end().is_some_and(|end| end.status == RunStatus::Completed);
+        let compensates = past.prior_run().compensates;
         let (params, mut units, _) = past.into_parts();
         let bound = plan.bind_recorded(&params)?;
         let lineage: Arc<FrameLineage> = Arc::default();
         let mut schedule =
             Schedule::new(Arc::clone(plan), bound, Arc::clone(&lineage), *policy, Vec::new(), false);
         schedule.logical_time = Some(logical_time);
+        if compensates {
+            schedule.enable_compensation();
+        }
         // Values from a journal share nothing, so those of a completed run may exceed the limit that it met.
         schedule.limit_values(if completed { u64::MAX } else { *max_value_bytes });
         let mut failed = Vec::new();
@@ -82,6 +91,12 @@ impl Replayer {
                     // A failure may end the run, so the recorded outputs of other units are applied first.
                     Some(RecordedResult { outputs: Err(error), member, .. }) => {
                         failed.push((ready.unit, member, error));
+                    }
+                    // The sagas of earlier releases had no commit.
+                    None if !compensates
+                        && plan.scopes[ready.scope as usize].saga_part == Some(SagaPart::Commit) =>
+                    {
+                        schedule.complete(ready.unit, Outputs::default());
                     }
                     None => unrecorded.push(ready.unit),
                 }

@@ -234,7 +234,7 @@ fn pin_handled_failures(results: &mut HashMap<UnitPath, CarriedResult>) {
 }
 
 /// Returns whether a node that failed with `error` may still have had its side effect.
-fn leaves_doubt(error: &Error) -> bool {
+pub(crate) fn leaves_doubt(error: &Error) -> bool {
     /// The codes for a reply that has arrived and cannot be read.
     const UNREADABLE_REPLIES: [&str; 3] = ["http.json", "sql.type", "sql.value"];
     let code = error.code();

@@ -66,6 +66,12 @@ impl Summary {
         logical_time_of(&self.labels)
     }
 
+    /// Returns whether the run has sagas that a cancellation compensates.
+    #[must_use]
+    pub fn compensates(&self) -> bool {
+        super::interruptions::compensates(&self.labels)
+    }
+
     /// Returns the priority of the run.
     #[must_use]
     pub fn priority(&self) -> Priority {

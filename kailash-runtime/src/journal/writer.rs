@@ -103,6 +103,11 @@ impl JournalWriter {
         self.buffer.push(record);
     }
 
+    /// Returns the recorded state of the units that the scheduler has not reached again.
+    pub(crate) fn recorded(&self) -> &RecordedUnits {
+        &self.units
+    }
+
     /// Removes and returns the recorded result of `unit`.
     pub(crate) fn take_recorded(&mut self, unit: &UnitPath) -> Option<RecordedResult> {
         self.units.take(unit)

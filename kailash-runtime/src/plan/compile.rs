@@ -8,7 +8,7 @@ use std::{
 use kailash_core::{
     Error, Result, Services, Text, Value, Workflow,
     exec::NodeOptions,
-    node::{Body, Feed, INNER_NODE, OnItemError, Repeat, Scope, Tap, Warmup},
+    node::{Body, Feed, INNER_NODE, OnItemError, Repeat, SagaPart, Scope, Tap, Warmup},
     validate::{Issue, Issues},
     workflow::{ConnectionField, DocumentFolder, Node},
 };
@@ -20,6 +20,7 @@ use super::{
     group::components,
     model::ForEachPlan,
     positions::{position, reserve_scope},
+    sagas::mark_sagas,
     scope::{EdgeRole, ScopedEdge, WorkflowSource, node_location, output_names},
     variables::required_variables,
     versions::NodeVersions,
@@ -63,13 +64,14 @@ impl Plan {
         };
         let mut input_offsets = Vec::with_capacity(workflow.nodes().len());
         let (_, extra) = compiler.compile_workflow(workflow, &[], &[], &mut input_offsets)?;
-        let PlanCompiler { scopes, template, versions, remote_nodes, warmups, issues, .. } = compiler;
+        let PlanCompiler { mut scopes, template, versions, remote_nodes, warmups, issues, .. } = compiler;
         if !issues.is_empty() {
             return Err(Issues(issues));
         }
         let sent: HashSet<_> =
             remote_nodes.iter().map(|node| (node.workflow.number(), node.position)).collect();
         let warmups = warmups.into_iter().filter(|(node, _)| !sent.contains(node)).map(|(_, warmup)| warmup);
+        mark_sagas(&mut scopes, 0, false);
         let unsupplied = unsupplied_inputs(workflow, &template, &input_offsets);
         let members = &scopes[0].members;
         let mut document_order: Vec<u32> = (0..position(members.len())).collect();
@@ -269,17 +271,30 @@ impl PlanCompiler<'_> {
             Ok(TapPlan { slot, path: tap.path.clone() })
         };
         let taps = scope.taps.iter().map(tap).collect::<Result<Vec<_>>>()?;
+        let names = output_names(workflow, plan);
+        let nested = |taps, results_at, error_at| {
+            let enums = EnumChecks::from_scope(scope);
+            UnitWork::Nested(Box::new(NestedPlan {
+                scope: scope_index,
+                enums,
+                taps,
+                results_at,
+                error_at,
+                names,
+            }))
+        };
         Ok(match &scope.repeat {
             Repeat::Once { results_at, error_at } => {
-                let names = output_names(workflow, plan);
-                UnitWork::Nested(Box::new(NestedPlan {
-                    scope: scope_index,
-                    enums: EnumChecks::from_scope(scope),
-                    taps,
-                    results_at: results_at.map(position),
-                    error_at: error_at.map(position),
-                    names,
-                }))
+                nested(taps, results_at.map(position), error_at.map(position))
+            }
+            Repeat::Saga(part) => {
+                self.scopes[scope_index as usize].saga_part = Some(*part);
+                match part {
+                    SagaPart::Whole => nested(taps, None, None),
+                    SagaPart::Action | SagaPart::Commit | SagaPart::Compensation => {
+                        nested(taps, Some(0), Some(1))
+                    }
+                }
             }
             Repeat::ForEach { items, max_concurrency, on_error } => {
                 let tap = taps.into_iter().next();

@@ -22,6 +22,7 @@ mod pipeline;
 mod positions;
 mod readers;
 mod remote;
+mod sagas;
 mod scope;
 mod scope_builder;
 mod sequence;

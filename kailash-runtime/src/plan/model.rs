@@ -10,7 +10,7 @@ use kailash_core::{
     Kind, Path, Text, Value, Workflow,
     exec::NodeOptions,
     expr::Expr,
-    node::{Effect, OnItemError, Run, RunAsync, StreamAdapter, Streaming, Tap, Warmup},
+    node::{Effect, OnItemError, Run, RunAsync, SagaPart, StreamAdapter, Streaming, Tap, Warmup},
     workflow::{CycleLimits, UnconnectedVariable},
 };
 
@@ -77,6 +77,12 @@ pub(crate) struct ScopePlan {
     /// Slots that are excluded from the results: lists of streamed items that were collected for a non-stream
     /// connection.
     pub(crate) hidden: Vec<u32>,
+    /// The part of a saga that the scope is, if any.
+    pub(crate) saga_part: Option<SagaPart>,
+    /// Whether the scope is a saga or lies in one.
+    pub(crate) is_in_saga: bool,
+    /// Whether the scope is a saga or contains one.
+    pub(crate) has_saga: bool,
 }
 
 /// A node and its slots.
@@ -124,6 +130,20 @@ pub(crate) enum UnitWork {
     Nested(Box<NestedPlan>),
     ForEach(Box<ForEachPlan>),
     Pipeline(Arc<PipelinePlan>),
+}
+
+impl UnitWork {
+    /// Returns the scope that the unit opens, if any.
+    pub(crate) fn scope(&self) -> Option<u32> {
+        match self {
+            Self::Cycle(cycle) => Some(cycle.scope),
+            Self::Nested(nested) => Some(nested.scope),
+            Self::ForEach(each) => Some(each.scope),
+            Self::Inline(_) | Self::Compute(_) | Self::Future(_) | Self::Remote(_) | Self::Pipeline(_) => {
+                None
+            }
+        }
+    }
 }
 
 /// A cycle, whose scope repeats until it converges.

@@ -17,6 +17,7 @@ use tracing::Span;
 
 use super::{Run, body_guard, engine::BreakerKey, spans::instrumented};
 use crate::{
+    journal::leaves_doubt,
     plan::{UnitPlan, UnitWork},
     schedule::{ReadyUnit, SuspendedAttempt},
 };
@@ -91,7 +92,12 @@ pub(crate) async fn run_with_retries(run: Arc<Run>, ready: ReadyUnit) -> Result<
         let delay_ms = delay.as_secs_f64() * 1e3;
         run.emit_running(unit, attempt, &EventKind::NodeRetrying { message: error.to_string(), delay_ms });
         run.shared.note(unit, |notes| notes.add_retry(attempt, &error));
-        tokio::time::sleep(delay).await;
+        // An interrupted action begins no further attempt, unless only that can show whether it took effect.
+        if !run.shared.compensates || leaves_doubt(&error) {
+            tokio::time::sleep(delay).await;
+        } else if !Box::pin(run.await_retry(unit, delay)).await {
+            return Err(error);
+        }
         attempt += 1;
         last_error = Some(error);
     }
@@ -117,7 +123,7 @@ async fn run_attempt(
     // The worker enforces the timeout of a remote body, counting from the start of the body.
     let timeout = options.timeout().filter(|_| !matches!(work, UnitWork::Remote(_)));
     let node_deadline = timeout.map(|timeout| now.after(timeout));
-    let deadline = [node_deadline, run.deadline].into_iter().flatten().min();
+    let deadline = [node_deadline, run.body_deadline].into_iter().flatten().min();
     let scope: Arc<dyn kailash_core::node::RunScope> = Arc::clone(&run.shared) as _;
     let cx = Context::new(scope, unit, attempt, deadline);
     run.emit_running(unit, attempt, &EventKind::NodeStarted);

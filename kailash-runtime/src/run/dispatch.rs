@@ -16,10 +16,11 @@ use kailash_core::{
 use super::{
     attempt::emit_finished,
     body_guard,
+    compensation::is_needed,
     driver::{Run, RunState, YIELD_BUDGET},
     engine::ComputeMode,
     in_flight::InFlight,
-    spans::in_span,
+    spans::{current_span, in_span},
 };
 use crate::{
     plan::{UnitPlan, UnitWork},
@@ -49,7 +50,8 @@ impl Run {
             if self.shared.cancelled.load(Ordering::Relaxed) {
                 return true;
             }
-            let next = self.next_ready(state);
+            let next =
+                if self.shared.compensates { self.next_permitted(state) } else { self.next_ready(state) };
             if self.shared.events.is_some() {
                 self.emit_scheduler_events(state);
             }
@@ -116,7 +118,7 @@ impl Run {
         inputs: Inputs,
         cx: &mut Context,
     ) -> Result<Outcome> {
-        cx.set_unit(*unit, 1, self.deadline);
+        cx.set_unit(*unit, 1, self.body_deadline);
         let sampled = matches!(planned.work, UnitWork::Compute(_)) && planned.cost.should_sample();
         if self.shared.events.is_none() && !sampled {
             return body_guard::catch_panic(|| run.run(inputs, cx));
@@ -154,6 +156,14 @@ impl Run {
 
     #[cold]
     fn settle_failure(&self, state: &mut RunState, unit: UnitKey, error: Error) {
+        if self.shared.compensates {
+            // A body may be the first to notice the cancellation, and its error is then no failure of the run.
+            self.follow_interruptions(state);
+            if !is_needed(&state.schedule, unit) {
+                return;
+            }
+        }
+
         let member = state.failed_members.get(&unit).copied().unwrap_or(unit);
         let error = state.schedule.with_failed_inputs(unit, member, error);
         if state.journal_writer.is_some() {
@@ -168,6 +178,11 @@ impl Run {
     pub(super) fn spawn_workers(self: &Arc<Self>, state: &mut RunState) -> bool {
         let ComputeMode::Pool { threads, .. } = &self.engine.compute else { return true };
         let count = state.compute.len().min(threads.saturating_sub(state.pool_workers));
+        // The driver spawns the first worker, within the span of the run or of its caller.
+        if count > 0 && state.pool_span.is_none() {
+            state.pool_span = current_span();
+        }
+
         for _ in 0..count {
             let run = Arc::clone(self);
             match self.engine.compute.spawn(move || run.run_worker()) {
@@ -218,6 +233,7 @@ impl Run {
             };
             self.restart_timers(state, std::slice::from_ref(&ready));
             let wake_driver = !self.spawn_workers(state) || busy || !state.futures.is_empty();
+            let span = state.pool_span.clone();
             drop(lock);
             if wake_driver {
                 self.driver_notify.notify_one();
@@ -225,7 +241,8 @@ impl Run {
             let planned = &self.shared.plan.scopes[ready.scope as usize].units[ready.unit.node as usize];
             completed = Some(match &planned.work {
                 UnitWork::Compute(run) => {
-                    (ready.unit, self.call_body(planned, &**run, &ready.unit, ready.inputs, &mut cx))
+                    let call = || self.call_body(planned, &**run, &ready.unit, ready.inputs, &mut cx);
+                    (ready.unit, in_span(span, call))
                 }
                 _ => (ready.unit, Err(Error::internal("only compute units can run on the pool"))),
             });

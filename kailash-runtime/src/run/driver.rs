@@ -27,21 +27,24 @@ use tokio::{
     sync::Notify,
     task::{JoinHandle, coop::has_budget_remaining},
 };
+use tracing::Span;
 
 use super::{
     NodeError,
     attempt::run_with_retries,
     body_guard::{self, BodyFuture},
+    compensation::CompensationState,
     engine::{ComputeMode, Engine},
     in_flight::InFlight,
     shared_state::SharedRunState,
+    spans::{current_span, instrumented},
     start_options::Permit,
     suspended::SuspendedUnits,
 };
 use crate::{
     journal::{JournalWriter, ResumeCondition, SignalBuffer},
     plan::{UnitPlan, UnitWork},
-    schedule::{ReadyUnit, Schedule, UnitFailure},
+    schedule::{Interruption, ReadyUnit, Schedule, UnitFailure},
 };
 
 /// The number of units that run on a thread before the driver yields to other tasks of the executor.
@@ -52,6 +55,10 @@ pub(crate) struct Run {
     pub(crate) engine: Arc<Engine>,
     pub(crate) shared: Arc<SharedRunState>,
     pub(crate) deadline: Option<Monotonic>,
+    /// The deadline that bodies see. A run with sagas has none, because they continue after its timeout.
+    pub(super) body_deadline: Option<Monotonic>,
+    /// The end of the workflow's own timeout, if the run has sagas. A suspended run resumes then, to compensate.
+    pub(super) saga_deadline: Option<Monotonic>,
     /// See [`StartOptions::is_on_callers_task`](super::StartOptions::is_on_callers_task).
     pub(super) is_on_callers_task: bool,
     /// Whether the run is suspended as soon as it only waits.
@@ -61,6 +68,8 @@ pub(crate) struct Run {
     pub(super) driver_notify: Notify,
     /// Notified when the journal task has records to write.
     pub(super) journal_notify: Notify,
+    /// Notified when the run or one of its items is interrupted.
+    pub(super) interruption_notify: Notify,
 }
 
 pub(super) struct RunState {
@@ -71,6 +80,9 @@ pub(super) struct RunState {
     pub(super) futures: VecDeque<ReadyUnit>,
     /// The number of pool threads that work for this run.
     pub(super) pool_workers: usize,
+    /// The span in which they run bodies.
+    pub(super) pool_span: Span,
+    pub(super) compensation: CompensationState,
     /// The failed node of each pipeline, until the pipeline's failure is handled.
     pub(super) failed_members: HashMap<UnitKey, UnitKey>,
     /// The units that wait for a time or a signal.
@@ -132,6 +144,8 @@ impl Run {
             compute: VecDeque::new(),
             futures: VecDeque::new(),
             pool_workers: 0,
+            pool_span: Span::none(),
+            compensation: CompensationState::default(),
             failed_members: HashMap::new(),
             scope_starts: HashMap::new(),
             cycle_starts: HashMap::new(),
@@ -144,13 +158,16 @@ impl Run {
         };
         Self {
             engine,
-            shared,
             deadline,
+            body_deadline: deadline.filter(|_| !shared.compensates),
+            saga_deadline: None,
+            shared,
             is_on_callers_task: false,
             parks: false,
             state: Mutex::new(state),
             driver_notify: Notify::new(),
             journal_notify: Notify::new(),
+            interruption_notify: Notify::new(),
         }
     }
 
@@ -179,7 +196,11 @@ impl Run {
 
     pub(super) fn context(&self) -> Context {
         let scope: Arc<dyn RunScope> = Arc::clone(&self.shared) as _;
-        Context::new(scope, UnitKey::default(), 1, self.deadline)
+        Context::new(scope, UnitKey::default(), 1, self.body_deadline)
+    }
+
+    pub(super) fn is_overdue(&self) -> bool {
+        self.deadline.is_some_and(|at| self.shared.clock.monotonic() >= at)
     }
 
     /// Waits for the permit to start. Returns `None` if the run is cancelled or suspended first.
@@ -191,7 +212,7 @@ impl Run {
             return Some(permit);
         }
         self.start_journal();
-        while !self.is_suspend_requested() && !self.shared.is_cancelled() {
+        while !self.is_suspend_requested() && !self.shared.is_ending() {
             tokio::select! {
                 permit = &mut admission => return Some(permit),
                 () = self.shared.cancel.notified() => {}
@@ -222,7 +243,7 @@ impl Run {
             if self.shared.cancelled.load(Ordering::Acquire) {
                 return self.stop(StopReason::Cancelled);
             }
-            if self.deadline.is_some_and(|at| self.shared.clock.monotonic() >= at) {
+            if !self.shared.compensates && self.is_overdue() {
                 return self.stop(StopReason::TimedOut);
             }
             let StepResult { busy, done, journal_error, next_wakeup, suspend_until } =
@@ -231,7 +252,7 @@ impl Run {
                 return self.stop(StopReason::JournalFailed(error));
             }
             if done {
-                return StopReason::Finished;
+                return self.finish_reason();
             }
             if let Some(wait) = suspend_until {
                 return self.stop(StopReason::Suspended(wait));
@@ -251,7 +272,13 @@ impl Run {
                 tokio::select! {
                     biased;
                     () = self.shared.cancel.notified() => {}
-                    () = &mut timeout => return self.stop(StopReason::TimedOut),
+                    () = &mut timeout => {
+                        if !self.shared.compensates {
+                            return self.stop(StopReason::TimedOut);
+                        }
+                        self.lock().schedule.interrupt(Interruption::Timeout);
+                        timeout.set(Either::Right(std::future::pending()));
+                    }
                     Some(completion) = in_flight.next(), if !in_flight.is_empty() => completed.push(completion),
                     () = self.driver_notify.notified() => {}
                     () = tokio::time::sleep(next_wakeup.unwrap_or_default()), if next_wakeup.is_some() => {}
@@ -280,6 +307,9 @@ impl Run {
     ) -> StepResult {
         let mut lock = self.lock();
         let state = &mut *lock;
+        if self.shared.compensates {
+            self.follow_interruptions(state);
+        }
         for (unit, outcome) in completed.drain(..) {
             self.settle(state, unit, outcome);
         }
@@ -293,6 +323,9 @@ impl Run {
             self.restart_timers(state, starting);
             busy |= !self.spawn_workers(state);
         }
+        if self.shared.compensates {
+            busy |= state.drop_stale_units(starting, in_flight);
+        }
         let idle = !busy && starting.is_empty() && in_flight.is_empty();
         let done = state.schedule.is_done();
         StepResult {
@@ -301,6 +334,21 @@ impl Run {
             journal_error: state.journal_error.take(),
             next_wakeup: self.next_wakeup(state),
             suspend_until: if idle && !done { self.try_suspend(state) } else { None },
+        }
+    }
+
+    /// Returns why a schedule that is done has ended.
+    fn finish_reason(&self) -> StopReason {
+        if !self.shared.compensates {
+            return StopReason::Finished;
+        }
+
+        let schedule = &self.lock().schedule;
+        match schedule.interruption() {
+            _ if schedule.has_outrun_interruption() => StopReason::Finished,
+            Some(Interruption::Cancellation) => StopReason::Cancelled,
+            Some(Interruption::Timeout) => StopReason::TimedOut,
+            Some(Interruption::Failure) | None => StopReason::Finished,
         }
     }
 
@@ -316,6 +364,7 @@ impl Run {
         state.schedule.stop();
         state.compute.clear();
         state.futures.clear();
+        state.pool_span = Span::none();
     }
 
     /// Starts an async unit. A unit that completes on its first poll never becomes a task.
@@ -353,7 +402,7 @@ impl Run {
         cx: &Context,
     ) -> Option<Result<Outcome>> {
         let mut cx = cx.clone();
-        cx.set_unit(unit, 1, self.deadline);
+        cx.set_unit(unit, 1, self.body_deadline);
         match body_guard::catch_panic(|| Ok(body.run(inputs, cx))) {
             Ok(future) => self.poll_once(unit, future, in_flight),
             Err(error) => Some(Err(error)),
@@ -373,7 +422,10 @@ impl Run {
         let body_future = BodyFuture::new(unit, future);
         in_flight.push(match self.engine.compute {
             ComputeMode::DriverThread => InFlight::Local(body_future),
-            ComputeMode::Pool { .. } => InFlight::Task { unit, handle: self.shared.tokio.spawn(body_future) },
+            ComputeMode::Pool { .. } => InFlight::Task {
+                unit,
+                handle: self.shared.tokio.spawn(instrumented(current_span(), body_future)),
+            },
         });
         None
     }

@@ -7,7 +7,7 @@ use std::{
     task::{Context as Task, Poll},
 };
 
-use kailash_core::{Error, RunId, Text, Value, exec::Timestamp, node::BoxFuture};
+use kailash_core::{Error, IntoValue, RunId, Text, exec::Timestamp, node::BoxFuture};
 use tokio::task::JoinHandle;
 
 use super::{Events, Outcome, Permit, Run, RunError, lifecycle::run_to_end};
@@ -66,7 +66,7 @@ impl Prepared {
         self.run.shared.end_recorder.get_or_init(|| recorder);
     }
 
-    /// Drives the run to its end. Dropping the future abandons the run.
+    /// Drives the run to its end. Dropping the future abandons the run, and compensates nothing.
     pub async fn drive(self) -> Outcome {
         match self.driver {
             PreparedDriver::Runtime { admission } => run_to_end(&self.run, admission).await,
@@ -103,7 +103,7 @@ impl RunHandle {
         self.events.take()
     }
 
-    /// Cancels the run. It returns immediately and abandons the units in flight.
+    /// Cancels the run, as [`RunControl::cancel`] does.
     pub fn cancel(&self) {
         self.control.cancel();
     }
@@ -138,9 +138,22 @@ impl RunControl {
         self.0.shared.ended_at.get().copied()
     }
 
-    /// Cancels the run. It returns immediately and abandons the units in flight.
+    /// Cancels the run, and returns immediately. The run abandons the nodes outside its sagas. Each saga that has begun
+    /// awaits its action in flight and compensates, and then the run ends.
     pub fn cancel(&self) {
         self.0.shared.cancel();
+    }
+
+    /// Stops the run at once, and returns immediately. The run abandons all nodes in flight, and its sagas compensate
+    /// nothing more.
+    pub fn terminate(&self) {
+        self.0.shared.terminate();
+    }
+
+    /// Waits until it is durable that the run compensates its sagas and ends. For other runs, it never returns.
+    #[doc(hidden)]
+    pub async fn interruption_recorded(&self) {
+        self.0.interruption_recorded().await;
     }
 
     /// Suspends the run gracefully. Units in flight finish, no further unit starts, and the run ends with
@@ -172,9 +185,10 @@ impl RunControl {
     ///
     /// # Errors
     /// Kind `Conflict`, code `run.over`, if the run has ended or is suspended; kind `Limit`, code `run.signals`, if the
-    /// signal buffer is full.
-    pub async fn signal(&self, name: impl Into<Text>, value: impl Into<Value>) -> Result<(), Error> {
-        self.0.signal(name.into(), value.into()).await
+    /// signal buffer is full; the error of [`IntoValue::into_value`].
+    pub async fn signal<M>(&self, name: impl Into<Text>, value: impl IntoValue<M>) -> Result<(), Error> {
+        let value = value.into_value()?;
+        self.0.signal(name.into(), value).await
     }
 }
 

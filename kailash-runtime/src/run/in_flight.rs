@@ -20,6 +20,15 @@ pub(crate) enum InFlight {
     Task { unit: UnitKey, handle: JoinHandle<(UnitKey, Result<Outcome>)> },
 }
 
+impl InFlight {
+    pub(super) fn unit(&self) -> UnitKey {
+        match self {
+            Self::Local(future) => future.unit,
+            Self::Task { unit, .. } => *unit,
+        }
+    }
+}
+
 impl Future for InFlight {
     type Output = (UnitKey, Result<Outcome>);
 

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use kailash_core::{
     Error, Result, Retry, RunId, RunStatus,
     exec::RetryDelays,
-    node::{Outcome, Restore, RunScope, UnitKey},
+    node::{Effect, Outcome, Restore, UnitKey},
 };
 use tokio::task::JoinHandle;
 
@@ -238,7 +238,7 @@ impl Run {
     pub(super) async fn persist_resume(self: &Arc<Self>) {
         self.start_journal();
         let mut durable = pin!(self.recorded());
-        while !self.is_suspend_requested() && !self.shared.is_cancelled() {
+        while !self.is_suspend_requested() && !self.shared.is_ending() {
             tokio::select! {
                 // The driver handles a journal failure by ending the run.
                 Ok(()) | Err(_) = &mut durable => return,
@@ -294,7 +294,14 @@ impl Run {
             self.settle_carried(state, ready.unit, reused);
             return None;
         }
-        let admission = writer.admit(path, planned.effect, planned.keyed, ready);
+        // In a saga, even a repeatable effect waits for its `Started` record. After a crash, the journal must show that
+        // an action needs its compensation, and why a compensation has run.
+        let admission = match planned.effect {
+            Effect::Idempotent if self.shared.plan.scopes[ready.scope as usize].is_in_saga => {
+                writer.admit(path, Effect::Effectful, true, ready)
+            }
+            effect => writer.admit(path, effect, planned.keyed, ready),
+        };
         if writer.needs_write() {
             self.journal_notify.notify_one();
         }
@@ -305,7 +312,7 @@ impl Run {
             }
             UnitAdmission::Deferred => None,
             UnitAdmission::Suspended(ready, wake) => {
-                state.suspended.suspend(ready, wake);
+                self.begin_wait(state, ready, wake);
                 None
             }
             UnitAdmission::Replay(ready, result) => {
@@ -352,7 +359,7 @@ impl Run {
                     && process != self.engine.process
                 {
                     let mut cx = self.context();
-                    cx.set_unit(unit, 1, self.deadline);
+                    cx.set_unit(unit, 1, self.body_deadline);
                     if let Err(error) = body_guard::catch_panic(|| restore.restore(inputs, at, &cx)) {
                         tracing::warn!(run = %self.shared.run, %error, "cannot restore the in-memory state of a node");
                     }

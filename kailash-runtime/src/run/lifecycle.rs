@@ -3,6 +3,7 @@
 use std::{
     pin::pin,
     sync::{Arc, OnceLock, atomic::AtomicBool},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -19,6 +20,7 @@ use tokio::{runtime::Handle, sync::Notify};
 use super::{
     Engine, Events, OutputRetention, Permit, Prepared, Results, Run, RunError, StartOptions, StopReason,
     Unfinished, WarningLog,
+    compensation::terminated_error,
     events::EventHub,
     shared_state::SharedRunState,
     spans::{RunSpans, in_span, instrumented},
@@ -26,10 +28,11 @@ use super::{
 use crate::{
     journal::{
         FORMAT, JournalRecord, JournalWriter, JournaledRun, PRIORITY_LABEL, Payload, PendingNotes, PriorRun,
-        ResumeCondition, SignalBuffer, TIME_LABEL, priority_of, run_ended_error,
+        ResumeCondition, SignalBuffer, TIME_LABEL, interruptions::COMPENSATES_LABEL, priority_of,
+        run_ended_error,
     },
     plan::Plan,
-    schedule::Schedule,
+    schedule::{Schedule, leaves_effects},
     task::current_executor,
 };
 
@@ -199,10 +202,16 @@ fn build_run(
         Schedule::new(Arc::clone(&plan), bound, Arc::clone(&lineage), policy, reads, has_listeners);
     schedule.logical_time = Some(logical_time);
     schedule.limit_values(settings.max_value_bytes);
-    let limits = [document.timeout_ms.map(std::time::Duration::from_millis), settings.timeout];
-    let limit = limits.into_iter().flatten().min();
+    let compensates = prior.map_or(plan.scopes[0].has_saga, |prior| prior.compensates);
     let clock = Arc::clone(&settings.clock);
-    let deadline = limit.map(|limit| clock.monotonic().after(limit));
+    let mut own_limit = document.timeout_ms.map(Duration::from_millis);
+    if compensates && prior.is_some() {
+        // The steps of a saga stay in effect while it is suspended, so that time counts.
+        own_limit = own_limit.map(|limit| limit.saturating_sub(clock.now().saturating_since(first_start)));
+    }
+    let own_deadline = own_limit.map(|limit| clock.monotonic().after(limit));
+    let deadline =
+        settings.timeout.map(|limit| clock.monotonic().after(limit)).into_iter().chain(own_deadline).min();
     let cancelled = AtomicBool::new(false);
     let suspend_requested = AtomicBool::new(false);
     let cancel = Notify::new();
@@ -218,7 +227,9 @@ fn build_run(
         memory: OnceLock::new(),
         plan,
         lineage,
+        compensates,
         cancelled,
+        interrupted: AtomicBool::new(false),
         suspend_requested,
         cancel,
         clock,
@@ -231,6 +242,10 @@ fn build_run(
     let mut run = Run::new(Arc::clone(engine), shared, schedule, deadline, writer, signals);
     run.is_on_callers_task = start.is_on_callers_task;
     run.parks = settings.park && !start.waits_in_memory;
+    if compensates {
+        run.saga_deadline = own_deadline;
+        run.enable_compensation();
+    }
     Ok((run, events))
 }
 
@@ -247,6 +262,9 @@ fn run_started_record(
     }
     if let Some(time) = start.logical_time {
         labels.insert(TIME_LABEL, time.unix_micros());
+    }
+    if plan.scopes[0].has_saga {
+        labels.insert(COMPENSATES_LABEL, true);
     }
     let carried = start.carried.as_ref().map(Payload::encode_value).transpose()?;
     let document = plan.encoded_document()?;
@@ -312,7 +330,16 @@ pub(super) async fn run_to_end(run: &Arc<Run>, admission: Option<BoxFuture<'stat
         shared.max_value_bytes,
         run.engine.settings.keep,
     );
+    let uncompensated =
+        errors.iter().find(|failure| shared.is_interrupted() && leaves_effects(&failure.error));
     let (status, error) = match reason {
+        // The caller must not take the run for undone.
+        StopReason::Cancelled | StopReason::TimedOut | StopReason::Finished if uncompensated.is_some() => {
+            (RunStatus::Failed, uncompensated.map(|failure| failure.error.clone()))
+        }
+        StopReason::Cancelled if run.with_schedule(|schedule| schedule.has_open_saga()) => {
+            (RunStatus::Cancelled, Some(terminated_error()))
+        }
         StopReason::Cancelled => {
             let error = Error::new(ErrorKind::Cancelled, "run.cancelled", "the run was cancelled");
             (RunStatus::Cancelled, Some(error))

@@ -2,10 +2,11 @@
 //!
 //! `lifecycle` prepares a run and `driver` loops until it stops. In each step, `dispatch` takes ready units from the
 //! scheduler and runs them inline, on the compute pool or as futures. `attempt` adds retries, timeouts and circuit
-//! breakers, and `journaling` persists the outcomes.
+//! breakers, and `journaling` persists the outcomes. `compensation` lets the sagas of an ending run undo their steps.
 
 mod attempt;
 mod body_guard;
+mod compensation;
 mod cycle_timeout;
 mod dispatch;
 mod driver;

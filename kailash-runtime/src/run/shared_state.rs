@@ -17,7 +17,7 @@ use tracing::Span;
 use super::{
     WarningLog,
     events::EventHub,
-    spans::{RunSpans, in_span},
+    spans::{RunSpans, current_span, in_span},
 };
 use crate::{
     journal::{NodeNotes, PendingNotes, PriorRun, UnitPath},
@@ -43,7 +43,12 @@ pub(crate) struct SharedRunState {
     pub(crate) memory: OnceLock<MemoryBudget>,
     pub(crate) plan: Arc<Plan>,
     pub(crate) lineage: Arc<FrameLineage>,
+    /// Whether the run has sagas, which compensate before it ends.
+    pub(crate) compensates: bool,
+    /// Whether the run has stopped, so that no unit may start or continue.
     pub(crate) cancelled: AtomicBool,
+    /// Whether only its sagas may continue.
+    pub(crate) interrupted: AtomicBool,
     /// Whether the run is to be suspended, so that no further unit may start.
     pub(crate) suspend_requested: AtomicBool,
     /// Notified when the run is cancelled.
@@ -59,10 +64,29 @@ pub(crate) struct SharedRunState {
 }
 
 impl SharedRunState {
-    /// Cancels the run.
+    /// Cancels the run. Its sagas compensate first.
     pub(crate) fn cancel(&self) {
+        if !self.compensates {
+            return self.terminate();
+        }
+        self.interrupted.store(true, Ordering::Release);
+        self.cancel.notify_one();
+    }
+
+    /// Stops the run at once.
+    pub(crate) fn terminate(&self) {
         self.cancelled.store(true, Ordering::Release);
         self.cancel.notify_one();
+    }
+
+    /// Returns whether only the sagas of the run may continue.
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.interrupted.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the run has stopped, or only compensates.
+    pub(crate) fn is_ending(&self) -> bool {
+        self.is_cancelled() || self.is_interrupted()
     }
 
     /// Drops all further events except the final one. Returns the number that follows the final event.
@@ -156,6 +180,13 @@ impl RunScope for SharedRunState {
         self.cancelled.load(Ordering::Acquire)
     }
 
+    fn is_unit_cancelled(&self, unit: UnitKey) -> bool {
+        let is_in_saga = || {
+            self.lineage.scope(unit.frame).is_some_and(|scope| self.plan.scopes[scope as usize].is_in_saga)
+        };
+        self.is_cancelled() || self.is_interrupted() && !is_in_saga()
+    }
+
     fn clock(&self) -> &dyn Clock {
         &*self.clock
     }
@@ -205,7 +236,7 @@ impl RunScope for SharedRunState {
     }
 
     fn spawn_blocking_then(&self, job: Box<dyn FnOnce() -> Box<dyn FnOnce()> + Send>) {
-        let span = if self.spans.get().is_some() { Span::current() } else { Span::none() };
+        let span = current_span();
         drop(self.tokio.spawn_blocking(move || in_span(span, job)()));
     }
 }

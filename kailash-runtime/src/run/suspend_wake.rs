@@ -45,7 +45,7 @@ impl Run {
     /// Suspends a unit.
     pub(super) fn suspend_unit(&self, state: &mut RunState, unit: UnitKey, wake: Wake) {
         match state.suspending.remove(&unit) {
-            Some(ready) => state.suspended.suspend(ready, wake),
+            Some(ready) => self.begin_wait(state, ready, wake),
             None => state.schedule.fail(unit, body_guard::cannot_suspend_error()),
         }
     }
@@ -104,6 +104,11 @@ impl Run {
         let mut wait = state.suspended.resume_condition();
         if suspend_requested {
             wait.until = Some(self.timer_now(state).steady);
+        } else if let Some(deadline) = self.saga_deadline.filter(|_| state.schedule.interruption().is_none())
+        {
+            let timeout =
+                self.timer_now(state).steady.after(deadline.saturating_since(self.shared.clock.monotonic()));
+            wait.until = Some(wait.until.map_or(timeout, |until| until.min(timeout)));
         }
         // From now on signals are rejected, and their senders find the run suspended.
         state.schedule.stop();

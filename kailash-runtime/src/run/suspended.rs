@@ -99,6 +99,17 @@ impl SuspendedUnits {
         ready
     }
 
+    /// Removes the units for which `matches` is true, and returns them in order.
+    pub(crate) fn remove(&mut self, matches: impl Fn(UnitKey) -> bool) -> Vec<UnitKey> {
+        let waiting = self.units.extract_if(|unit, _| matches(*unit)).map(|(unit, _)| unit);
+        let woken = self.ready.extract_if(.., |(ready, _)| matches(ready.unit)).map(|(ready, _)| ready.unit);
+        let mut removed: Vec<UnitKey> = waiting.chain(woken).collect();
+        removed.sort_unstable();
+
+        self.timers.retain(|(_, unit)| self.units.contains_key(unit));
+        removed
+    }
+
     /// Returns the earliest timer and all signals that units wait for.
     pub(crate) fn resume_condition(&self) -> ResumeCondition {
         let mut signals: Vec<Text> =

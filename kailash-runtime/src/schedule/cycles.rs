@@ -78,20 +78,25 @@ impl Schedule {
     /// Ends a cycle with the results of the iteration `frame`.
     pub(super) fn end_cycle(&mut self, unit: UnitKey, frame: Frame) {
         let failed = frame.failed;
-        self.adopt_iteration(unit, frame);
+        self.adopt_iteration(unit, frame.slots, frame.status);
         if failed { self.after_failure(unit) } else { self.advance(unit, MemberStatus::Done, false) }
     }
 
     /// Copies the outputs and statuses of a cycle's last iteration to its members in the parent frame.
-    pub(super) fn adopt_iteration(&mut self, unit: UnitKey, iteration: Frame) {
+    pub(super) fn adopt_iteration(
+        &mut self,
+        unit: UnitKey,
+        slots: Vec<Option<Value>>,
+        statuses: Vec<MemberStatus>,
+    ) {
         let Some(parent) = self.frames[unit.frame as usize].as_mut() else { return };
         let planned = &self.plan.scopes[parent.scope as usize].units[unit.node as usize];
-        for (slot, value) in planned.slots.clone().zip(iteration.slots) {
+        for (slot, value) in planned.slots.clone().zip(slots) {
             if parent.reads.get(slot as usize) != Some(&0) {
                 parent.slots[slot as usize] = value;
             }
         }
-        for (member, status) in planned.members.clone().zip(iteration.status) {
+        for (member, status) in planned.members.clone().zip(statuses) {
             parent.status[member as usize] = status;
         }
     }

@@ -4,6 +4,7 @@ use std::sync::Mutex;
 
 use kailash_core::{Error, RunId, Step, Text, UnitId, Value, locks::MutexExt, node::UnitKey};
 
+use super::interruption::{Interruption, SagaProgress};
 use crate::plan::{InputPlan, InputSources, Plan, ScopePlan, UnitPlan, UnitWork, WirePlan, WireSource};
 
 /// The status of a node in a frame.
@@ -23,7 +24,7 @@ pub(crate) enum MemberStatus {
 /// One pass through a scope.
 pub(crate) struct Frame {
     pub(crate) scope: u32,
-    /// The unit that opened it.
+    /// The unit that opened it. An abandoned item whose sagas still compensate has none.
     pub(crate) parent: Option<UnitKey>,
     pub(crate) iteration: u32,
     pub(crate) item: u32,
@@ -49,6 +50,9 @@ pub(crate) struct Frame {
     pub(crate) caught: Option<Box<CaughtFailure>>,
     /// The frames that its units opened.
     pub(crate) children: Vec<u32>,
+    /// Why only the sagas in it still run.
+    pub(crate) interruption: Option<Interruption>,
+    pub(crate) saga_progress: SagaProgress,
 }
 
 /// A failure that is returned as a value.
@@ -82,6 +86,8 @@ impl Frame {
             failed: false,
             caught: None,
             children: Vec::new(),
+            interruption: None,
+            saga_progress: SagaProgress::NotBegun,
         }
     }
 }

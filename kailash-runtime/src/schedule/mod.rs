@@ -20,6 +20,7 @@ mod failed_inputs;
 mod frame;
 mod gather;
 mod inspection;
+mod interruption;
 mod pipeline;
 mod scopes;
 mod state;
@@ -30,6 +31,7 @@ mod value_limit;
 pub(crate) use cycle_limits::{TimeCheck, TimedCycleEvent};
 pub(crate) use frame::{FrameLineage, MemberStatus};
 pub(crate) use inspection::Fingerprint;
+pub(crate) use interruption::{Interruption, Verdict, leaves_effects};
 pub(crate) use state::{
     RETRY_CHANGED, ReadyUnit, Schedule, SchedulerEvent, SuspendedAttempt, UnitFailure, too_many_outputs_error,
 };

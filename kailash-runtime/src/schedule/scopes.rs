@@ -134,6 +134,7 @@ impl Schedule {
 
     /// Closes frame `number` after all its units have finished, and advances the unit that opened it.
     pub(super) fn close(&mut self, number: u32) {
+        self.end_saga(number);
         let Some(mut frame) = self.frames[number as usize].take() else { return };
         let Some(unit) = frame.parent else { return };
         let plan = Arc::clone(&self.plan);
@@ -190,12 +191,16 @@ impl Schedule {
         let mut current = number;
         while let Some(unit) = self.frames[current as usize].as_ref().and_then(|frame| frame.parent) {
             let Some(parent) = &self.frames[unit.frame as usize] else { return };
-            match &plan.scopes[parent.scope as usize].units[unit.node as usize].work {
+            let planned = &plan.scopes[parent.scope as usize].units[unit.node as usize];
+            match &planned.work {
+                // The iteration stays, because a saga in it may have yet to compensate.
                 UnitWork::Cycle(_) => {
-                    if let Some(iteration) = self.frames[current as usize].take() {
-                        self.adopt_iteration(unit, *iteration);
+                    if let Some(iteration) = &self.frames[current as usize] {
+                        self.adopt_iteration(unit, iteration.slots.clone(), iteration.status.clone());
                     }
                 }
+                // Each saga that compensates fails too.
+                _ if parent.status[planned.members.start as usize] == MemberStatus::Failed => {}
                 _ => {
                     self.record_event(|| SchedulerEvent::FailedWithin(unit));
                     self.mark(unit, MemberStatus::Failed);
@@ -272,8 +277,12 @@ impl Schedule {
         self.lineage.unit_id(RunId::from_u128(0), &self.plan, unit).to_string()
     }
 
-    /// Drops a frame and its descendants. Results of their in-flight units are discarded.
+    /// Drops a frame and its descendants, unless sagas in them must compensate. Results of their in-flight units are discarded.
     fn abandon(&mut self, number: u32) {
+        if self.detach_sagas(number) {
+            return;
+        }
+
         let mut pending = vec![number];
         while let Some(number) = pending.pop() {
             let Some(frame) = self.frames[number as usize].take() else { continue };

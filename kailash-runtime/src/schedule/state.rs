@@ -16,6 +16,7 @@ use super::{
     cycle_limits::TimedCycles,
     frame::{Frame, FrameLineage, MemberStatus},
     gather::gather,
+    interruption::{Interruption, Sagas, leaves_effects},
     scopes::{FailureHandler, ForEachState},
     value_limit::{FRAME_BYTES, ValueMeter},
 };
@@ -94,6 +95,8 @@ pub(crate) struct Schedule {
     policy: FailurePolicy,
     failures: Vec<UnitFailure>,
     stopped: bool,
+    /// `None` if the run has no saga to compensate when it is interrupted.
+    pub(super) sagas: Option<Box<Sagas>>,
     /// Collected only if the run has listeners.
     events: Option<Vec<SchedulerEvent>>,
 }
@@ -124,15 +127,21 @@ impl Schedule {
             policy,
             failures: Vec::new(),
             stopped: false,
+            sagas: None,
             events: collect_events.then(Vec::new),
         };
         schedule.enter(root);
         schedule
     }
 
-    /// Returns whether the run has finished or was stopped.
+    /// Returns whether the run has finished or was stopped, or was interrupted and has compensated.
     pub(crate) fn is_done(&self) -> bool {
-        self.stopped || self.frames[0].as_ref().is_none_or(|root| root.remaining == 0)
+        let Some(root) = self.frames[0].as_ref().filter(|_| !self.stopped) else { return true };
+        if self.sagas.is_none() {
+            return root.remaining == 0;
+        }
+        // A ready unit may have a recorded result that leads to a saga.
+        (root.remaining == 0 || root.interruption.is_some()) && !self.has_open_saga() && !self.has_ready()
     }
 
     /// Returns whether [`Schedule::next`] may return a unit.
@@ -243,11 +252,14 @@ impl Schedule {
         self.record_event(|| SchedulerEvent::Failed { unit, member, error: error.clone() });
         if error.code() == RETRY_CHANGED {
             self.failures.push(UnitFailure { unit: member, error });
-            return self.stop_at(unit);
+            self.fail_with_ancestors(unit);
+            return self.stop();
         }
+        self.note_saga_failure(unit, &error);
         match self.failure_handler(unit.frame) {
             Some(FailureHandler::NullItem { frame, each }) => return self.complete_item_as_null(frame, each),
             Some(FailureHandler::ErrorOutput { frame }) => self.catch_failure(frame, member, error),
+            None if self.is_detached(unit.frame) && !leaves_effects(&error) => {}
             None => self.failures.push(UnitFailure { unit: member, error }),
         }
         self.after_failure(unit);
@@ -259,18 +271,21 @@ impl Schedule {
         let Some((frame, _)) = self.live(unit) else { return };
         frame.failed = true;
         let is_caught = matches!(self.failure_handler(unit.frame), Some(FailureHandler::ErrorOutput { .. }));
-        match if is_caught { FailurePolicy::SkipDependents } else { self.policy } {
-            FailurePolicy::FailFast => self.stop_at(unit),
+        let is_contained = is_caught || self.is_detached(unit.frame);
+        match if is_contained { FailurePolicy::SkipDependents } else { self.policy } {
+            FailurePolicy::FailFast => {
+                self.fail_with_ancestors(unit);
+                if self.sagas.is_some() { self.interrupt(Interruption::Failure) } else { self.stop() }
+            }
             FailurePolicy::SkipDependents => self.advance(unit, MemberStatus::Failed, true),
             FailurePolicy::Continue => self.advance(unit, MemberStatus::Failed, false),
         }
     }
 
-    /// Ends the run because `unit` has failed.
-    fn stop_at(&mut self, unit: UnitKey) {
+    /// Marks `unit`, whose failure ends the run, and the units around it as failed.
+    fn fail_with_ancestors(&mut self, unit: UnitKey) {
         self.mark(unit, MemberStatus::Failed);
         self.fail_ancestors(unit.frame);
-        self.stop();
     }
 
     /// Skips a unit, and with `poisoned` all that depend on it.

@@ -303,6 +303,18 @@ mod spans {
     }
 
     #[test]
+    fn every_kind_of_body_logs_inside_the_span_of_the_caller_at_the_level_info() {
+        for runtime in runtimes() {
+            let (log, _) = traced(&*runtime, &all_bodies(), "info");
+            for unit in BODIES {
+                let line =
+                    log.lines().find(|line| line.ends_with(&format!("inside from={unit}"))).expect(&log);
+                assert!(line.contains(" request: "), "{line}");
+            }
+        }
+    }
+
+    #[test]
     fn every_kind_of_body_logs_inside_its_span() {
         let mut builder = all_bodies();
         builder.add_node("Log", "timed", value!({"body": "compute"}));

@@ -25,6 +25,16 @@ pub(super) struct Args {
     host: HostOptions,
 }
 
+/// Cancel a run of a host
+#[derive(Debug, clap::Args)]
+pub(super) struct CancelArgs {
+    /// Stop at once, without the compensations of its sagas
+    #[arg(long)]
+    terminate: bool,
+    #[command(flatten)]
+    target: Args,
+}
+
 /// Wait until a run of a host has ended, and print its outputs
 #[derive(Debug, clap::Args)]
 #[command(
@@ -57,7 +67,11 @@ pub(super) async fn resolve(client: &HostClient, name: &str) -> Result<RunId, Re
     }
 }
 
-/// Posts `action`, which is `resume` or `cancel`, and prints the status of the run.
+pub(super) async fn cancel(args: &CancelArgs, as_json: bool) -> Result<ExitCode> {
+    post(&args.target, if args.terminate { "cancel?terminate=true" } else { "cancel" }, as_json).await
+}
+
+/// Posts `action`, which resumes or cancels the run, and prints the status of the run.
 pub(super) async fn post(args: &Args, action: &str, as_json: bool) -> Result<ExitCode> {
     let client = args.host.client()?;
     let run = resolve(&client, &args.run).await?;

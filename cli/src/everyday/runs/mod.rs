@@ -72,8 +72,7 @@ enum RunsCommand {
     Wait(control::WaitArgs),
     Retry(Box<retry::Args>),
     Signal(control::SignalArgs),
-    /// Cancel a run of a host
-    Cancel(control::Args),
+    Cancel(control::CancelArgs),
     /// Resume a run that a host quarantined after repeated crashes
     Resume(control::Args),
     /// Delete a run of a host that has ended
@@ -107,7 +106,7 @@ pub(crate) fn main(args: &Args) -> Result<ExitCode> {
         Some(RunsCommand::Wait(wait)) => block_on(control::wait(wait, as_json))?,
         Some(RunsCommand::Retry(retry)) => block_on(retry::main(retry, as_json))?,
         Some(RunsCommand::Signal(signal)) => block_on(control::signal(signal))?,
-        Some(RunsCommand::Cancel(run)) => block_on(control::post(run, "cancel", as_json))?,
+        Some(RunsCommand::Cancel(run)) => block_on(control::cancel(run, as_json))?,
         Some(RunsCommand::Resume(run)) => block_on(control::post(run, "resume", as_json))?,
         Some(RunsCommand::Remove(run)) => block_on(control::remove(run))?,
         _ => in_journal(args),

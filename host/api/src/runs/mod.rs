@@ -79,9 +79,13 @@ fn routes() -> Vec<Route> {
             .audit(Audit::Activity)
             .describe(|api| {
                 api.named("cancelRun", "Cancel a run and wait until it has ended")
+                    .description(
+                        "Its sagas compensate first. If a compensation waits, the run is still `suspended`.",
+                    )
                     .with(run_in_path)
+                    .query::<CancelQuery>()
                     .returns::<RunResponse<'_>>(200, "The run has ended; it may have completed just before.")
-                    .error(409, "The run has already ended.")
+                    .error(409, "The run has already ended, or has a saga and cannot be resumed.")
             }),
         Route::post("/runs/{run}/resume", resume).access(Manage, ByWorkflow).describe(|api| {
             api.named("resumeRun", "Resume a quarantined run")
@@ -178,12 +182,24 @@ struct HistoryQuery {
     limit: Option<usize>,
 }
 
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct CancelQuery {
+    /// Whether the run stops at once, so that its sagas compensate nothing more.
+    #[serde(default)]
+    terminate: bool,
+}
+
 async fn cancel(
     caller: Caller,
     State(app): State<App>,
     PathParams(run): PathParams<String>,
+    query: Result<Query<CancelQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let ended = app.0.host.runs.cancel(resolve_run(&app, &run).await?).await?;
+    let CancelQuery { terminate } = parse_query(query)?;
+    let runs = &app.0.host.runs;
+    let run = resolve_run(&app, &run).await?;
+    let ended = if terminate { runs.terminate(run).await? } else { runs.cancel(run).await? };
     json_response(StatusCode::OK, &RunResponse::from_outcome(&ended).visible_to(&caller))
 }
 

@@ -1,7 +1,5 @@
 //! The methods of [`Runs`] that start, signal, cancel and delete runs.
 
-use std::sync::Arc;
-
 use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, Text, Value, node::BoxFuture};
 use kailash_edge::coordination::{RunRequest, state::Encoded};
@@ -9,7 +7,7 @@ use kailash_host_base::keys::Key;
 use kailash_runtime::StartOptions;
 
 use super::{
-    ExecutedRun, Request, RunOutcome, Runs, SubmitError, SubmittedRun, Submitter,
+    ExecutedRun, Request, Runs, SubmitError, SubmittedRun, Submitter,
     cluster::run_on_owner,
     completion::RunFuture,
     origin::{KeyCallPermit, LIBRARY},
@@ -107,27 +105,6 @@ impl Runs {
             Box::pin(async move { runs.0.signals.signal_locally(run, name, value).await })
         };
         run_on_owner(&self.0.store, run, request, local).await.map(drop)
-    }
-
-    /// Cancels a run on the host that drives it, and waits until it has stopped.
-    ///
-    /// A suspended run is resumed and then cancelled. If this release cannot resume it, it is cancelled directly in its
-    /// journal.
-    ///
-    /// # Errors
-    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.ended`, for an ended run; kind `Unavailable`, code
-    /// `run.unreached`, if the host that drives it does not respond.
-    pub async fn cancel(&self, run: RunId) -> Result<Arc<RunOutcome>> {
-        let runs = self.clone();
-        let local = move || -> BoxFuture<'static, Result<Arc<RunOutcome>>> {
-            let runs = runs.clone();
-            Box::pin(async move { runs.0.canceller.cancel_locally(run).await })
-        };
-        if let Some(outcome) = run_on_owner(&self.0.store, run, RunRequest::Cancel, local).await? {
-            return Ok(outcome);
-        }
-        self.wait_until_done(run).await;
-        self.load_outcome(run).await
     }
 
     /// Resumes a quarantined run. The next crash quarantines it again.

@@ -15,7 +15,8 @@ use tokio_util::{sync::CancellationToken, task::task_tracker::TaskTrackerToken};
 
 use super::{
     ActiveRun, DrainGate, PlaceCheck, RunAdmission, RunExecutor, RunReplayer, RunStorage, RunStore,
-    cluster::owned_elsewhere, detached::run_detached, stopping, table::ResumeClaim, unknown,
+    cancel::StopMode, cluster::owned_elsewhere, detached::run_detached, stopping, table::ResumeClaim,
+    unknown,
 };
 
 /// The longest time between two readings of the clock, which jumps when the downtime or the cluster time becomes known.
@@ -42,7 +43,7 @@ pub(super) enum RunLookup {
 /// What a resumed run gets before its first step. Sent later, it might find the run suspended again.
 pub(super) enum ResumeInput {
     Signal(Text, Value),
-    Cancellation,
+    Stop(StopMode),
 }
 
 /// Claims suspended runs, and makes them active again.
@@ -218,16 +219,15 @@ impl RunResumer {
             self.replayer.workflow_of(&journaled, version).map_err(|error| document_error(&error))?;
         self.place.check_executor(&workflow)?;
         self.store.state.locked().table.set(run, RunStatus::Running, None, None);
-        let is_cancelled = matches!(input, Some(ResumeInput::Cancellation));
         let mut start = StartOptions { admission: Some(admission), ..StartOptions::default() };
-        if let Some(ResumeInput::Signal(name, value)) = input {
-            start.signal = Some((name, value));
+        if let Some(ResumeInput::Signal(name, value)) = &input {
+            start.signal = Some((name.clone(), value.clone()));
         }
         let prepared =
             self.executor.runtime.prepare_resumed(&workflow, journaled, start).map_err(flatten_error)?;
         let (active, future) = self.executor.track(prepared, (&workflow, version), true, token);
-        if is_cancelled {
-            active.control.cancel();
+        if let Some(ResumeInput::Stop(mode)) = input {
+            mode.apply(&active.control);
         }
         future.spawn();
         Ok(active)

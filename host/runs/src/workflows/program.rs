@@ -37,7 +37,7 @@ impl ProgramWorkflows {
         }
 
         let mut registry = registry.clone();
-        registry.extend_from(&present);
+        registry.add_types_of(&present);
         WorkflowBuilder::from(document).build(&registry)
     }
 }

@@ -10,7 +10,7 @@ use super::{Node, Params, Workflow};
 use crate::{
     Map, Text,
     expr::{Variable, available_names},
-    node::{Feed, Input, Repeat, Scope},
+    node::{Feed, Input, Repeat, SagaPart, Scope},
     validate::{Issue, Severity},
 };
 
@@ -191,7 +191,7 @@ fn unconnected_variables(
 /// Returns the inputs of `node` that its nested workflow always needs, and the first such variable that no input feeds.
 fn nested_needs(node: &Node, scope: &Scope) -> (Vec<Variable>, Option<(Text, Issue)>) {
     // A foreach may have no items, and an error output makes a failure harmless.
-    if !matches!(scope.repeat, Repeat::Once { error_at: None, .. }) {
+    if !matches!(scope.repeat, Repeat::Once { error_at: None, .. } | Repeat::Saga(SagaPart::Whole)) {
         return (Vec::new(), None);
     }
     let inner = &scope.workflow;

@@ -2,7 +2,12 @@
 
 use std::{borrow::Borrow, future::poll_fn, pin::Pin};
 
-use tracing::{Span, dispatcher};
+use tracing::{Span, dispatcher, level_filters::LevelFilter};
+
+/// Returns the current span, for a body that runs elsewhere. Without a subscriber, it costs one atomic load.
+pub(crate) fn current_span() -> Span {
+    if LevelFilter::current() == LevelFilter::OFF { Span::none() } else { Span::current() }
+}
 
 /// Calls `body` inside `span`, with the span's subscriber as the default. The caller of a run may have installed that
 /// subscriber for its own thread only. An owned span is dropped there too, because closing it releases its parent

@@ -13,7 +13,7 @@ mod limit;
 mod run_spans;
 mod timed_span;
 
-pub(crate) use context::{in_span, instrumented};
+pub(crate) use context::{current_span, in_span, instrumented};
 pub use limit::SpanLimit;
 pub use run_spans::{NODES, RUNS, RunSpans, span_name};
 pub use timed_span::TimedSpan;

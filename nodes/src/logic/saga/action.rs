@@ -75,6 +75,11 @@ impl StepAction {
         }
     }
 
+    /// Returns the action that runs a node of the type `name` without a config or inputs.
+    pub(super) fn of_type(name: &str) -> Self {
+        Self { type_name: Some(name.to_owned()), ..Self::default() }
+    }
+
     /// Returns the inputs, each with its source.
     pub(super) fn inputs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.inputs.iter().flatten().map(|(name, origin)| (name.as_str(), origin.as_str()))

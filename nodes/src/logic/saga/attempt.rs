@@ -3,7 +3,8 @@
 use kailash_core::{
     Error, Kind, Result, Text, Workflow, WorkflowBuilder,
     node::{
-        Body, BuildContext, Feed, Input, NodeType, Output, Ports, Repeat, Scope, Setup, Spec, Tap, TextSyntax,
+        Body, BuildContext, Feed, Input, NodeType, Output, Ports, Repeat, SagaPart, Scope, Setup, Spec, Tap,
+        TextSyntax,
     },
     to_value,
     validate::Issue,
@@ -22,6 +23,10 @@ use super::{
 pub(super) const DONE: &str = ":done";
 /// The output that contains the error.
 pub(super) const ERROR: &str = ":error";
+/// The name of the wrapped node of a compensation.
+pub(super) const COMPENSATION: &str = "compensation";
+/// The id of the commit, and the name of its wrapped node.
+pub(super) const COMMIT: &str = ":commit";
 /// The inner node that resolves dot paths.
 const PICK: &str = "pick";
 
@@ -32,7 +37,7 @@ const PICK: &str = "pick";
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AttemptNode {
-    /// The name of the wrapped node: action or compensation.
+    /// The name of the wrapped node: action, compensation or commit.
     pub(super) name: String,
     /// The config of the wrapped node.
     pub(super) act: StepAction,
@@ -186,7 +191,11 @@ impl NodeType for AttemptNode {
             first.into_iter().chain(node_outputs.map(|output| Output { streams: false, ..output.clone() }));
         setup.ports = Ports { inputs: inputs.into(), outputs: outputs.collect(), open_inputs: false };
         setup.effect = nested::effect(&workflow);
-        let repeat = Repeat::Once { results_at: Some(0), error_at: Some(1) };
+        let repeat = Repeat::Saga(match self.name.as_str() {
+            COMPENSATION => SagaPart::Compensation,
+            COMMIT => SagaPart::Commit,
+            _ => SagaPart::Action,
+        });
         self.scope = Some(Scope { workflow, feeds, taps, repeat });
         Ok(())
     }

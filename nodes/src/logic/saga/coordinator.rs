@@ -4,7 +4,8 @@ use kailash_core::{
     Error, Kind, Registry, Result, Value, Workflow, WorkflowBuilder,
     import::SdkNode,
     node::{
-        Body, BuildContext, Feed, Input, NodeType, Ports, Repeat, Role, Scope, Setup, Spec, Tap, TextSyntax,
+        Body, BuildContext, Feed, Input, NodeType, Ports, Repeat, Role, SagaPart, Scope, Setup, Spec, Tap,
+        TextSyntax,
     },
     validate::Issue,
     workflow::Document,
@@ -16,6 +17,7 @@ use super::{
     super::nested::{self, ExtraKeys, MappedInput, NestedWorkflowIndex},
     action_gate::ActionGateNode,
     attempt::AttemptNode,
+    commit::CommitNode,
     draft::{OUTCOME, SagaDraft},
     outcome::{self, OutcomeNode},
     pick::PickNode,
@@ -36,8 +38,10 @@ const STATIC_PARAMS: [&str; 2] = ["steps", "on_failure"];
 /// With a journal, an interrupted saga resumes where it stopped. An action or compensation that was in flight and does
 /// not send its idempotency key has an unknown outcome, and fails with `node.in_doubt`. If an action fails as in doubt
 /// (`node.in_doubt`, `http.in_doubt`, `mqtt.in_doubt`), the earlier steps are compensated but that action is not. The
-/// saga then fails with `saga.in_doubt`, regardless of `on_failure`. Nothing is compensated when the run ends for
-/// another reason: cancellation, the run's timeout, or the failure of another node under the policy `fail_fast`.
+/// saga then fails with `saga.in_doubt`, regardless of `on_failure`.
+///
+/// The saga also compensates when its run is cancelled, times out, or ends because another node fails. It awaits the
+/// action in flight, begins no other, and then fails with `saga.interrupted`, regardless of `on_failure`.
 #[derive(Deserialize, JsonSchema)]
 pub struct SagaCoordinator {
     /// The steps, in execution order: maps of `id`, `action` and an optional `compensation`. An action or compensation
@@ -110,7 +114,7 @@ impl NodeType for SagaCoordinator {
         setup.effect = nested::effect(&workflow);
         let outputs = setup.ports.outputs.clone();
         setup.ports = Ports { inputs: inputs.into(), outputs, open_inputs: false };
-        let repeat = Repeat::Once { results_at: None, error_at: None };
+        let repeat = Repeat::Saga(SagaPart::Whole);
         self.scope = Some(Scope { workflow, feeds, taps, repeat });
         Ok(())
     }
@@ -150,6 +154,7 @@ fn with_internal_types(registry: &Registry) -> Result<Registry> {
     // In a nested saga they are already registered.
     if registry.get(AttemptNode::spec().name).is_err() {
         registry.register::<AttemptNode>()?;
+        registry.register::<CommitNode>()?;
         registry.register::<PickNode>()?;
         registry.register::<ActionGateNode>()?;
         registry.register::<UnwindNode>()?;

@@ -11,6 +11,9 @@
 //! ```
 //! Nodes off the path of a run are skipped, as in any workflow. Each action and compensation is a separate unit, so the
 //! journal records which ones have completed.
+//!
+//! An interruption of the run fails the next action. If the last step has a compensation, a commit follows it as one
+//! more action, so that there is a next one.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +29,8 @@ use super::{
     super::mapping::PortRef,
     action::StepAction,
     action_gate::ActionGateNode,
-    attempt::{self, AttemptNode, PickedInput},
+    attempt::{self, AttemptNode, COMMIT, COMPENSATION, PickedInput},
+    commit::CommitNode,
     coordinator::OnFailure,
     origin::{ACTION, InputOrigin, OriginRoot},
     outcome::{self, OutcomeNode},
@@ -37,7 +41,6 @@ use super::{
 /// The node that ends the saga.
 pub(super) const OUTCOME: &str = ":outcome";
 
-const COMPENSATION: &str = "compensation";
 const AFTER: &str = ":after";
 const OWN: &str = ":own";
 const FAILED: &str = ":failed";
@@ -83,21 +86,46 @@ impl SagaDraft {
                     issues,
                 )?;
             }
-            let unwound = step_node_id(id, "unwound");
-            let config = value!({"step": (id.clone())}).into_map().unwrap_or_default();
-            draft.add_node(&unwound, UnwindNode::spec().name, config);
-            draft.connect(id, attempt::ERROR, &unwound, unwind::ERROR);
-            // No step can fail after the last one, so its compensation is validated but never runs.
-            let later = steps.get(index + 1).map(|later| step_node_id(&later.id, "unwound"));
+            let unwound = draft.add_unwind(id, id);
+            let later = match steps.get(index + 1) {
+                Some(later) => Some(step_node_id(&later.id, "unwound")),
+                None if step.compensation.is_some() => Some(draft.add_commit(id)?),
+                None => None,
+            };
             if let Some(later) = &later {
                 draft.connect(later, unwind::REPORT, &unwound, unwind::LATER);
             }
-            if let Some(compensation) = &step.compensation {
-                draft.add_compensation(step, compensation, &ids[..index], later.as_ref(), issues)?;
+            if let (Some(compensation), Some(later)) = (&step.compensation, &later) {
+                draft.add_compensation(step, compensation, &ids[..index], later, issues)?;
             }
         }
         draft.add_outcome(steps, on_failure)?;
         Ok(draft)
+    }
+
+    /// Adds the node that reports a failure of `action` as one of `step`. Returns its id.
+    fn add_unwind(&mut self, action: &Text, step: &Text) -> Text {
+        let unwound = step_node_id(action, "unwound");
+        let config = value!({"step": (step.clone())}).into_map().unwrap_or_default();
+        self.add_node(&unwound, UnwindNode::spec().name, config);
+        self.connect(action, attempt::ERROR, &unwound, unwind::ERROR);
+        unwound
+    }
+
+    /// Adds the commit after the step `last`. Returns the id of the node that reports its failure.
+    fn add_commit(&mut self, last: &Text) -> Result<Text> {
+        let id = Text::from(COMMIT);
+        let commit = AttemptNode {
+            name: COMMIT.into(),
+            act: StepAction::of_type(CommitNode::spec().name),
+            gates: vec![AFTER.into()],
+            fed: Vec::new(),
+            picked: Vec::new(),
+            scope: None,
+        };
+        self.document.nodes.push(commit.draft(&id)?);
+        self.connect(last, attempt::DONE, &id, AFTER);
+        Ok(self.add_unwind(&id, last))
     }
 
     fn add_compensation(
@@ -105,7 +133,7 @@ impl SagaDraft {
         step: &SagaStep,
         act: &StepAction,
         before: &[&str],
-        later: Option<&Text>,
+        later: &Text,
         issues: &mut Vec<Issue>,
     ) -> Result<()> {
         let undo = step_node_id(&step.id, "undo");
@@ -113,13 +141,11 @@ impl SagaDraft {
         let place = format!("{}.{COMPENSATION}", step.location);
         self.add_action(
             &undo,
-            ActionContext { step, act, place, gates: vec![OWN, FAILED], before, later },
+            ActionContext { step, act, place, gates: vec![OWN, FAILED], before, later: Some(later) },
             issues,
         )?;
         self.connect_ran(&step.id, &undo, OWN);
-        if let Some(later) = later {
-            self.connect(later, unwind::REPORT, &undo, FAILED);
-        }
+        self.connect(later, unwind::REPORT, &undo, FAILED);
         self.connect(&undo, &format!("{}.{COMPENSATION}", attempt::DONE), &unwound, unwind::DONE);
         self.connect(&undo, attempt::ERROR, &unwound, unwind::UNDO_ERROR);
         Ok(())

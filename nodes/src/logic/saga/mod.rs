@@ -3,6 +3,7 @@
 mod action;
 mod action_gate;
 mod attempt;
+mod commit;
 mod coordinator;
 mod draft;
 mod origin;

@@ -2,7 +2,7 @@
 
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Retry, Text, Value, from_value,
-    node::{Body, BuildContext, Input, Inputs, MAIN_PORT, NodeType, Outputs, Ports, Setup, Spec},
+    node::{Body, BuildContext, Input, Inputs, MAIN_PORT, NodeType, Outputs, Ports, SagaPart, Setup, Spec},
     ports, value,
 };
 use schemars::JsonSchema;
@@ -78,13 +78,17 @@ fn results(steps: &[Text], inputs: &mut Inputs) -> Map {
 /// Returns whether an action that failed with `code` may still have had an effect: it is in doubt, or is a partially
 /// compensated saga.
 fn is_in_doubt(code: &str) -> bool {
-    code.ends_with(".in_doubt") || code == "saga.compensation_failed"
+    code.ends_with(".in_doubt") || code == SagaPart::COMPENSATION_FAILED
 }
 
 fn compensated(report: &UnwindReport, on_failure: OnFailure) -> Result<Outputs> {
     let UnwindReport { failed_step, error, compensated, failed_compensations } = report;
-    let reason =
-        format!("step `{failed_step}` failed: {} [{}]", field(error, "message"), field(error, "code"));
+    let is_interrupted = field(error, "code") == SagaPart::INTERRUPTED;
+    let reason = if is_interrupted {
+        format!("step `{failed_step}` was interrupted: {}", field(error, "message"))
+    } else {
+        format!("step `{failed_step}` failed: {} [{}]", field(error, "message"), field(error, "code"))
+    };
     let compensated_list = if compensated.is_empty() { "none".to_owned() } else { compensated.join(", ") };
     let in_doubt = is_in_doubt(field(error, "code"));
     if !failed_compensations.is_empty() {
@@ -106,7 +110,7 @@ fn compensated(report: &UnwindReport, on_failure: OnFailure) -> Result<Outputs> 
         if in_doubt {
             hint.push_str(&format!("; check whether `{failed_step}` took effect"));
         }
-        return Err(Error::node("saga.compensation_failed", message)
+        return Err(Error::node(SagaPart::COMPENSATION_FAILED, message)
             .with_retry(Retry::Never)
             .with_hint(hint));
     }
@@ -114,9 +118,13 @@ fn compensated(report: &UnwindReport, on_failure: OnFailure) -> Result<Outputs> 
         let message = format!(
             "{reason}; it may have taken effect and is not compensated; compensated: {compensated_list}"
         );
-        return Err(Error::node("saga.in_doubt", message)
+        return Err(Error::node(SagaPart::IN_DOUBT, message)
             .with_retry(Retry::Never)
             .with_hint(format!("check whether `{failed_step}` took effect, and undo it manually if so")));
+    }
+    if is_interrupted {
+        let message = format!("{reason}; compensated: {compensated_list}");
+        return Err(Error::new(ErrorKind::Cancelled, SagaPart::INTERRUPTED, message).with_retry(Retry::Never));
     }
     if on_failure == OnFailure::Fail {
         let kind = error.get("kind").and_then(|kind| from_value(kind).ok()).unwrap_or(ErrorKind::Node);

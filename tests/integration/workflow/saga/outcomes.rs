@@ -1,8 +1,8 @@
-//! The outcomes of a saga: completion, compensation, failed compensation and cancellation.
+//! The outcomes of a saga: completion, compensation and failed compensation.
 
 use kailash::{
-    ErrorKind, LocalRuntime, ParallelRuntime, Params, Results, RunError, RunStatus, Runtime, Settings,
-    Unfinished, Value, Workflow, WorkflowBuilder, value,
+    LocalRuntime, ParallelRuntime, Params, Results, RunError, RunStatus, Runtime, Settings, Unfinished,
+    Value, Workflow, WorkflowBuilder, value,
 };
 
 use super::action_log::{ActionLog, action_config, booking, failing_action, registry, saga};
@@ -231,20 +231,4 @@ fn saga_can_be_a_step_of_another_saga() {
     let (outcome, actions) = run(&saga(vec![booking("bus"), inner(action_config("pay")), last], "branch"));
     outcome.expect("the branch is taken");
     assert_eq!(actions, ["bus", "car", "pay", "undo inner", "cancel of \"bus\""]);
-}
-
-#[tokio::test]
-async fn cancelled_saga_is_not_compensated() {
-    let wait = value!({"id": "wait", "action": {"type": "SignalWait", "config": {"signal_name": "go"}}});
-    let world = ActionLog::default();
-    let runtime = LocalRuntime::new(world.services());
-    let handle =
-        runtime.start(&saga(vec![booking("car"), wait], "branch"), Params::new()).expect("the run starts");
-    while world.actions().is_empty() {
-        tokio::task::yield_now().await;
-    }
-    handle.cancel();
-    let Err(RunError::Unfinished(unfinished)) = handle.await else { panic!("it was cancelled") };
-    assert_eq!((unfinished.status, unfinished.error.kind()), (RunStatus::Cancelled, ErrorKind::Cancelled));
-    assert_eq!(world.actions(), ["car"]);
 }

@@ -81,7 +81,7 @@ async fn with_power_losses(
         }
         losses += 1;
         disk = disk.cut_power(seed.wrapping_add(n as u64));
-        control.cancel();
+        control.terminate();
         drop(outcome.await);
         run_journal = journal(&disk);
         match run_journal.load(run).await {

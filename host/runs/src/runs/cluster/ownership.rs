@@ -14,7 +14,7 @@ use super::{
     errors::{NO_QUORUM, no_quorum, owned_elsewhere, owner_unreachable, taken_over},
     remote_runs::{BATCH_DELAY, OWNER_GRACE_MS},
 };
-use crate::runs::{RunStore, WeakRuns, outcome::OutcomeParts, stopping, unknown};
+use crate::runs::{RunStore, WeakRuns, cancel::StopMode, outcome::OutcomeParts, stopping, unknown};
 
 /// How often a request follows a run that changes its owner.
 const MAX_REDIRECTS: u32 = 30;
@@ -158,7 +158,10 @@ impl RunDriver for WeakRuns {
                 RunRequest::Signal { name, value } => {
                     runs.0.signals.signal_locally(run, name, value.value()?).await
                 }
-                RunRequest::Cancel => runs.0.canceller.cancel_locally(run).await.map(drop),
+                RunRequest::Cancel => runs.0.canceller.stop_locally(run, StopMode::Cancel).await.map(drop),
+                RunRequest::Terminate => {
+                    runs.0.canceller.stop_locally(run, StopMode::Terminate).await.map(drop)
+                }
             }
         })
     }

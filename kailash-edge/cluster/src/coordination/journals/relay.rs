@@ -28,6 +28,8 @@ pub enum RunRequest {
     },
     /// Cancels the run.
     Cancel,
+    /// Stops the run without letting its sagas compensate.
+    Terminate,
 }
 
 /// Handles requests from other hosts for the runs that this host drives.

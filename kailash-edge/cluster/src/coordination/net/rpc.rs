@@ -71,7 +71,7 @@ impl PeerRequest {
                 StateRequest::Append { .. } => "state.append",
             },
             Self::Run { ask: RunRequest::Signal { .. }, .. } => "run.signal",
-            Self::Run { ask: RunRequest::Cancel, .. } => "run.cancel",
+            Self::Run { ask: RunRequest::Cancel | RunRequest::Terminate, .. } => "run.cancel",
         }
     }
 }
