@@ -8,7 +8,7 @@ pub use kailash_core::OwnedData;
 pub use kailash_derive::data;
 pub use {bytes, schemars, serde, serde_json, tokio, tracing};
 
-pub use crate::compose::{Graph, NodeHandle, catalog, runtime};
+pub use crate::compose::{Graph, IntoSagaAction, NodeHandle, Saga, SagaAction, catalog, runtime};
 pub use kailash_core::{
     Array, AsItem, Error, ErrorKind, Event, FormatVersion, FunctionOptions, FunctionOutput, Kind, Map,
     NodeFunction, NodeResult, Numbers, Path, Registry, Reservation, Result, Retry, RunId, RunStatus,

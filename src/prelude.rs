@@ -8,5 +8,6 @@ pub use crate::ParallelRuntime;
 pub use crate::host::Host;
 pub use crate::{
     AsItem, Error, ErrorKind, FlowRuntime, Graph, LocalRuntime, Map, NodeResult, Params, Registry, Result,
-    Results, Runtime, Settings, System, Value, Workflow, WorkflowBuilder, catalog, services_in, tokio, value,
+    Results, Runtime, Saga, Settings, System, Value, Workflow, WorkflowBuilder, catalog, services_in, tokio,
+    value,
 };

@@ -58,6 +58,9 @@ mod migration {}
 #[doc = include_str!("../../../guides/monitoring.md")]
 mod monitoring {}
 
+#[doc = include_str!("../../../guides/sagas.md")]
+mod sagas {}
+
 #[cfg(feature = "testing")]
 #[doc = include_str!("../../../guides/testing.md")]
 mod testing {}

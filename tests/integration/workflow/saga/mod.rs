@@ -1,5 +1,10 @@
-//! Tests of sagas: their outcomes, and exactly-once effects across power losses.
+//! Tests of sagas: their outcomes, their interruption, and exactly-once effects across power losses.
 
 mod action_log;
+mod builder;
+mod desk;
+mod host;
+mod interruption;
+mod interruption_journal;
 mod outcomes;
 mod power_loss;
