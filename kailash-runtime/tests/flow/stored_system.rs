@@ -57,7 +57,7 @@ async fn stored_flow_of_functions_continues() {
     runtime.start(&workflow, &Params::new()).expect("the stored flow").wait().await.expect("its end");
 
     let totals: Vec<u32> = receiver.try_iter().collect();
-    assert!(totals.len() < ITEMS as usize, "the flow began anew");
+    assert!(totals.len() < ITEMS as usize, "the flow began again");
 
     // Lost state of a key, or an item that counts twice, would change the last sums.
     let last_sums = [0, 1, 2].map(|remainder| (1..=ITEMS).filter(|n| n % 3 == remainder).sum::<u32>());
