@@ -28,10 +28,10 @@ impl MetricList {
         unit: Unit,
         metric: impl Metric + Clone,
     ) {
-        // `Unit` is not `Clone`.
-        let unit = unit.as_str().to_owned();
         self.0.push(Box::new(move |target| {
-            target.register_with_unit(name, help, Unit::Other(unit.clone()), metric.clone());
+            // `Unit` is not `Clone`.
+            let unit = Unit::Other(unit.as_str().to_owned());
+            target.register_with_unit(name, help, unit, metric.clone());
         }));
     }
 
