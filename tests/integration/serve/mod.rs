@@ -4,6 +4,7 @@
 mod artifacts;
 mod cluster;
 mod edge_models;
+mod edge_services;
 mod editing;
 mod functions;
 mod leadership;
