@@ -57,8 +57,8 @@ pub(crate) struct Run {
     pub(crate) deadline: Option<Monotonic>,
     /// The deadline that bodies see. A run with sagas has none, because they continue after its timeout.
     pub(super) body_deadline: Option<Monotonic>,
-    /// The end of the workflow's own timeout, if the run has sagas. A suspended run resumes then, to compensate.
-    pub(super) saga_deadline: Option<Monotonic>,
+    /// The deadline that also holds while the run is suspended. It resumes then, to compensate and to end.
+    pub(super) suspended_deadline: Option<Monotonic>,
     /// See [`StartOptions::is_on_callers_task`](super::StartOptions::is_on_callers_task).
     pub(super) is_on_callers_task: bool,
     /// Whether the run is suspended as soon as it only waits.
@@ -160,7 +160,7 @@ impl Run {
             engine,
             deadline,
             body_deadline: deadline.filter(|_| !shared.compensates),
-            saga_deadline: None,
+            suspended_deadline: None,
             shared,
             is_on_callers_task: false,
             parks: false,

@@ -21,6 +21,7 @@ use super::{
     Engine, Events, OutputRetention, Permit, Prepared, Results, Run, RunError, StartOptions, StopReason,
     Unfinished, WarningLog,
     compensation::terminated_error,
+    deadlines::RunDeadlines,
     events::EventHub,
     shared_state::SharedRunState,
     spans::{RunSpans, in_span, instrumented},
@@ -204,14 +205,11 @@ fn build_run(
     schedule.limit_values(settings.max_value_bytes);
     let compensates = prior.map_or(plan.scopes[0].has_saga, |prior| prior.compensates);
     let clock = Arc::clone(&settings.clock);
-    let mut own_limit = document.timeout_ms.map(Duration::from_millis);
-    if compensates && prior.is_some() {
-        // The steps of a saga stay in effect while it is suspended, so that time counts.
-        own_limit = own_limit.map(|limit| limit.saturating_sub(clock.now().saturating_since(first_start)));
-    }
-    let own_deadline = own_limit.map(|limit| clock.monotonic().after(limit));
-    let deadline =
-        settings.timeout.map(|limit| clock.monotonic().after(limit)).into_iter().chain(own_deadline).min();
+    let elapsed = prior.map_or(Duration::ZERO, |_| clock.now().saturating_since(first_start));
+    let mut deadlines = RunDeadlines::new(clock.monotonic(), elapsed);
+    // The steps of a saga stay in effect while it is suspended, so that time counts for it too.
+    deadlines.add(document.timeout_ms.map(Duration::from_millis), compensates || start.has_waiting_caller);
+    deadlines.add(settings.timeout, start.has_waiting_caller);
     let cancelled = AtomicBool::new(false);
     let suspend_requested = AtomicBool::new(false);
     let cancel = Notify::new();
@@ -239,11 +237,11 @@ fn build_run(
         spans: spans.map_or_else(OnceLock::new, OnceLock::from),
         tokio,
     });
-    let mut run = Run::new(Arc::clone(engine), shared, schedule, deadline, writer, signals);
+    let mut run = Run::new(Arc::clone(engine), shared, schedule, deadlines.active, writer, signals);
     run.is_on_callers_task = start.is_on_callers_task;
     run.parks = settings.park && !start.waits_in_memory;
+    run.suspended_deadline = deadlines.suspended;
     if compensates {
-        run.saga_deadline = own_deadline;
         run.enable_compensation();
     }
     Ok((run, events))

@@ -8,6 +8,7 @@ mod attempt;
 mod body_guard;
 mod compensation;
 mod cycle_timeout;
+mod deadlines;
 mod dispatch;
 mod driver;
 mod emit_events;

@@ -33,6 +33,9 @@ pub struct StartOptions {
     /// Whether the run waits in memory although [`Settings::park`](crate::Settings::park) is set.
     #[doc(hidden)]
     pub waits_in_memory: bool,
+    /// Whether the timeout also runs while the run is suspended, because its caller waits all that time.
+    #[doc(hidden)]
+    pub has_waiting_caller: bool,
     /// Whether the task of the caller drives the run. Its own timeout can only fire while no body blocks that task.
     #[doc(hidden)]
     pub is_on_callers_task: bool,

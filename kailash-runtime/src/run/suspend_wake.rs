@@ -104,7 +104,8 @@ impl Run {
         let mut wait = state.suspended.resume_condition();
         if suspend_requested {
             wait.until = Some(self.timer_now(state).steady);
-        } else if let Some(deadline) = self.saga_deadline.filter(|_| state.schedule.interruption().is_none())
+        } else if let Some(deadline) =
+            self.suspended_deadline.filter(|_| state.schedule.interruption().is_none())
         {
             let timeout =
                 self.timer_now(state).steady.after(deadline.saturating_since(self.shared.clock.monotonic()));

@@ -38,7 +38,11 @@ impl Runs {
         params: Params,
     ) -> BoxFuture<'a, Outcome> {
         Box::pin(async move {
-            let options = StartOptions { is_on_callers_task: true, ..StartOptions::default() };
+            let options = StartOptions {
+                has_waiting_caller: true,
+                is_on_callers_task: true,
+                ..StartOptions::default()
+            };
             let executor = current_executor()?;
             let start = self.start_for_caller(workflow, params, options).await?;
             CallerRun::new(self, workflow, start, executor)?.drive().await
@@ -72,7 +76,7 @@ impl Runs {
     ) -> Result<RunStart, RunError> {
         let request = Request {
             workflow: workflow.clone(),
-            version: self.0.replayer.workflows.number_of(workflow).unwrap_or_default(),
+            version: self.0.replayer.workflows.newest_like(workflow).map_or(0, |newest| newest.number),
             params,
             priority: options.priority,
             key: None,

@@ -219,7 +219,9 @@ impl RunResumer {
             self.replayer.workflow_of(&journaled, version).map_err(|error| document_error(&error))?;
         self.place.check_executor(&workflow)?;
         self.store.state.locked().table.set(run, RunStatus::Running, None, None);
-        let mut start = StartOptions { admission: Some(admission), ..StartOptions::default() };
+        let has_waiting_caller = self.store.state.locked().callers.contains_key(&run);
+        let mut start =
+            StartOptions { admission: Some(admission), has_waiting_caller, ..StartOptions::default() };
         if let Some(ResumeInput::Signal(name, value)) = &input {
             start.signal = Some((name.clone(), value.clone()));
         }
