@@ -57,19 +57,30 @@ impl Warm for HostWarmer {
     async fn warm(&self, name: &str) -> Result<WarmReport> {
         let places = self.places().await?;
         let started = Instant::now();
-        let what = match self.workflows.newest(name) {
-            Ok(version) => {
-                let what = places.warm_workflow(&version.workflow).await?;
-                format!("version {}: {what}", version.number)
-            }
-            Err(_) if places.has_host(name) => places.warm_host(name).await?,
-            Err(unknown) => return Err(unknown),
+        let workflows = self.workflows.in_use(name);
+        if workflows.is_empty() && places.has_host(name) {
+            return Ok(WarmReport {
+                what: places.warm_host(name, &self.workflows).await?,
+                took: started.elapsed(),
+            });
+        }
+
+        let mut what = match self.workflows.newest(name) {
+            Ok(version) => format!("version {}: ", version.number),
+            Err(unknown) if workflows.is_empty() => return Err(unknown),
+            Err(_) => String::new(),
         };
+        let mut descriptions = Vec::new();
+        for workflow in &workflows {
+            descriptions.push(places.warm_workflow(workflow).await?);
+        }
+        descriptions.dedup();
+        what += &descriptions.join("; ");
         Ok(WarmReport { what, took: started.elapsed() })
     }
 
     fn knows(&self, name: &str) -> bool {
-        self.workflows.newest(name).is_ok()
+        !self.workflows.in_use(name).is_empty()
             || self.places.borrow().as_ref().is_some_and(|places| places.has_host(name))
     }
 }
@@ -92,13 +103,13 @@ impl WarmingPlaces {
         members.warm_workflow(workflow).await?.ok_or(rejection)
     }
 
-    async fn warm_host(&self, id: &str) -> Result<String> {
+    async fn warm_host(&self, id: &str, workflows: &Workflows) -> Result<String> {
         let Some(members) = self.members.as_ref().filter(|_| self.id != id) else {
             return self.local.warm_with_own(Vec::new()).await;
         };
 
-        let is_forwarded = |workflow: &Workflow| self.local.check_place(workflow).is_err();
-        let forwarded: Vec<Workflow> = self.local.registered().filter(is_forwarded).collect();
+        let mut forwarded = workflows.all_in_use();
+        forwarded.retain(|workflow| self.local.check_place(workflow).is_err());
         members.warm_member(id, &forwarded).await
     }
 }

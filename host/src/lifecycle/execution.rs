@@ -1,11 +1,10 @@
 //! A [`Host`] as a runtime, and its runs under a program's own ids.
 
-use kailash_core::{Error, Result, Workflow, node::BoxFuture, to_value, validate::Issues, workflow::Params};
+use kailash_core::{Error, IntoValue, Result, Workflow, node::BoxFuture, validate::Issues, workflow::Params};
 use kailash_host_runs::runs::DurableRun;
 use kailash_runtime::{
     JournaledRun, Outcome, Prepared, Results, RunError, Runtime, StartOptions, WarmupReport,
 };
-use serde::Serialize;
 
 use super::Host;
 
@@ -30,8 +29,8 @@ impl Host {
     /// # Errors
     /// Code `workflow.unknown`; invalid inputs; kind `Conflict`, code `submit.key`, if `id` has a run with other inputs;
     /// kind `Unavailable` without a majority, or while the host stops.
-    pub async fn submit(&self, workflow: &str, id: &str, inputs: impl Serialize) -> Result<DurableRun> {
-        self.runs.submit_under(workflow, id, to_value(&inputs)?).await
+    pub async fn submit<M>(&self, workflow: &str, id: &str, inputs: impl IntoValue<M>) -> Result<DurableRun> {
+        self.runs.submit_under(workflow, id, inputs.into_value()?).await
     }
 
     /// Finds the run of `workflow` that was [submitted](Host::submit) under `id`, also before a restart or on another

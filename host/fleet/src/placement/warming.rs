@@ -49,13 +49,6 @@ impl LocalWarmer {
         self.runs()?.check_place(workflow)
     }
 
-    /// Returns the newest version of each registered workflow.
-    pub fn registered(&self) -> impl Iterator<Item = Workflow> {
-        let versions =
-            self.workflows.names().into_iter().filter_map(|name| self.workflows.newest(&name).ok());
-        versions.map(|version| version.workflow)
-    }
-
     /// Warms `workflow`, and describes what is ready.
     ///
     /// # Errors
@@ -70,12 +63,12 @@ impl LocalWarmer {
         Ok(description)
     }
 
-    /// Warms `workflows` and the registered ones that this host may execute, and describes what is ready.
+    /// Warms `workflows` and those of its own that this host may execute, and describes what is ready.
     ///
     /// # Errors
     /// Those of [`LocalWarmer::warm`]; code `warming.no_workflow` if there is nothing to warm.
     pub async fn warm_with_own(&self, mut workflows: Vec<Workflow>) -> Result<String> {
-        for own in self.registered() {
+        for own in self.workflows.all_in_use() {
             let is_listed = workflows.iter().any(|listed| listed.number() == own.number());
             if !is_listed && self.check_place(&own).is_ok() {
                 workflows.push(own);

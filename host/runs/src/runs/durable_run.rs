@@ -2,12 +2,11 @@
 
 use futures_util::FutureExt;
 use kailash_core::{
-    Error, Map, Result, RunId, RunStatus, Text, Value, exec::Priority, locks::MutexExt, node::BoxFuture,
-    to_value,
+    Error, ErrorKind, IntoValue, Map, Result, RunId, RunStatus, Text, Value, exec::Priority, locks::MutexExt,
+    node::BoxFuture,
 };
 use kailash_host_base::caller_params::{self, InputRights};
 use kailash_runtime::{Results, RunError};
-use serde::Serialize;
 
 use super::{Request, Runs, SubmitKey};
 
@@ -37,19 +36,36 @@ impl DurableRun {
     ///
     /// # Errors
     /// As [`Runs::signal`].
-    pub async fn signal(&self, name: impl Into<Text>, value: impl Serialize) -> Result<()> {
-        let value = to_value(&value)?;
+    pub async fn signal<M>(&self, name: impl Into<Text>, value: impl IntoValue<M>) -> Result<()> {
+        let value = value.into_value()?;
         self.wait_for_quorum().await?;
         self.runs.signal(self.run, name.into(), value).await
     }
 
-    /// Cancels the run, and waits until it has stopped. A saga compensates first.
+    /// Cancels the run, and waits until it has stopped. Its sagas compensate first.
     ///
     /// # Errors
-    /// As [`Runs::cancel`].
+    /// As [`Runs::cancel`]; the error of a compensation that has failed, whose step therefore stays in effect.
     pub async fn cancel(&self) -> Result<()> {
         self.wait_for_quorum().await?;
-        self.runs.cancel(self.run).await.map(drop)
+        let outcome = self.runs.cancel(self.run).await?;
+        match (outcome.status, &outcome.error) {
+            (RunStatus::Failed, Some(error)) => Err(error.clone()),
+            (RunStatus::Completed, _) => {
+                let message = format!("run {} has completed before its cancellation", self.run);
+                Err(Error::new(ErrorKind::Conflict, "run.ended", message))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Stops the run at once. Its sagas compensate nothing more.
+    ///
+    /// # Errors
+    /// As [`Runs::terminate`].
+    pub async fn terminate(&self) -> Result<()> {
+        self.wait_for_quorum().await?;
+        self.runs.terminate(self.run).await.map(drop)
     }
 
     /// Waits until the run has ended, on whichever host, and returns its results.

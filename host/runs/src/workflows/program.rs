@@ -1,6 +1,9 @@
 //! The workflows that an embedding program has built itself, perhaps from functions that the host's registry lacks.
 
-use std::{collections::HashMap, sync::RwLock};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::RwLock,
+};
 
 use kailash_core::{
     Registry, Result, Text, Workflow, WorkflowBuilder, locks::RwLockExt, validate::Issues, workflow::Document,
@@ -58,19 +61,24 @@ impl Workflows {
         true
     }
 
-    /// Returns the number of the newest registered version, if that is `workflow`.
-    pub(crate) fn number_of(&self, workflow: &Workflow) -> Option<u32> {
-        let newest = self.read().get(workflow.name())?.last()?.clone();
-        let is_same = newest.workflow.number() == workflow.number()
-            || newest.workflow.document() == workflow.document();
-        is_same.then_some(newest.number)
-    }
-
-    /// Returns the workflow `name` that the program has last run or given to its host, if any.
+    /// Returns what the next run of `name` may execute: the newest registered version, and the program's own workflow.
+    /// Each has a plan of its own, even if their documents are equal.
     #[doc(hidden)]
     #[must_use]
-    pub fn of_program(&self, name: &str) -> Option<Workflow> {
-        self.0.program.get(name)
+    pub fn in_use(&self, name: &str) -> Vec<Workflow> {
+        let registered = self.read().get(name).and_then(|versions| Some(versions.last()?.workflow.clone()));
+        let mut workflows: Vec<_> = registered.into_iter().chain(self.0.program.get(name)).collect();
+        workflows.dedup_by_key(|workflow| workflow.number());
+        workflows
+    }
+
+    /// Returns [`Workflows::in_use`] of every name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn all_in_use(&self) -> Vec<Workflow> {
+        let mut names: BTreeSet<Text> = self.names().into_iter().collect();
+        names.extend(self.0.program.0.read_locked().keys().cloned());
+        names.iter().flat_map(|name| self.in_use(name)).collect()
     }
 
     /// Builds the document of a run again.

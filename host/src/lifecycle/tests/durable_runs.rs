@@ -61,10 +61,10 @@ async fn id_starts_one_run() {
         serde_json::json!({"charge": {"item": amount}, "first": {"item": unordered}})
     };
 
-    let first = host.submit("order", "o-17", inputs(5)).await.unwrap();
+    let first = host.submit("order", "o-17", &inputs(5)).await.unwrap();
     first.result().await.unwrap();
-    let again = host.submit("order", "o-17", inputs(5)).await.unwrap();
-    let other = host.submit("order", "o-17", inputs(6)).await.unwrap_err();
+    let again = host.submit("order", "o-17", &inputs(5)).await.unwrap();
+    let other = host.submit("order", "o-17", &inputs(6)).await.unwrap_err();
 
     assert_eq!(again.id(), first.id());
     assert_eq!(again.result().await.unwrap().read::<u32>("charge").unwrap(), 5);
