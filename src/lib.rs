@@ -6,6 +6,7 @@ pub use kailash_core::IntoValue;
 #[doc(hidden)]
 pub use kailash_core::OwnedData;
 pub use kailash_derive::data;
+pub use tokio_util::sync::CancellationToken;
 pub use {bytes, schemars, serde, serde_json, tokio, tracing};
 
 pub use crate::compose::{Graph, IntoSagaAction, NodeHandle, Saga, SagaAction, catalog, runtime};

@@ -73,6 +73,7 @@ build_tests() { # CARGO-OPTION...
   local examples=() file
   if [[ " $* " == *" --workspace "* ]]; then
     for file in examples/*.rs; do examples+=(--example "$(basename "$file" .rs)"); done
+    for file in examples/*/main.rs; do examples+=(--example "$(basename "${file%/main.rs}")"); done
   fi
   tier_cargo build "$@" --tests "${examples[@]}" --timings
   # With this list nextest needs no cargo, which another step may have locked.

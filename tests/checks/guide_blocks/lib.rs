@@ -2,7 +2,7 @@
 
 #![cfg(doctest)]
 
-#[cfg(feature = "edge")]
+#[cfg(feature = "serve")]
 #[doc = include_str!("../../../README.md")]
 mod readme {}
 
@@ -40,6 +40,10 @@ mod functions_library {}
 #[doc = include_str!("../../../guides/getting-started.md")]
 mod getting_started {}
 
+#[cfg(feature = "serve")]
+#[doc = include_str!("../../../guides/host-in-a-service.md")]
+mod host_in_a_service {}
+
 #[cfg(feature = "http")]
 #[doc = include_str!("../../../guides/language-models.md")]
 mod language_models {}
@@ -60,6 +64,10 @@ mod monitoring {}
 
 #[doc = include_str!("../../../guides/sagas.md")]
 mod sagas {}
+
+#[cfg(feature = "serve")]
+#[doc = include_str!("../../../guides/submitted-runs.md")]
+mod submitted_runs {}
 
 #[cfg(feature = "testing")]
 #[doc = include_str!("../../../guides/testing.md")]

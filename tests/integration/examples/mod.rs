@@ -11,17 +11,16 @@
 mod peak_service;
 mod recipes;
 
-#[cfg(feature = "vision")]
-use std::process::Stdio;
 use std::{
-    io::{Read, Write},
+    io::{BufRead, BufReader, Read, Write},
     net::{SocketAddr, TcpStream},
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
 use kailash_core::testing::reserve_address;
+use kailash_test_support::process::KillOnDrop;
 use serde_json::Value;
 
 use crate::repository;
@@ -113,7 +112,7 @@ documents! {
 }
 
 /// Returns the path of the compiled Rust example `name`.
-fn program(name: &str) -> PathBuf {
+pub(crate) fn program(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_BIN_EXE_kailash")).parent().expect("its folder").join("examples");
     folder.join(name)
 }
@@ -131,7 +130,6 @@ fn rust_examples_run() {
     for (name, expected) in [
         ("custom_node", "peak at"),
         ("embedded", "answered"),
-        ("axum_service", "99: \"alarm\""),
         ("load_monitor", "is Overloaded"),
         ("isolated_nodes", "are 1125750 together"),
     ] {
@@ -144,15 +142,27 @@ fn rust_examples_run() {
 }
 
 #[test]
-fn edge_cluster_tells_its_story() {
-    let output = Command::new(program("edge_cluster")).output().expect("it starts");
+fn first_program_of_the_readme_elects_one_leader_among_three_processes() {
+    let source = repository::read("examples/election.rs");
+    let code = &source[source.find("use kailash").expect("its imports")..];
+    assert!(repository::read("README.md").contains(code), "the README has another program");
+    assert!(repository::read("src/front_page.md").contains(code), "the front page has another program");
 
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
-    assert_eq!(text.lines().count(), 7, "{text}");
-    assert!(text.contains("raises an alert: "), "{text}");
-    assert!(text.contains(r#"warms the workflows ["report"]"#), "{text}");
-    assert!(text.ends_with("no count is lost or repeated\n"), "{text}");
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut processes = ["c", "a", "b"].map(|id| {
+        let mut command = Command::new(program("election"));
+        KillOnDrop(
+            command.arg(id).current_dir(folder.path()).stdout(Stdio::piped()).spawn().expect("it starts"),
+        )
+    });
+    let lines = processes.each_mut().map(|process| {
+        let mut lines = BufReader::new(process.0.stdout.as_mut().expect("its output")).lines();
+        lines.next().expect("a line").expect("text")
+    });
+
+    assert!(["a leads", "b leads", "c leads"].contains(&lines[0].as_str()), "{lines:?}");
+    assert_eq!(lines[1], lines[0]);
+    assert_eq!(lines[2], lines[0]);
 }
 
 #[test]

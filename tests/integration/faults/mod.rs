@@ -21,6 +21,7 @@ pub(crate) mod harness;
 mod killed;
 mod links;
 mod membership;
+mod order_service;
 mod paused;
 mod rejections;
 mod rollouts;

@@ -67,7 +67,7 @@ struct LinksState {
 }
 
 impl FaultyLinks {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let shared = LinksState {
             faults: watch::Sender::new(FaultMap::new()),
             pids: Mutex::default(),
@@ -78,7 +78,7 @@ impl FaultyLinks {
     }
 
     /// Records the process id of a host.
-    pub(super) fn register_process(&self, host: usize, pid: u32) {
+    pub(crate) fn register_process(&self, host: usize, pid: u32) {
         let mut pids = self.0.pids.lock().unwrap();
         pids.retain(|_, index| *index != host);
         pids.insert(pid, host);
@@ -111,7 +111,7 @@ impl FaultyLinks {
     }
 
     /// Starts the proxy for `host`, which listens on `backend`. Returns the address of the proxy.
-    pub(super) async fn proxy(&self, host: usize, backend: SocketAddr) -> SocketAddr {
+    pub(crate) async fn proxy(&self, host: usize, backend: SocketAddr) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let links = self.clone();
