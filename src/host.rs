@@ -13,7 +13,6 @@ pub use kailash_core::exec::FencingToken;
 pub use kailash_host::{
     exposure,
     lifecycle::{Host, HostBuilder, HostComponents},
-    preflight::check_files,
     prices,
 };
 pub use kailash_host_base::metrics::prometheus_client;
@@ -22,16 +21,19 @@ pub use kailash_host_base::{
     cluster_token::check_cluster_token,
     event_bus::Bus,
     files::{private_folder, random_hex},
-    http_client::client_builder,
     identity::Identity,
     metrics::Metrics,
     tls::{PeerTls, Tls},
     trace,
 };
-pub use kailash_host_devices::uplink;
 pub use kailash_host_runs::{
     cluster::{Cluster, ClusterEvent},
     runs::DurableRun,
+};
+#[cfg(feature = "serve")]
+pub use {
+    kailash_host::preflight::check_files, kailash_host_base::http_client::client_builder,
+    kailash_host_devices::uplink,
 };
 
 /// The host config, merged from layers in this order: defaults, file, environment, flags. Later layers win.
@@ -51,6 +53,7 @@ pub mod config {
 /// A device: a host that runs its pipelines without a network, stores each result, and forwards it to a hub.
 ///
 /// See [`kailash_host_devices::device`].
+#[cfg(feature = "serve")]
 pub mod device {
     pub use kailash_host_devices::device::{
         CachedPipeline, DeadLetter, DeliveryState, Device, DeviceStatus, ExecuteOptions, HubConnection,
@@ -81,7 +84,7 @@ pub mod functions {
 /// The hub of devices: it enrols them, stores their results exactly once, and gives them their pipelines.
 ///
 /// See [`kailash_host_devices::hub`].
-#[cfg(feature = "sql")]
+#[cfg(all(feature = "serve", feature = "sql"))]
 pub mod hub {
     pub use kailash_host_devices::hub::{
         CodeRequest, DeviceHealth, DeviceIdentity, DevicePage, DeviceProblem, DeviceQuery, DeviceStatus,

@@ -61,7 +61,7 @@ pub use kailash_host::edge_runtime::{EdgeConfig, EdgeRuntime, RunProgress, Runti
 pub mod cli;
 mod compose;
 pub mod functions;
-#[cfg(feature = "serve")]
+#[cfg(feature = "cluster")]
 pub mod host;
 #[cfg(feature = "serde")]
 pub mod json;

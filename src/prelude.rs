@@ -4,7 +4,7 @@
 
 #[cfg(feature = "parallel")]
 pub use crate::ParallelRuntime;
-#[cfg(feature = "serve")]
+#[cfg(feature = "cluster")]
 pub use crate::host::Host;
 pub use crate::{
     AsItem, Error, ErrorKind, FlowRuntime, Graph, LocalRuntime, Map, NodeResult, Params, Registry, Result,

@@ -12,6 +12,7 @@ use kailash_host_base::{
     service::{HostService, Startup},
     supervisor::FailurePolicy,
 };
+#[cfg(feature = "serve")]
 use kailash_host_devices::device::AlertForwarder;
 use kailash_runtime::task;
 use tokio_util::sync::CancellationToken;
@@ -28,6 +29,7 @@ pub(crate) struct AlertDelivery {
     webhook: Option<Webhook>,
     workflow: Option<AlertWorkflow>,
     /// On a device, stores each notification for the hub.
+    #[cfg(feature = "serve")]
     pub(crate) uplink: Option<AlertForwarder>,
 }
 
@@ -39,7 +41,13 @@ impl AlertDelivery {
         workflow: Option<AlertWorkflow>,
     ) -> Option<Self> {
         let has_receiver = webhook.is_some() || workflow.is_some();
-        has_receiver.then(|| Self { monitoring: monitoring.clone(), webhook, workflow, uplink: None })
+        has_receiver.then(|| Self {
+            monitoring: monitoring.clone(),
+            webhook,
+            workflow,
+            #[cfg(feature = "serve")]
+            uplink: None,
+        })
     }
 
     async fn deliver_until(self, stop: CancellationToken) -> Result<()> {
@@ -75,6 +83,7 @@ impl AlertDelivery {
                 None => posted,
             };
             if let Some(sequence) = handled {
+                #[cfg(feature = "serve")]
                 if let Some(uplink) = &self.uplink
                     && let Err(error) = uplink.copy_new().await
                 {

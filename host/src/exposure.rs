@@ -94,7 +94,7 @@ fn transport_findings(config: &Config) -> Vec<Finding> {
 
 /// Returns whether `url` names this machine.
 #[must_use]
-pub fn is_loopback(url: &reqwest::Url) -> bool {
+pub fn is_loopback(url: &url::Url) -> bool {
     let name = url.host_str().unwrap_or_default();
     let address = name.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
     name == "localhost" || address.is_ok_and(|address| address.is_loopback())
@@ -102,6 +102,6 @@ pub fn is_loopback(url: &reqwest::Url) -> bool {
 
 /// Returns whether requests to `url` leave this machine without TLS.
 #[must_use]
-pub fn is_plain_and_remote(url: &reqwest::Url) -> bool {
+pub fn is_plain_and_remote(url: &url::Url) -> bool {
     url.scheme() == "http" && !is_loopback(url)
 }

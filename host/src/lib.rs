@@ -11,8 +11,11 @@ mod activity;
 mod alert_delivery;
 mod alert_workflow;
 mod confinement;
+#[cfg(feature = "serve")]
 mod device_faults;
+#[cfg(feature = "serve")]
 mod device_health;
+#[cfg(feature = "serve")]
 pub mod edge_runtime;
 pub mod exposure;
 mod faults;
@@ -27,10 +30,12 @@ pub mod monitor_json;
 mod peer_availability;
 mod persistence;
 mod plant;
+#[cfg(feature = "serve")]
 pub mod preflight;
 pub mod prices;
 pub mod rollout_subjects;
 mod runtime;
 pub mod sets;
 mod warming;
+#[cfg_attr(not(feature = "serve"), path = "no_webhook.rs")]
 mod webhook;

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 const SAVE_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// The time after which a fit of the warming model is given up.
+#[cfg(feature = "serve")]
 const REFIT_TIME_LIMIT: Duration = Duration::from_secs(60);
 
 /// A handle to state that can be saved.
@@ -56,6 +57,7 @@ impl Persist for Warming {
         self.pause_auto();
     }
 
+    #[cfg(feature = "serve")]
     fn learn(&self) {
         if let Some(comparison) = self.refit(REFIT_TIME_LIMIT) {
             tracing::info!(

@@ -17,6 +17,7 @@ pub mod files;
 pub mod finding;
 pub mod folder_lock;
 pub mod formats;
+#[cfg(feature = "serve")]
 pub mod http_client;
 pub mod identity;
 pub mod keys;

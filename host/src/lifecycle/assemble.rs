@@ -22,6 +22,7 @@ use kailash_host_base::{
     trace::{Spans, log_hook},
     unusable_files::UnusableFiles,
 };
+#[cfg(feature = "serve")]
 use kailash_host_devices::device::{Device, DeviceParts, DeviceService, ResultRecorder};
 #[cfg(feature = "sql")]
 use kailash_host_devices::hub::Hub;
@@ -53,20 +54,20 @@ use crate::models::{self, ModelTables};
 use crate::{
     alert_delivery::AlertDelivery,
     alert_workflow::AlertWorkflow,
-    confinement,
-    device_faults::DeviceFaults,
-    device_health::DeviceHealthService,
-    exposure,
+    confinement, exposure,
     faults::FaultWatcher,
     monitor::{self, MonitorSampler, MonitorSaver},
     peer_availability::PeerAvailability,
     persistence::StateSaver,
     plant::{self, PlantService},
-    rollout_subjects, runtime,
-    sets::{Sets, devices::SetAgent},
+    rollout_subjects::{self, DocumentHost},
+    runtime,
+    sets::Sets,
     warming::WarmingSetup,
     webhook::Webhook,
 };
+#[cfg(feature = "serve")]
+use crate::{device_faults::DeviceFaults, device_health::DeviceHealthService, sets::devices::SetAgent};
 
 impl Host {
     /// Opens and starts each service after those that it depends on.
@@ -101,7 +102,9 @@ impl Host {
         let services = plant.overlay(&services);
         let webhook = Webhook::from_config(&config.monitor, &identity.id, &unusable)?;
         let clock = HostClock::open(&config);
+        #[cfg_attr(not(feature = "serve"), expect(unused_mut))]
         let mut storage = join_cluster(&config, &cluster, &clock, &unusable).await?;
+        #[cfg(feature = "serve")]
         let result_recorder = ResultRecorder::attach(storage.as_mut(), &config, &unusable)?;
 
         let profile = directory::profile(&config, &identity.id, &registry);
@@ -170,10 +173,14 @@ impl Host {
         let alert_workflow = config.monitor.workflow.as_ref();
         let alert_workflow =
             alert_workflow.map(|name| AlertWorkflow::new(name, &identity.id, &monitoring, &workflows, &runs));
+        #[cfg_attr(not(feature = "serve"), expect(unused_mut))]
         let mut alert_delivery = AlertDelivery::of(&monitoring, webhook, alert_workflow);
         // In a cluster, the set of one member would reach all.
+        #[cfg(feature = "serve")]
         let takes_sets = purpose == HostPurpose::Serve && cluster.streams().is_none();
+        #[cfg(feature = "serve")]
         let mut device = None;
+        #[cfg(feature = "serve")]
         if let Some(recorder) = result_recorder {
             let parts = DeviceParts {
                 config: &config,
@@ -231,6 +238,7 @@ impl Host {
         // Measurements.
         startup.add(MonitorSampler::new(&config, &monitoring, &flows, &functions, &data)).await;
         startup.add(FaultWatcher::new(&monitoring, &workflows, &flows, &schedules, &rollouts)).await;
+        #[cfg(feature = "serve")]
         startup
             .add_optional(
                 device.as_ref().and_then(|device| DeviceFaults::of_device(&config, device, &monitoring)),
@@ -252,13 +260,20 @@ impl Host {
             .await;
 
         // Last, because these give work to all others.
-        let subjects = rollout_subjects::register(&rollouts, &workflows, &runs, &flows, device.as_ref());
+        let documents = DocumentHost {
+            workflows: workflows.clone(),
+            #[cfg(feature = "serve")]
+            device: device.clone(),
+        };
+        let subjects = rollout_subjects::register(&rollouts, &documents, &runs, &flows);
         let sets = Sets::new(&rollouts, subjects, &runs, &flows, &functions, &schedules, &placement);
         startup.add(rollouts.clone()).await;
         startup.add(schedules.clone()).await;
+        #[cfg(feature = "serve")]
         startup
             .add_optional(device.as_ref().map(|device| DeviceHealthService::new(device, &flows, &sets)))
             .await;
+        #[cfg(feature = "serve")]
         if let Some(device) = device.as_ref().filter(|_| takes_sets) {
             startup.add(SetAgent::new(&config, &services, device, &sets, &artifacts)?).await;
         }
@@ -278,6 +293,7 @@ impl Host {
             #[cfg(feature = "sql")]
             models,
             artifacts,
+            #[cfg(feature = "serve")]
             device,
             #[cfg(feature = "sql")]
             hub,

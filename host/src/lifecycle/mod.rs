@@ -26,6 +26,7 @@ use kailash_host_base::{
     service::{HostService, HostServices},
     unusable_files::UnusableFiles,
 };
+#[cfg(feature = "serve")]
 use kailash_host_devices::device::Device;
 use kailash_host_fleet::{
     functions::Functions, placement::Placement, rollouts::Rollouts, schedules::Schedules,
@@ -89,6 +90,7 @@ pub struct HostComponents {
     #[cfg(feature = "http")]
     pub language_models: kailash_nodes::llm::LanguageModels,
     /// The pipelines, results and uplink of a host with `[edge]`.
+    #[cfg(feature = "serve")]
     pub device: Option<Device>,
     /// The devices, their results and their pipelines, on a host with `[devices]`.
     #[cfg(feature = "sql")]

@@ -6,19 +6,32 @@ use std::{
 };
 
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, Text, Value, Workflow, format::document_of, locks::MutexExt,
-    validate::Issues,
+    Error, Result, Text, Value, Workflow, format::document_of, locks::MutexExt, validate::Issues,
 };
+#[cfg(feature = "serve")]
+use kailash_core::{ErrorKind, Retry};
+#[cfg(feature = "serve")]
 use kailash_host_devices::device::{Device, mark_for_results};
 use kailash_host_fleet::rollouts::{DocumentKind, SubjectVersion};
 use kailash_host_runs::workflows::{Version, Workflows, check_name, mark_rollout};
 use kailash_nodes::pipeline::{self, Includes};
 use kailash_runtime::task;
 
+/// Where the documents of a host are.
+#[derive(Clone)]
+pub struct DocumentHost {
+    /// The registered workflows.
+    pub workflows: Workflows,
+    /// A device has pipelines besides.
+    #[cfg(feature = "serve")]
+    pub device: Option<Device>,
+}
+
 /// The staged and the registered versions of one kind on this host.
 pub struct DocumentVersions {
     kind: DocumentKind,
     pub(crate) workflows: Workflows,
+    #[cfg(feature = "serve")]
     device: Option<Device>,
     /// By name: the version, its hash and its workflow. Serving that very workflow reuses its cached plan.
     staged: Mutex<HashMap<Text, (Text, Text, Workflow)>>,
@@ -26,8 +39,14 @@ pub struct DocumentVersions {
 
 impl DocumentVersions {
     /// Creates the subject for documents of `kind`.
-    pub fn new(kind: DocumentKind, workflows: &Workflows, device: Option<&Device>) -> Self {
-        Self { kind, workflows: workflows.clone(), device: device.cloned(), staged: Mutex::default() }
+    pub fn new(kind: DocumentKind, host: DocumentHost) -> Self {
+        Self {
+            kind,
+            workflows: host.workflows,
+            #[cfg(feature = "serve")]
+            device: host.device,
+            staged: Mutex::default(),
+        }
     }
 
     /// Builds and checks the workflow of `version`, and keeps it for [`Self::serve`].
@@ -79,6 +98,7 @@ impl DocumentVersions {
             self.workflows.check_owner(name, is_same_set.then_some(self.kind.as_str()))?;
         }
         // The routes of a device would keep running its own copy.
+        #[cfg(feature = "serve")]
         if self.device.as_ref().is_some_and(|device| device.pipeline(name).is_ok()) {
             let message = format!("this device has a pipeline `{name}` of its own or from its hub");
             let error =
@@ -122,6 +142,7 @@ fn build(
             .into());
     }
     document.name = name;
+    #[cfg(feature = "serve")]
     if let Some(hub_version) = version.payload.get("hub_version").and_then(Value::as_str) {
         mark_for_results(&mut document, &hub_version.into());
     }

@@ -11,11 +11,10 @@ mod workflow;
 
 use std::sync::Arc;
 
-use kailash_host_devices::device::Device;
 use kailash_host_fleet::rollouts::{DocumentKind, RolloutSubject, Rollouts};
-use kailash_host_runs::{flows::Flows, runs::Runs, workflows::Workflows};
+use kailash_host_runs::{flows::Flows, runs::Runs};
 
-pub use self::document::DocumentVersions;
+pub use self::document::{DocumentHost, DocumentVersions};
 pub(crate) use self::idle_nodes::is_flow_working;
 use self::{flow::FlowSubject, workflow::WorkflowSubject};
 
@@ -31,12 +30,11 @@ pub(crate) struct DocumentSubjects {
 /// Registers the subject of each [`DocumentKind`] with `rollouts`.
 pub(crate) fn register(
     rollouts: &Rollouts,
-    workflows: &Workflows,
+    host: &DocumentHost,
     runs: &Runs,
     flows: &Flows,
-    device: Option<&Device>,
 ) -> DocumentSubjects {
-    let versions = |kind| DocumentVersions::new(kind, workflows, device);
+    let versions = |kind| DocumentVersions::new(kind, host.clone());
     let subjects = DocumentSubjects {
         workflow: Arc::new(WorkflowSubject::new(versions(DocumentKind::Workflow), runs)),
         flow: Arc::new(FlowSubject::new(versions(DocumentKind::Flow), flows.clone())),

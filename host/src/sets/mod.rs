@@ -7,6 +7,7 @@
 
 mod change;
 mod content;
+#[cfg(feature = "serve")]
 pub mod devices;
 mod difference;
 mod merge;

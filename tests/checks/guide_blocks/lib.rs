@@ -2,11 +2,11 @@
 
 #![cfg(doctest)]
 
-#[cfg(feature = "serve")]
+#[cfg(feature = "cluster")]
 #[doc = include_str!("../../../README.md")]
 mod readme {}
 
-#[cfg(feature = "serve")]
+#[cfg(feature = "cluster")]
 #[doc = include_str!("../../../guides/cluster-state.md")]
 mod cluster_state {}
 
@@ -29,7 +29,7 @@ mod custom_tool {}
 #[doc = include_str!("../../../guides/edge-models.md")]
 mod edge_models {}
 
-#[cfg(feature = "serve")]
+#[cfg(feature = "cluster")]
 #[doc = include_str!("../../../guides/edge-nodes.md")]
 mod edge_nodes {}
 
@@ -40,7 +40,7 @@ mod functions_library {}
 #[doc = include_str!("../../../guides/getting-started.md")]
 mod getting_started {}
 
-#[cfg(feature = "serve")]
+#[cfg(feature = "cluster")]
 #[doc = include_str!("../../../guides/host-in-a-service.md")]
 mod host_in_a_service {}
 
@@ -51,21 +51,21 @@ mod language_models {}
 #[doc = include_str!("../../../guides/library.md")]
 mod library {}
 
-#[cfg(feature = "serve")]
+#[cfg(feature = "cluster")]
 #[doc = include_str!("../../../guides/metrics-and-traces.md")]
 mod metrics_and_traces {}
 
 #[doc = include_str!("../../../guides/migration.md")]
 mod migration {}
 
-#[cfg(feature = "serve")]
+#[cfg(feature = "cluster")]
 #[doc = include_str!("../../../guides/monitoring.md")]
 mod monitoring {}
 
 #[doc = include_str!("../../../guides/sagas.md")]
 mod sagas {}
 
-#[cfg(feature = "serve")]
+#[cfg(feature = "cluster")]
 #[doc = include_str!("../../../guides/submitted-runs.md")]
 mod submitted_runs {}
 

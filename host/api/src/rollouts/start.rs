@@ -6,7 +6,7 @@ use axum::{
     response::Response,
 };
 use kailash_core::{Error, Map, Text, Value};
-use kailash_host::rollout_subjects::DocumentVersions;
+use kailash_host::rollout_subjects::{DocumentHost, DocumentVersions};
 use kailash_host_base::{keys::Scope::Manage, object_only::object_only};
 use kailash_host_fleet::rollouts::{
     DocumentKind, HostSelector, RolloutOptions, RolloutRequest, RolloutStatus, SubjectVersion,
@@ -106,7 +106,8 @@ async fn start(caller: Caller, State(app): State<App>, content: RequestBody) -> 
     let named_by_hash = SubjectVersion::of(payload.into())?;
     let version = SubjectVersion { version: version.unwrap_or(named_by_hash.version), ..named_by_hash };
 
-    let versions = DocumentVersions::new(document_kind, &host.workflows, host.device.as_ref());
+    let documents = DocumentHost { workflows: host.workflows.clone(), device: host.device.clone() };
+    let versions = DocumentVersions::new(document_kind, documents);
     versions.check_name(&name, None)?;
     versions.check_masks(&versions.build(&name, &version).await?)?;
 

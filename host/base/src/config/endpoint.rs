@@ -44,9 +44,9 @@ impl FromStr for Endpoint {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, &'static str> {
-        let uri: axum::http::Uri = text.parse().map_err(|_| "the endpoint is not a valid URL")?;
+        let uri: http::Uri = text.parse().map_err(|_| "the endpoint is not a valid URL")?;
         // The HTTP client parses more strictly, for example ports.
-        text.parse::<reqwest::Url>().map_err(|_| "the endpoint is not a valid URL")?;
+        text.parse::<url::Url>().map_err(|_| "the endpoint is not a valid URL")?;
         if !matches!(uri.scheme_str(), Some("http" | "https")) {
             return Err("the endpoint URL must start with http:// or https://");
         }

@@ -1,6 +1,6 @@
 //! The URL under which people reach a host.
 
-use axum::http::Uri;
+use http::Uri;
 use kailash_core::{Error, Result, Retry};
 
 use super::{Config, HttpSection};

@@ -43,6 +43,7 @@ impl Config {
             );
         }
         self.check_bounds()?;
+        self.check_needs_of_serve()?;
         self.http.check_public_url()?;
         if self.http.require_key && self.http.trust_loopback {
             let error =
@@ -73,6 +74,22 @@ impl Config {
             schedule.times().map_err(|error| error.at(format!("schedules.{name}")))?;
         }
         self.telemetry.validate()
+    }
+
+    /// Rejects the settings that a build without the feature `serve` would ignore.
+    fn check_needs_of_serve(&self) -> Result<()> {
+        let settings = [
+            ("edge", self.edge.is_some()),
+            ("monitor.webhook", self.monitor.webhook.is_some()),
+            ("discovery.mdns", self.discovery.mdns),
+        ];
+        for (key, is_set) in settings {
+            if is_set && !cfg!(feature = "serve") {
+                let error = Error::invalid("config.invalid", "this build has only the feature `cluster`");
+                return Err(error.at(key).with_hint("build Kailash with the feature `serve`"));
+            }
+        }
+        Ok(())
     }
 
     /// Rejects counts and durations above their upper bounds.

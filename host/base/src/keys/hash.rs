@@ -4,6 +4,7 @@
 //! verified. The hash of a restricted key has a prefix, so that the key is rejected if its restrictions are lost.
 //! A key for panels has their names before that prefix, so a release that knows no panels rejects this key and no other.
 
+#[cfg(feature = "serve")]
 use argon2::{
     Argon2,
     password_hash::{PasswordVerifier, phc::PasswordHash},
@@ -36,9 +37,16 @@ pub(super) fn is_argon2(key: &Key) -> bool {
 }
 
 /// Returns whether `secret` matches the Argon2 hash of `key`. Takes 19 MiB and tens of milliseconds.
+#[cfg(feature = "serve")]
 pub(super) fn verify_argon2(secret: &str, key: &Key) -> bool {
     let parsed = without_prefix(key).and_then(|hash| PasswordHash::new(hash).ok());
     parsed.is_some_and(|parsed| Argon2::default().verify_password(secret.as_bytes(), &parsed).is_ok())
+}
+
+/// Only the HTTP API receives secrets.
+#[cfg(not(feature = "serve"))]
+pub(super) fn verify_argon2(_secret: &str, _key: &Key) -> bool {
+    false
 }
 
 /// Returns the panels to which the hash of `key` limits it.

@@ -7,13 +7,9 @@ use std::{
     time::Duration,
 };
 
-use governor::{DefaultDirectRateLimiter, Quota};
 use kailash_core::locks::MutexExt;
 
 use super::Restrictions;
-
-/// How long the schedules of a key wait at its limit. Meanwhile the key can send requests, such as to delete them.
-const SCHEDULE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The rate limiters of a host, by key id.
 #[derive(Clone)]
@@ -23,9 +19,40 @@ pub struct KeyRates {
 }
 
 struct KeyRate {
-    limiter: DefaultDirectRateLimiter,
+    #[cfg(feature = "serve")]
+    limiter: governor::DefaultDirectRateLimiter,
+    #[cfg(not(feature = "serve"))]
+    interval: Duration,
     /// A fair queue, so that frequent schedules cannot starve a rare one.
     turn: tokio::sync::Mutex<()>,
+}
+
+#[cfg(feature = "serve")]
+impl KeyRate {
+    /// How long the schedules of a key wait at its limit. Meanwhile the key can send requests, such as to delete them.
+    const SCHEDULE_PAUSE: Duration = Duration::from_secs(1);
+
+    fn new(per_s: NonZeroU32) -> Self {
+        Self { limiter: governor::RateLimiter::direct(governor::Quota::per_second(per_s)), turn: ().into() }
+    }
+
+    async fn count_run(&self) {
+        while self.limiter.check().is_err() {
+            tokio::time::sleep(Self::SCHEDULE_PAUSE).await;
+        }
+    }
+}
+
+/// Without the HTTP API, the schedules of a key have its whole rate.
+#[cfg(not(feature = "serve"))]
+impl KeyRate {
+    fn new(per_s: NonZeroU32) -> Self {
+        Self { interval: Duration::from_secs(1) / per_s.get(), turn: ().into() }
+    }
+
+    async fn count_run(&self) {
+        tokio::time::sleep(self.interval).await;
+    }
 }
 
 impl KeyRates {
@@ -35,6 +62,7 @@ impl KeyRates {
     }
 
     /// Counts a request, and returns whether it is within the limit.
+    #[cfg(feature = "serve")]
     pub fn admit(&self, key: &str, restrictions: &Restrictions) -> bool {
         self.of(key, restrictions).is_none_or(|rate| rate.limiter.check().is_ok())
     }
@@ -43,14 +71,12 @@ impl KeyRates {
     pub async fn wait_for_turn(&self, key: &str, restrictions: &Restrictions) {
         let Some(rate) = self.of(key, restrictions) else { return };
         let _turn = rate.turn.lock().await;
-        while rate.limiter.check().is_err() {
-            tokio::time::sleep(SCHEDULE_PAUSE).await;
-        }
+        rate.count_run().await;
     }
 
     fn of(&self, key: &str, restrictions: &Restrictions) -> Option<Arc<KeyRate>> {
-        let quota = Quota::per_second(restrictions.rate_per_s.or(self.default_rate)?);
-        let new = || Arc::new(KeyRate { limiter: DefaultDirectRateLimiter::direct(quota), turn: ().into() });
+        let per_s = restrictions.rate_per_s.or(self.default_rate)?;
+        let new = || Arc::new(KeyRate::new(per_s));
         let mut by_key = self.by_key.locked();
         Some(Arc::clone(by_key.entry(key.to_owned()).or_insert_with(new)))
     }

@@ -6,6 +6,7 @@ use kailash_core::{Result, Text};
 use kailash_edge::directory::HostProfile;
 use kailash_host_base::config::{Config, StaticHostSection};
 
+#[cfg(feature = "serve")]
 use super::{announcement, mdns::MdnsBrowser, own_profile::scheme};
 
 /// Finds other hosts. It never connects to them. Clones share the same state.
@@ -15,6 +16,7 @@ pub(crate) struct Discovery(Arc<DiscoverySources>);
 struct DiscoverySources {
     own_id: Text,
     listed: Vec<HostProfile>,
+    #[cfg(feature = "serve")]
     mdns: Option<MdnsBrowser>,
 }
 
@@ -24,22 +26,31 @@ impl Discovery {
     /// # Errors
     /// Code `discovery.size` if `own` does not fit an announcement, and `discovery.mdns` if the socket cannot be opened.
     pub(crate) fn start(config: &Config, own: &HostProfile) -> Result<Self> {
+        #[cfg(feature = "serve")]
         let start_mdns = || {
             let service = announcement::service(own, scheme(config), config.http.listen.port())?;
             MdnsBrowser::start(service, &config.discovery.interfaces)
         };
+        #[cfg(feature = "serve")]
         let mdns = config.discovery.mdns.then(start_mdns).transpose()?;
         let listed = config.discovery.hosts.iter().map(StaticHostSection::profile).collect();
-        Ok(Self(Arc::new(DiscoverySources { own_id: own.id.clone(), listed, mdns })))
+        Ok(Self(Arc::new(DiscoverySources {
+            own_id: own.id.clone(),
+            listed,
+            #[cfg(feature = "serve")]
+            mdns,
+        })))
     }
 
     /// Returns the other hosts in the order of their ids, each with its source: `static` or `mdns`. An announcement
     /// never replaces a listed host.
     pub(crate) fn hosts(&self) -> Vec<(HostProfile, &'static str)> {
-        let listed = self.0.listed.iter().map(|profile| (profile.clone(), "static"));
-        let announced = self.0.mdns.iter().flat_map(MdnsBrowser::hosts).map(|profile| (profile, "mdns"));
+        let hosts = self.0.listed.iter().map(|profile| (profile.clone(), "static"));
+        #[cfg(feature = "serve")]
+        let hosts =
+            hosts.chain(self.0.mdns.iter().flat_map(MdnsBrowser::hosts).map(|profile| (profile, "mdns")));
         let mut by_id = BTreeMap::new();
-        for host in listed.chain(announced).filter(|(profile, _)| profile.id != self.0.own_id) {
+        for host in hosts.filter(|(profile, _)| profile.id != self.0.own_id) {
             by_id.entry(host.0.id.clone()).or_insert(host);
         }
         by_id.into_values().collect()
@@ -47,6 +58,7 @@ impl Discovery {
 
     /// Withdraws this host's announcement, and stops listening for others.
     pub(crate) fn stop(&self) {
+        #[cfg(feature = "serve")]
         if let Some(mdns) = &self.0.mdns {
             mdns.stop();
         }

@@ -1,8 +1,10 @@
 //! This host's entry in the directory of hosts, and the hosts that it finds outside its cluster.
 
+#[cfg(feature = "serve")]
 mod announcement;
 mod discovery;
 mod load;
+#[cfg(feature = "serve")]
 mod mdns;
 mod own_profile;
 

@@ -9,6 +9,7 @@
 mod changes;
 mod disk_writes;
 mod launcher;
+mod link_client;
 mod metrics;
 mod peers;
 mod prepare;
@@ -49,7 +50,8 @@ use self::{
     supervisor::SupervisedFlow,
 };
 pub use self::{
-    peers::{PROTOCOL, RemoteNodes, SECRET_HEADER},
+    link_client::{PROTOCOL, SECRET_HEADER},
+    peers::RemoteNodes,
     prepare::invalid_flow,
     renaming::find_continued,
     rollout::{FlowCounts, NodeIntake, SavedState},

@@ -6,40 +6,31 @@
 //! The secret of a flow grants access to its links, and to nothing else on a host. Hosts that cannot reach each other
 //! use the same protocol over the Redis of their configs. A link stays there until its connection breaks.
 
+use std::{collections::BTreeMap, fmt, io, sync::Mutex};
 #[cfg(feature = "redis")]
-use std::sync::Arc;
-use std::{collections::BTreeMap, fmt, io, sync::Mutex, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use http::HeaderValue;
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, locks::MutexExt};
-use kailash_host_base::{config::DistributedSection, http_client::client_builder};
+use kailash_host_base::config::DistributedSection;
 use kailash_nodes_kit::policy::NodePolicy;
 use kailash_runtime::{FlowControl, LinkTransport, PeerConnector};
-use reqwest::{
-    Client, Url,
-    header::{CONNECTION, HeaderValue, UPGRADE},
-};
 use serde::{Deserialize, Serialize};
-use tokio::{task::JoinSet, time::timeout};
+use tokio::task::JoinSet;
+#[cfg(feature = "redis")]
+use tokio::time::timeout;
+use url::Url;
 
 #[cfg(feature = "redis")]
 use super::redis_links::{RedisPeers, RedisSecurity};
-use super::state::LinkCarrier;
-
-/// The name of the link protocol in the `Upgrade` header.
-pub const PROTOCOL: &str = "kailash-flow";
-
-/// The header with the secret of a flow.
-pub const SECRET_HEADER: &str = "kailash-flow-secret";
+use super::{link_client::LinkClient, state::LinkCarrier};
 
 /// The value that replaces the URL of a host that is reached over Redis.
 const REDIS: &str = "redis";
 
 /// The minimum length of a secret, in characters.
 const MIN_SECRET_LENGTH: usize = 32;
-
-/// The timeout for connecting to another host, including its response.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The interval of direct attempts while a link waits for its peer at Redis, and the timeout of the last one.
 #[cfg(feature = "redis")]
@@ -88,6 +79,9 @@ impl RemoteNodes {
         if self.uses_redis() && !cfg!(feature = "redis") {
             return reject("this build has no support for Redis".into());
         }
+        if self.hosts.values().any(|url| url != REDIS) && !cfg!(feature = "serve") {
+            return reject("links over HTTP need the feature `serve`".into());
+        }
         match self.hosts.values().find(|url| *url != REDIS && parse_host_url(url).is_none()) {
             Some(url) => reject(format!("`{url}` is not a host URL such as http://10.0.0.2:8470")),
             None => Ok(()),
@@ -118,10 +112,9 @@ fn endpoint(url: &Url) -> (&str, u16) {
 
 /// Connects to the other hosts of a flow.
 pub(super) struct HostPeers {
-    client: Client,
+    client: LinkClient,
     /// For each remote node, the URL of its links.
     links: BTreeMap<Text, Url>,
-    secret: HeaderValue,
     /// The author of a flow names its hosts, so the node policy applies to them.
     policy: NodePolicy,
     /// For each remote node that is connected, the carrier of its latest connection.
@@ -164,15 +157,9 @@ impl HostPeers {
         });
         let mut secret = HeaderValue::from_str(&remote.secret).map_err(|_| invalid())?;
         secret.set_sensitive(true);
-        // Hosts connect directly, because a proxy would have to support the protocol.
-        let client = client_builder(None, true)?.no_proxy().tcp_nodelay(true);
-        let client = client
-            .build()
-            .map_err(|error| Error::internal(format!("cannot build the HTTP client: {error}")))?;
         Ok(Self {
-            client,
+            client: LinkClient::new(secret)?,
             links,
-            secret,
             policy,
             carriers: Mutex::default(),
             #[cfg(feature = "redis")]
@@ -259,13 +246,7 @@ impl HostPeers {
                 _ => io::Error::other(error),
             })?;
         }
-        let request = self.client.get(url.clone()).header(CONNECTION, "upgrade").header(UPGRADE, PROTOCOL);
-        let response = timeout(CONNECT_TIMEOUT, request.header(SECRET_HEADER, &self.secret).send()).await?;
-        let response = response.map_err(io::Error::other)?;
-        if response.status() != reqwest::StatusCode::SWITCHING_PROTOCOLS {
-            return Err(io::Error::other(format!("{url} responded with {}", response.status())));
-        }
-        Ok(Box::new(response.upgrade().await.map_err(io::Error::other)?))
+        self.client.open(url).await
     }
 }
 
