@@ -73,5 +73,9 @@ mod submitted_runs {}
 #[doc = include_str!("../../../guides/testing.md")]
 mod testing {}
 
+#[cfg(feature = "redis")]
+#[doc = include_str!("../../../guides/workers.md")]
+mod workers {}
+
 #[doc = include_str!("../../../guides/writing-a-node.md")]
 mod writing_a_node {}

@@ -194,6 +194,16 @@ fn no_dependency_of_the_product_has_an_exact_or_narrowed_version() {
 }
 
 #[test]
+fn a_member_of_a_cluster_links_nothing_of_the_http_api_or_of_devices() {
+    let crates = crates_of("kailash", "cluster");
+
+    assert!(crates.contains_key("openraft"));
+    for name in ["kailash-host-api", "kailash-host-devices", "axum", "reqwest", "sqlx", "mdns-sd"] {
+        assert!(!crates.contains_key(name), "the feature `cluster` links {name}");
+    }
+}
+
+#[test]
 fn architecture_page_names_every_crate() {
     let page = repository::read("guides/architecture.md");
     for folder in members() {

@@ -27,7 +27,9 @@ def node(operation, **config):
 
 limits, samples = {}, {}
 for metric, comparison, severity, threshold, value in THRESHOLDS:
-    limits[metric] = node("set_threshold", metric_type=metric, comparison=comparison, severity=severity, threshold_value=threshold)
+    limits[metric] = node(
+        "set_threshold", metric_type=metric, comparison=comparison, severity=severity, threshold_value=threshold
+    )
     samples[metric] = node("record_metric", metric_type=metric, edge_node="press", value=value)
 samples["alerts"] = node("get_alerts", edge_node="press") | {"after": list(samples)}
 
@@ -39,5 +41,10 @@ with Host(str(program), folder, "--config", "host.toml") as host:
     host.stop()
 (folder / "host.log").unlink()
 
-expected = {"kind": "thresholds", "formats": {"monitor-thresholds": "1.0"}, "samples": {"format": "2.0", "nodes": samples}, "alerts": ALERTS}
+expected = {
+    "kind": "thresholds",
+    "formats": {"monitor-thresholds": "1.0"},
+    "samples": {"format": "2.0", "nodes": samples},
+    "alerts": ALERTS,
+}
 (folder / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
