@@ -11,7 +11,7 @@ import traceback
 from collections.abc import Callable
 
 from ..history import parts as history
-from . import distance, idle, mqtt, page, scale, serving, tables, workers, writes
+from . import distance, durable, idle, mqtt, page, scale, serving, tables, workers, writes
 from .compiled import compiled
 from .table import Table
 
@@ -23,6 +23,7 @@ BENCHES: dict[str, Callable[[Table], None]] = {
     "distance": distance.measure,
     "tables": tables.measure,
     "nodes": compiled("bench-overhead", "graphs"),
+    "durable": durable.measure,
     "functions": compiled("bench-functions"),
     "device-runs": compiled("bench-devices", "runs"),
     "upload": compiled("bench-devices", "drain"),

@@ -30,9 +30,9 @@ def free_port() -> int:
 class Process(contextlib.AbstractContextManager["Process"]):
     """A process that is killed at the end of its `with` block."""
 
-    def __init__(self, command: list[str], folder: Path) -> None:
+    def __init__(self, command: list[str], folder: Path, stdin: int | None = None) -> None:
         descriptor, self.log = tempfile.mkstemp(".log", dir=folder)
-        self.child = subprocess.Popen(command, cwd=folder, stdout=descriptor, stderr=descriptor)
+        self.child = subprocess.Popen(command, cwd=folder, stdin=stdin, stdout=descriptor, stderr=descriptor)
         os.close(descriptor)
         self.thread_wake_ups: dict[str, int] = {}
         self.proc = Path(f"/proc/{self.child.pid}")
@@ -41,8 +41,8 @@ class Process(contextlib.AbstractContextManager["Process"]):
         self.child.kill()
         self.child.wait()
 
-    def wait_until(self, is_ready: Callable[[], object]) -> None:
-        deadline = time.monotonic() + START_SECONDS
+    def wait_until(self, is_ready: Callable[[], object], seconds: float = START_SECONDS) -> None:
+        deadline = time.monotonic() + seconds
         while not is_ready():
             if self.child.poll() is not None or time.monotonic() > deadline:
                 raise RuntimeError(f"{self.child.args!r} is not ready:\n{Path(self.log).read_text()}")
