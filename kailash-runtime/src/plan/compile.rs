@@ -253,7 +253,13 @@ impl PlanCompiler<'_> {
         self.enclosing.push(id.clone());
         let (scope_index, _) = self.compile_workflow(workflow, &scope.feeds, &scope.taps, &mut Vec::new())?;
         self.enclosing.pop();
-        if !matches!(scope.repeat, Repeat::Once { error_at: Some(_), .. }) {
+        // A scope that catches errors taps every output, and only an error reaches its handler.
+        let catches_errors = match scope.repeat {
+            Repeat::Once { error_at, .. } => error_at.is_some(),
+            Repeat::Saga(part) => part != SagaPart::Whole,
+            Repeat::ForEach { .. } => false,
+        };
+        if !catches_errors {
             // The cycles of the workflow have scopes of their own, which follow its first one.
             for inner in &mut self.scopes[scope_index as usize..] {
                 if inner.workflow.as_ref().is_some_and(|inner| inner.number() == workflow.number()) {
