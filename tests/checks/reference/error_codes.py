@@ -36,7 +36,7 @@ NOT_CODES = {
     "series": "oven1.setpoint",
     "labels": "kailash.mounts kailash.set",
     "files": """*.css *.jpg *.js *.svg *.xml addresses.json audit.jsonl catalog.json clock.json credentials.json cursor.json
-        app.py function.toml function.wasm function.wat hub.db unfinished.tmp formats.json index.html keys.json
+        app.py no_webhook.rs function.toml function.wasm function.wat hub.db unfinished.tmp formats.json index.html keys.json
         kailash.toml models.sqlite tokenizer.json sensors.csv source.yaml today.jsonl workflow.test.yaml workflow.yaml cpu.cfs_* memory.current memory.max memory.stat
         compose.*yaml downloads.json host.toml kubernetes.yaml own.der own.key panel.html requirements.txt upgrades.json version.json""",
     "settings": """*.tls.* audit.max_bytes columns.clear columns.f* columns.limit columns.rule columns.when

@@ -268,6 +268,7 @@ guides! {
         getting_started_works_as_written: "getting-started.md";
         glossary_works_as_written: "glossary.md";
         history_works_as_written: "history.md";
+        host_in_a_service_works_as_written: "host-in-a-service.md";
         hub_works_as_written: "hub.md";
         index_works_as_written: "README.md";
         inputs_works_as_written: "inputs.md";
@@ -307,6 +308,7 @@ guides! {
         sdk_nodes_works_as_written: "sdk-nodes.md";
         security_works_as_written: "security.md";
         serial_and_sockets_works_as_written: "serial-and-sockets.md";
+        submitted_runs_works_as_written: "submitted-runs.md";
         short_form_works_as_written: "short-form.md";
         state_machines_works_as_written: "state-machines.md";
         state_works_as_written: "state.md";

@@ -19,7 +19,8 @@ async fn main() -> Result<()> {
     let host = Host::builder("bench").node_types(registry).start().await?;
 
     load.apply(move |_id| {
-        let (host, workflow) = (host.clone(), workflow.clone());
+        let host = host.clone();
+        let workflow = workflow.clone();
         async move {
             let (results, _) = host.execute_async(&workflow, Params::new()).await?;
             Ok(results.read(&format!("step{}", load.steps))?)

@@ -2,7 +2,7 @@
 //!
 //! A start applies the log up to its commit mark, which usually restores the whole state. But after a power loss the
 //! mark may be old, and the member cannot tell which of the later entries were committed. It then gives no answer that
-//! rests on an entry's absence, until a majority has told it.
+//! rests on an entry's absence, until it has heard from a majority.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},

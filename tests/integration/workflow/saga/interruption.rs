@@ -19,7 +19,32 @@ enum RuntimeKind {
     Distributed,
 }
 
-const RUNTIMES: [RuntimeKind; 3] = [RuntimeKind::Local, RuntimeKind::Parallel, RuntimeKind::Distributed];
+/// Makes a test of each function for each runtime.
+macro_rules! on_every_runtime {
+    ($($check:ident),* $(,)?) => {
+        on_every_runtime!(local: Local, $($check),*);
+        on_every_runtime!(parallel: Parallel, $($check),*);
+        on_every_runtime!(needs_redis: Distributed, $($check),*);
+    };
+    ($module:ident: $kind:ident, $($check:ident),*) => {
+        mod $module {
+            $(
+                #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+                async fn $check() {
+                    super::$check(super::RuntimeKind::$kind).await;
+                }
+            )*
+        }
+    };
+}
+
+on_every_runtime!(
+    cancellation_awaits_and_compensates_the_action_in_flight,
+    cancellation_ends_the_wait_for_a_signal,
+    timeout_compensates_with_contexts_that_are_still_valid,
+    failure_of_another_node_compensates,
+    termination_stops_a_compensation_at_once,
+);
 
 /// Stops the worker and the broker of a distributed run when it is dropped.
 type Workers = Option<(DropGuard, RedisServer)>;
@@ -67,60 +92,52 @@ async fn wait_for_event(run: &mut RunHandle, matches: impl Fn(&EventKind) -> boo
     while !matches(&events.next().await.expect("the run continues").what) {}
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cancellation_awaits_and_compensates_the_action_in_flight() {
+async fn cancellation_awaits_and_compensates_the_action_in_flight(kind: RuntimeKind) {
     let cases =
         [("b", &["a", "b", "undo b", "undo a"][..]), ("c", &["a", "b", "c", "undo c", "undo b", "undo a"])];
-    for kind in RUNTIMES {
-        for (in_flight, expected) in cases {
-            let desk = Desk::holding(in_flight);
-            let (run, _workers) = start(kind, &desk.saga(&["a", "b", "c"]).build().expect("a saga")).await;
+    for (in_flight, expected) in cases {
+        let desk = Desk::holding(in_flight);
+        let (run, _workers) = start(kind, &desk.saga(&["a", "b", "c"]).build().expect("a saga")).await;
 
-            desk.wait_for_call(in_flight).await;
-            run.cancel();
-            desk.release();
-
-            let end = unfinished(run).await;
-            assert_eq!(desk.calls(), expected, "{kind:?}");
-            assert_eq!(end.status, RunStatus::Cancelled);
-            assert_eq!(end.error.code(), "run.cancelled");
-            assert_eq!(end.errors[0].error.code(), "saga.interrupted");
-        }
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cancellation_ends_the_wait_for_a_signal() {
-    for kind in RUNTIMES {
-        let desk = Desk::default();
-        let saga = desk.steps(desk.saga(&["a"]).wait_for("approve", HOUR), &["b"]);
-        let (mut run, _workers) = start(kind, &saga.build().expect("a saga")).await;
-
-        wait_for_event(&mut run, |event| matches!(event, EventKind::NodeSuspended { .. })).await;
+        desk.wait_for_call(in_flight).await;
         run.cancel();
+        desk.release();
 
         let end = unfinished(run).await;
-        assert_eq!(desk.calls(), ["a", "undo a"], "{kind:?}");
-        assert_eq!(
-            end.errors[0].error.message(),
-            "step `approve` was interrupted: the run was cancelled; compensated: a"
-        );
+        assert_eq!(desk.calls(), expected);
+        assert_eq!(end.status, RunStatus::Cancelled);
+        assert_eq!(end.error.code(), "run.cancelled");
+        assert_eq!(end.errors[0].error.code(), "saga.interrupted");
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn timeout_compensates_with_contexts_that_are_still_valid() {
-    let limit = Duration::from_millis(500);
-    for (kind, is_own) in RUNTIMES.into_iter().zip([true, false, false]) {
-        let desk = Desk::default();
-        let saga = desk.saga(&["a"]).wait_for("approve", HOUR).timeout(if is_own { limit } else { HOUR });
-        let settings = Settings { timeout: Some(if is_own { HOUR } else { limit }), ..Settings::default() };
-        let (run, _workers) = start_with(kind, &saga.build().expect("a saga"), settings).await;
+async fn cancellation_ends_the_wait_for_a_signal(kind: RuntimeKind) {
+    let desk = Desk::default();
+    let saga = desk.steps(desk.saga(&["a"]).wait_for("approve", HOUR), &["b"]);
+    let (mut run, _workers) = start(kind, &saga.build().expect("a saga")).await;
 
-        let end = unfinished(run).await;
-        assert_eq!(end.error.code(), "run.timeout", "{kind:?}");
-        assert_eq!(desk.calls(), ["a", "undo a"], "{kind:?}");
-    }
+    wait_for_event(&mut run, |event| matches!(event, EventKind::NodeSuspended { .. })).await;
+    run.cancel();
+
+    let end = unfinished(run).await;
+    assert_eq!(desk.calls(), ["a", "undo a"]);
+    assert_eq!(
+        end.errors[0].error.message(),
+        "step `approve` was interrupted: the run was cancelled; compensated: a"
+    );
+}
+
+async fn timeout_compensates_with_contexts_that_are_still_valid(kind: RuntimeKind) {
+    let limit = Duration::from_millis(500);
+    let is_own = matches!(kind, RuntimeKind::Local);
+    let desk = Desk::default();
+    let saga = desk.saga(&["a"]).wait_for("approve", HOUR).timeout(if is_own { limit } else { HOUR });
+    let settings = Settings { timeout: Some(if is_own { HOUR } else { limit }), ..Settings::default() };
+    let (run, _workers) = start_with(kind, &saga.build().expect("a saga"), settings).await;
+
+    let end = unfinished(run).await;
+    assert_eq!(end.error.code(), "run.timeout");
+    assert_eq!(desk.calls(), ["a", "undo a"]);
 }
 
 /// Returns `saga` with a node that fails once `b` is in flight, and one that never ends.
@@ -139,40 +156,34 @@ fn with_failing_neighbour(desk: &Desk, saga: &Workflow) -> Workflow {
     builder.build(&registry).expect("a workflow")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failure_of_another_node_compensates() {
-    for kind in RUNTIMES {
-        let desk = Desk::holding("b");
-        let workflow = with_failing_neighbour(&desk, &desk.saga(&["a", "b", "c"]).build().expect("a saga"));
-        let (mut run, _workers) = start(kind, &workflow).await;
+async fn failure_of_another_node_compensates(kind: RuntimeKind) {
+    let desk = Desk::holding("b");
+    let workflow = with_failing_neighbour(&desk, &desk.saga(&["a", "b", "c"]).build().expect("a saga"));
+    let (mut run, _workers) = start(kind, &workflow).await;
 
-        wait_for_event(&mut run, |event| matches!(event, EventKind::NodeFailed { .. })).await;
-        desk.release();
+    wait_for_event(&mut run, |event| matches!(event, EventKind::NodeFailed { .. })).await;
+    desk.release();
 
-        let end = unfinished(run).await;
-        assert_eq!(desk.calls(), ["a", "b", "undo b", "undo a"], "{kind:?}");
-        assert_eq!(end.status, RunStatus::Failed);
-        assert_eq!(end.error.message(), "out of stock");
-    }
+    let end = unfinished(run).await;
+    assert_eq!(desk.calls(), ["a", "b", "undo b", "undo a"]);
+    assert_eq!(end.status, RunStatus::Failed);
+    assert_eq!(end.error.message(), "out of stock");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn termination_stops_a_compensation_at_once() {
-    for kind in RUNTIMES {
-        let desk = Desk::holding("undo b");
-        let saga = desk.saga(&["a", "b"]).wait_for("approve", HOUR).build().expect("a saga");
-        let (run, _workers) = start(kind, &saga).await;
+async fn termination_stops_a_compensation_at_once(kind: RuntimeKind) {
+    let desk = Desk::holding("undo b");
+    let saga = desk.saga(&["a", "b"]).wait_for("approve", HOUR).build().expect("a saga");
+    let (run, _workers) = start(kind, &saga).await;
 
-        desk.wait_for_call("b").await;
-        run.cancel();
-        desk.wait_for_call("undo b").await;
-        run.control().terminate();
+    desk.wait_for_call("b").await;
+    run.cancel();
+    desk.wait_for_call("undo b").await;
+    run.control().terminate();
 
-        let end = unfinished(run).await;
-        assert_eq!(desk.calls(), ["a", "b", "undo b"], "{kind:?}");
-        assert_eq!(end.status, RunStatus::Cancelled);
-        assert_eq!(end.error.message(), "the run was terminated before its sagas had compensated");
-    }
+    let end = unfinished(run).await;
+    assert_eq!(desk.calls(), ["a", "b", "undo b"]);
+    assert_eq!(end.status, RunStatus::Cancelled);
+    assert_eq!(end.error.message(), "the run was terminated before its sagas had compensated");
 }
 
 #[tokio::test]
