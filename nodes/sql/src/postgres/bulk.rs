@@ -4,7 +4,7 @@
 
 use kailash_core::Value;
 use sqlx::{
-    Arguments, AssertSqlSafe, Either, Executor, Postgres, SqlSafeStr, Statement as _, Type,
+    Arguments, AssertSqlSafe, Postgres, Type,
     postgres::{PgArguments, PgTypeInfo},
 };
 
@@ -37,12 +37,8 @@ impl PostgresConnection {
         }
         values.push(')');
         // Prepared only to get the column types.
-        let probe = AssertSqlSafe(table.insert_sql(&group.columns, &values)?).into_sql_str();
-        let prepared = self.connection.prepare(probe).await.map_err(failed)?;
-        let types = match prepared.parameters() {
-            Some(Either::Left(types)) => types,
-            _ => &[],
-        };
+        let probe = table.insert_sql(&group.columns, &values)?;
+        let types = &self.parameter_types(&probe).await.map_err(failed)?;
         table.clear_cells(&mut group, |column, cell| {
             types.get(column).is_some_and(|type_info| bind::is_missing(type_info, cell))
         })?;

@@ -9,10 +9,13 @@ mod interval;
 #[cfg(test)]
 mod needs_openssl;
 mod numeric;
+mod parameter_types;
 mod pooler;
 mod rejected_row;
 mod time;
 mod transport;
+
+use std::time::Instant;
 
 use futures_util::{FutureExt, TryStreamExt};
 use kailash_core::{Result, Text, Value};
@@ -51,6 +54,8 @@ pub(crate) struct PostgresConnection {
     connection: Box<PgConnection>,
     /// The types of the parameters of the last statement that was prepared.
     types: Vec<PgTypeInfo>,
+    /// When the cached types that may drop a part of a value must be read again.
+    types_expire_at: Instant,
     /// Whether the connection goes through a pooler.
     pooled: bool,
     /// Whether the server can check during a statement that its client is still connected.
@@ -93,7 +98,7 @@ impl PostgresConnection {
             );
             checks_client = false;
         }
-        Ok(Self { connection, types: Vec::new(), pooled, checks_client })
+        Ok(Self { connection, types: Vec::new(), types_expire_at: Instant::now(), pooled, checks_client })
     }
 
     /// Returns whether the server still responds.
@@ -191,6 +196,10 @@ impl PostgresConnection {
         statement: &SqlStatement,
         batcher: &mut RowBatcher<'_>,
     ) -> SqlResult<u64> {
+        if matches!(statement.first_word.as_str(), "alter" | "drop") {
+            self.types_expire_at = Instant::now();
+        }
+
         let (rendered, arguments) = self.prepare(statement).await?;
         let query = sqlx::query_with(AssertSqlSafe(rendered.sql.clone()), arguments);
         let mut changed = 0;
@@ -231,14 +240,9 @@ impl PostgresConnection {
             let types: Vec<_> = statement.values.iter().map(bind::type_of).collect();
             return Ok((uncast, bind::arguments(bind::encode_parameters(&types, &statement.values)?)?));
         }
-        let sql = AssertSqlSafe(uncast.sql.clone()).into_sql_str();
-        let prepared = self.connection.prepare(sql).await;
-        let prepared = prepared.map_err(|error| to_failure(&error, Some((statement, &uncast))))?;
-        let types = match prepared.parameters() {
-            Some(Either::Left(types)) => types,
-            _ => &[],
-        };
-        self.types = types.to_vec();
+        let types = self.parameter_types(&uncast.sql).await;
+        self.types = types.map_err(|error| to_failure(&error, Some((statement, &uncast))))?;
+        let types = &self.types;
         let mut values = statement.values.clone();
         for assignment in &statement.assignments.columns {
             let index = assignment.parameter;

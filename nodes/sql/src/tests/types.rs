@@ -136,6 +136,30 @@ mod needs_database_servers {
     }
 
     #[tokio::test]
+    async fn a_column_that_gains_a_zone_or_digits_gets_them() {
+        let db = TestDatabase::postgres().await;
+        for (before, after, input, expected) in [
+            ("timestamp", "timestamptz", value!("2024-05-01T12:00:00+02:00"), value!("2024-05-01T10:00:00Z")),
+            ("date", "timestamp", value!("2024-05-01T12:00:00"), value!("2024-05-01T12:00:00")),
+            ("float4", "float8", value!(0.123_456_789_012), value!(0.123_456_789_012)),
+        ] {
+            let bulk = db.bulk(value!({"table": "t", "on_conflict": "error"}));
+            let write = async || {
+                db.sql("INSERT INTO t VALUES (?)", value!([(input.clone())])).await.unwrap();
+                bulk.run(value!({"rows": [{"x": (input.clone())}]})).await.unwrap();
+            };
+            db.execute_all(["DROP TABLE IF EXISTS t", &format!("CREATE TABLE t (x {before})")]).await;
+            write().await;
+
+            db.execute_all(["DELETE FROM t", &format!("ALTER TABLE t ALTER x TYPE {after}")]).await;
+            write().await;
+
+            let rows = db.rows(&format!("SELECT x::{after} FROM t"), Value::Null).await;
+            assert_eq!(rows, value!([[(expected.clone())], [expected]]), "{after}");
+        }
+    }
+
+    #[tokio::test]
     async fn parameters_are_never_truncated_to_their_type() {
         let db = TestDatabase::postgres().await;
         db.execute_all([
