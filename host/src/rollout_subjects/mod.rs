@@ -15,6 +15,7 @@ use kailash_host_fleet::rollouts::{DocumentKind, RolloutSubject, Rollouts};
 use kailash_host_runs::{flows::Flows, runs::Runs};
 
 pub use self::document::{DocumentHost, DocumentVersions};
+#[cfg(feature = "serve")]
 pub(crate) use self::idle_nodes::is_flow_working;
 use self::{flow::FlowSubject, workflow::WorkflowSubject};
 

@@ -116,6 +116,7 @@ impl Sets {
     }
 
     /// Refuses a set from the hub if the device has one of its own under that `name`.
+    #[cfg(feature = "serve")]
     async fn check_takes_from_hub(&self, name: &str) -> Result<()> {
         check_origin(name, self.rollouts.stable_set(name).await?.as_ref(), true)
     }

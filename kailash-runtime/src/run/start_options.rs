@@ -15,7 +15,7 @@ use crate::CarriedResults;
 pub struct StartOptions {
     /// The id of the run; generated if `None`. A resumed run keeps its id.
     pub id: Option<RunId>,
-    /// Labels that are stored in the journal and returned by [`Past::labels`](crate::Past::labels).
+    /// Labels that are stored in the journal and returned by [`JournaledRun::labels`](crate::JournaledRun::labels).
     pub labels: Map,
     /// The priority of the run's nodes in worker queues. A resumed run keeps its priority.
     pub priority: Priority,
