@@ -7,6 +7,7 @@ prints `bench: RUNS`, and waits again.
 
 import contextlib
 import importlib.util
+import os
 import re
 import shutil
 import signal
@@ -95,6 +96,23 @@ def syncs_per_run(contender: Contender, steps: int) -> float:
         return (folder / "syncs").read_text().count("sync(") / runs
 
 
+def floor(steps: int) -> dict[str, float]:
+    """A sync before each effect and one for the result, in a file that needs no new blocks."""
+    syncs = 2000
+    with scratch_folder() as folder, (folder / "log").open("wb", buffering=0) as log:
+        log.write(bytes(syncs * 100))
+        os.fsync(log.fileno())
+        cpu_before = time.process_time()
+        started = time.monotonic()
+        for index in range(syncs):
+            os.pwrite(log.fileno(), b"x" * 100, index * 100)
+            os.fdatasync(log.fileno())
+        seconds = time.monotonic() - started
+        cpu = time.process_time() - cpu_before
+    runs = syncs / (steps + 1)
+    return {"1 caller: CPU ms a run": cpu / runs * 1e3, "1 caller: runs/s": runs / seconds}
+
+
 def measure(table: Table) -> None:
     contenders = {
         "Kailash": compiled("durable-kailash"),
@@ -106,10 +124,12 @@ def measure(table: Table) -> None:
     table.skipped.update(name for name, contender in contenders.items() if not contender.is_installed)
     for turn in range(table.rounds):
         for steps in (1, 10, 100):
+            size = "1 step" if steps == 1 else f"{steps} steps"
+            table.add(f"floor, {size}", floor(steps))
             for name, contender in contenders.items():
                 if not contender.is_installed:
                     continue
-                row = f"{name}, {steps} step{'s' if steps > 1 else ''}"
+                row = f"{name}, {size}"
                 table.add(row, cost(contender, steps, 1) | cost(contender, steps, 64))
                 if turn == 0:
                     table.add(row, {"1 caller: syncs a run": syncs_per_run(contender, steps)})
