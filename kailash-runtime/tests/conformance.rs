@@ -144,6 +144,37 @@ mod parallel {
         }
     }
 
+    #[tokio::test]
+    async fn node_that_waits_for_a_thread_does_not_begin_after_a_cancellation() {
+        static BEGUN: AtomicUsize = AtomicUsize::new(0);
+        static ENDED: AtomicUsize = AtomicUsize::new(0);
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let mut harness = new_harness();
+        for n in 0..cores + 3 {
+            let holds_its_thread = TestNode::compute(|_, cx| {
+                BEGUN.fetch_add(1, Ordering::SeqCst);
+                spin_until(|| cx.check().is_err());
+                ENDED.fetch_add(1, Ordering::SeqCst);
+                one(1)
+            });
+            harness.node(&format!("n{n}"), holds_its_thread);
+        }
+        let (runtime, workflow) = harness.ready();
+        let handle = runtime.start(&workflow, Params::new()).expect("it starts");
+        while BEGUN.load(Ordering::SeqCst) < cores {
+            tokio::task::yield_now().await;
+        }
+
+        // The driver is on this thread, so only the threads of the pool can notice the cancellation.
+        handle.cancel();
+        spin_until(|| ENDED.load(Ordering::SeqCst) >= cores);
+        std::thread::sleep(Duration::from_millis(20));
+
+        assert_eq!(BEGUN.load(Ordering::SeqCst), cores);
+        let outcome = handle.await;
+        assert!(matches!(outcome, Err(RunError::Unfinished(ended)) if ended.status == RunStatus::Cancelled));
+    }
+
     #[test]
     fn dropped_run_starts_no_more_compute() {
         static CALLS: AtomicUsize = AtomicUsize::new(0);

@@ -241,7 +241,12 @@ impl Run {
             let planned = &self.shared.plan.scopes[ready.scope as usize].units[ready.unit.node as usize];
             completed = Some(match &planned.work {
                 UnitWork::Compute(run) => {
-                    let call = || self.call_body(planned, &**run, &ready.unit, ready.inputs, &mut cx);
+                    let call = || {
+                        // The run may have been cancelled while the unit waited for a thread.
+                        cx.set_unit(ready.unit, 1, self.body_deadline);
+                        cx.check()?;
+                        self.call_body(planned, &**run, &ready.unit, ready.inputs, &mut cx)
+                    };
                     (ready.unit, in_span(span, call))
                 }
                 _ => (ready.unit, Err(Error::internal("only compute units can run on the pool"))),

@@ -64,6 +64,13 @@ impl TimeoutPool {
         cx: Context,
     ) -> Result<Outcome> {
         let job = move || {
+            // The run may have been cancelled while the job waited for a thread.
+            if let Err(error) = cx.check()
+                && error.kind() == ErrorKind::Cancelled
+            {
+                return Err(error);
+            }
+
             let _ceiling = MemoryCeiling::set(cx.max_value_bytes());
             let _now = EvaluationTime::set(cx.logical_time());
             run.run(inputs, &cx)
