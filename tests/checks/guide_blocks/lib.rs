@@ -55,6 +55,7 @@ mod library {}
 #[doc = include_str!("../../../guides/metrics-and-traces.md")]
 mod metrics_and_traces {}
 
+#[cfg(feature = "cluster")]
 #[doc = include_str!("../../../guides/migration.md")]
 mod migration {}
 

@@ -238,10 +238,10 @@ impl RunResumer {
 
 /// Builds the error for a run whose document this release cannot build.
 pub(super) fn document_error(error: &Error) -> Error {
-    let message = format!("this release cannot build the run's document any more: {}", error.message());
+    let message = format!("this program cannot build the run's document: {}", error.message());
     Error::new(ErrorKind::Conflict, "run.document", message)
         .with_retry(Retry::Never)
-        .with_hint("finish the run with the release that started it, or cancel it")
+        .with_hint("use a host with the release and the node types that started the run, or terminate it")
 }
 
 /// Converts the reason why a run cannot resume to a single error.
