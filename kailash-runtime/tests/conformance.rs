@@ -168,7 +168,8 @@ mod parallel {
         // The driver is on this thread, so only the threads of the pool can notice the cancellation.
         handle.cancel();
         spin_until(|| ENDED.load(Ordering::SeqCst) >= cores);
-        std::thread::sleep(Duration::from_millis(20));
+        let ended = Instant::now();
+        spin_until(|| ended.elapsed() > Duration::from_millis(20));
 
         assert_eq!(BEGUN.load(Ordering::SeqCst), cores);
         let outcome = handle.await;
