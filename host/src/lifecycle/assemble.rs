@@ -102,7 +102,7 @@ impl Host {
         let services = plant.overlay(&services);
         let webhook = Webhook::from_config(&config.monitor, &identity.id, &unusable)?;
         let clock = HostClock::open(&config);
-        #[cfg_attr(not(feature = "serve"), expect(unused_mut))]
+        #[cfg_attr(not(feature = "serve"), expect(unused_mut, reason = "only a device changes it"))]
         let mut storage = join_cluster(&config, &cluster, &clock, &unusable).await?;
         #[cfg(feature = "serve")]
         let result_recorder = ResultRecorder::attach(storage.as_mut(), &config, &unusable)?;
@@ -173,7 +173,7 @@ impl Host {
         let alert_workflow = config.monitor.workflow.as_ref();
         let alert_workflow =
             alert_workflow.map(|name| AlertWorkflow::new(name, &identity.id, &monitoring, &workflows, &runs));
-        #[cfg_attr(not(feature = "serve"), expect(unused_mut))]
+        #[cfg_attr(not(feature = "serve"), expect(unused_mut, reason = "only a device changes it"))]
         let mut alert_delivery = AlertDelivery::of(&monitoring, webhook, alert_workflow);
         // In a cluster, the set of one member would reach all.
         #[cfg(feature = "serve")]
