@@ -12,7 +12,6 @@ use kailash_core::{
     Error, Result, Size, Value,
     columns::Columns,
     exec::Monotonic,
-    expr::{EvaluationTime, MemoryCeiling},
     node::{
         Context, Emit, Inputs, Item, Outcome, Outputs, Run as NodeRun, StreamAdapter, Streaming, UnitKey,
         Whole,
@@ -30,6 +29,7 @@ use super::{
     pipeline_nodes::{run_source, run_stage, take_lists},
     spans::instrumented,
     stream_warnings::{CollectedSize, report_deferred_warning},
+    timeout_pool::begin_job,
 };
 use crate::{
     plan::{PipelineMember, PipelinePlan, StreamForm},
@@ -239,17 +239,12 @@ impl AdaptedBody<'_> {
         let body = Arc::clone(body);
         let columns = columns.clone();
         let inputs = self.inputs.clone();
-        let cx = self.cx.clone();
-        let job = move || {
-            let _ceiling = MemoryCeiling::set(cx.max_value_bytes());
-            let _now = EvaluationTime::set(cx.logical_time());
-            Ok(body.run_columns(&columns, inputs, &cx))
-        };
+        let job = move |cx: &Context| Ok(body.run_columns(&columns, inputs, cx));
         if matches!(self.body, Whole::Inline(_)) {
-            return job();
+            return begin_job(self.cx, job);
         }
         let pool = &self.run.engine.timeout_pool;
-        pool.run_job(pool.acquire().await?, job).await
+        pool.run_job(pool.acquire().await?, self.cx.clone(), job).await
     }
 }
 
@@ -276,8 +271,6 @@ async fn call_all(
     let item_of = move |inputs: &Inputs| inputs.get(item_port?).cloned();
     let call_each = move |body: &dyn NodeRun, calls: Vec<Inputs>, cx: &Context| {
         let limit = cx.max_value_bytes();
-        let _ceiling = MemoryCeiling::set(limit);
-        let _now = EvaluationTime::set(cx.logical_time());
         let mut results = Vec::with_capacity(calls.len());
         let mut bytes = 0_u64;
         let is_batch = calls.len() > 1;
@@ -295,13 +288,12 @@ async fn call_all(
         Ok(results)
     };
     match body {
-        Whole::Inline(body) => call_each(&**body, calls, cx),
+        Whole::Inline(body) => begin_job(cx, |cx| call_each(&**body, calls, cx)),
         Whole::Compute(body) => {
             // Runs on a thread that can be abandoned, so that the run returns in time.
             let body = Arc::clone(body);
-            let cx = cx.clone();
-            let permit = run.engine.timeout_pool.acquire().await?;
-            run.engine.timeout_pool.run_job(permit, move || call_each(&*body, calls, &cx)).await
+            let pool = &run.engine.timeout_pool;
+            pool.run_job(pool.acquire().await?, cx.clone(), move |cx| call_each(&*body, calls, cx)).await
         }
         Whole::Future(body) => {
             let mut results = Vec::with_capacity(calls.len());

@@ -63,26 +63,15 @@ impl TimeoutPool {
         inputs: Inputs,
         cx: Context,
     ) -> Result<Outcome> {
-        let job = move || {
-            // The run may have been cancelled while the job waited for a thread.
-            if let Err(error) = cx.check()
-                && error.kind() == ErrorKind::Cancelled
-            {
-                return Err(error);
-            }
-
-            let _ceiling = MemoryCeiling::set(cx.max_value_bytes());
-            let _now = EvaluationTime::set(cx.logical_time());
-            run.run(inputs, &cx)
-        };
-        self.run_job(permit, job).await
+        self.run_job(permit, cx, move |cx| run.run(inputs, cx)).await
     }
 
     /// Runs `job` on a thread. Dropping the future abandons the thread.
     pub(crate) async fn run_job<T: Send + 'static>(
         &self,
         permit: ThreadPermit,
-        job: impl FnOnce() -> Result<T> + Send + 'static,
+        cx: Context,
+        job: impl FnOnce(&Context) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let mut guard = StuckThreadGuard {
             stuck: Arc::clone(&self.stuck),
@@ -93,7 +82,7 @@ impl TimeoutPool {
         let state = Arc::clone(&guard.state);
         let span = tracing::Span::current();
         let thread = tokio::task::spawn_blocking(move || {
-            let outcome = in_span(span, || body_guard::catch_panic(job));
+            let outcome = in_span(span, || body_guard::catch_panic(|| begin_job(&cx, job)));
             if state.swap(DONE, Ordering::AcqRel) == ABANDONED {
                 stuck.fetch_sub(1, Ordering::AcqRel);
             }
@@ -105,6 +94,16 @@ impl TimeoutPool {
         guard.permit = None;
         outcome
     }
+}
+
+/// Runs `job` on this thread, with the memory limit and the time of its run.
+pub(super) fn begin_job<T>(cx: &Context, job: impl FnOnce(&Context) -> Result<T>) -> Result<T> {
+    // The run may have been cancelled while the job waited for a thread.
+    cx.check()?;
+
+    let _ceiling = MemoryCeiling::set(cx.max_value_bytes());
+    let _now = EvaluationTime::set(cx.logical_time());
+    job(cx)
 }
 
 /// A permit to run one body on a thread.
