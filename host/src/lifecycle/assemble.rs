@@ -23,7 +23,7 @@ use kailash_host_base::{
     unusable_files::UnusableFiles,
 };
 #[cfg(feature = "serve")]
-use kailash_host_devices::device::{Device, DeviceParts, DeviceService, ResultRecorder};
+use kailash_host_devices::device::{DeviceParts, ResultRecorder};
 #[cfg(feature = "sql")]
 use kailash_host_devices::hub::Hub;
 use kailash_host_fleet::{
@@ -46,6 +46,8 @@ use kailash_runtime::Settings;
 use kailash_runtime::task;
 use tokio::sync::OnceCell;
 
+#[cfg(feature = "serve")]
+use super::device;
 use super::{Host, HostComponents, start::HostSetup, turns::Turns};
 #[cfg(feature = "http")]
 use crate::language_models;
@@ -175,13 +177,8 @@ impl Host {
             alert_workflow.map(|name| AlertWorkflow::new(name, &identity.id, &monitoring, &workflows, &runs));
         #[cfg_attr(not(feature = "serve"), expect(unused_mut, reason = "only a device changes it"))]
         let mut alert_delivery = AlertDelivery::of(&monitoring, webhook, alert_workflow);
-        // In a cluster, the set of one member would reach all.
         #[cfg(feature = "serve")]
-        let takes_sets = purpose == HostPurpose::Serve && cluster.streams().is_none();
-        #[cfg(feature = "serve")]
-        let mut device = None;
-        #[cfg(feature = "serve")]
-        if let Some(recorder) = result_recorder {
+        let device = {
             let parts = DeviceParts {
                 config: &config,
                 services: &services,
@@ -190,17 +187,9 @@ impl Host {
                 clock: &clock,
                 unusable: &unusable,
             };
-            let device = device.insert(Device::open(&recorder, &parts).await?);
-            if takes_sets {
-                // Before the first upload, so that no rollout passes over a device that restarts.
-                device.report_sets(|_| ());
-            }
-            let service = DeviceService::new(device, &monitoring, alert_delivery.is_some());
-            if let Some(delivery) = &mut alert_delivery {
-                delivery.uplink = Some(service.alerts.clone());
-            }
-            startup.add(service).await;
-        }
+            let alerts = alert_delivery.as_mut();
+            device::start(result_recorder, &parts, &cluster, &monitoring, alerts, &mut startup).await?
+        };
         let clock_runs = runs.clone();
         startup.add(ClockSaver::new(&clock, move |status| clock_runs.count(status) > 0)).await;
         startup.add(RunService::new(&runs, cluster.coordination())).await;
@@ -274,7 +263,7 @@ impl Host {
             .add_optional(device.as_ref().map(|device| DeviceHealthService::new(device, &flows, &sets)))
             .await;
         #[cfg(feature = "serve")]
-        if let Some(device) = device.as_ref().filter(|_| takes_sets) {
+        if let Some(device) = device.as_ref().filter(|_| device::takes_sets(purpose, &cluster)) {
             startup.add(SetAgent::new(&config, &services, device, &sets, &artifacts)?).await;
         }
 

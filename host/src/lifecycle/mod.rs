@@ -2,6 +2,8 @@
 
 mod assemble;
 mod builder;
+#[cfg(feature = "serve")]
+mod device;
 mod execution;
 mod findings;
 mod founders;
