@@ -111,6 +111,8 @@ pub enum Role {
     Sandbox,
     /// The variables of a process, whose values may be references to secrets.
     Environment,
+    /// The address space of a Python process in MiB, or 0 for no limit.
+    PythonMemory,
 
     /// A secret, or a reference to one.
     Secret,
@@ -147,6 +149,7 @@ impl Role {
             | Self::ControlledMachine { .. }
             | Self::Database => "address",
             Self::Command | Self::Interpreter | Self::Sandbox | Self::Environment => "command",
+            Self::PythonMemory => "limit",
             Self::Secret => "secret",
         })
     }
