@@ -60,6 +60,10 @@ pub trait RunScope: Send + Sync {
     fn is_behind_durable_link(&self, _unit: UnitKey) -> bool {
         false
     }
+    /// See [`Context::leads_to`].
+    fn leads_to(&self, _unit: UnitKey, _type_name: &str) -> Option<bool> {
+        None
+    }
     /// See [`Context::idempotency_key`].
     fn idempotency_key(&self, unit: UnitKey) -> String {
         self.unit_id(unit).idempotency_key()
@@ -293,6 +297,12 @@ impl Context {
     #[must_use]
     pub fn is_behind_durable_link(&self) -> bool {
         self.run.is_behind_durable_link(self.unit)
+    }
+
+    /// Returns whether the links of a flow lead from this node to one of the type `type_name`, or `None` outside a flow.
+    #[must_use]
+    pub fn leads_to(&self, type_name: &str) -> Option<bool> {
+        self.run.leads_to(self.unit, type_name)
     }
 
     /// Returns the id of this start of the flow, or `None` in a run. After a crash or a timeout, a flow repeats the last

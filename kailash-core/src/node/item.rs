@@ -52,8 +52,8 @@ impl Item {
         self
     }
 
-    /// Asks the nodes that control machines to refuse the item once it is older than `max_age`, even if their own limit
-    /// is higher.
+    /// Asks the nodes of a flow that act outside the host to refuse the item once it is older than `max_age`, even if
+    /// their own limit is higher.
     #[must_use]
     pub fn with_max_age(self, max_age: Duration) -> Self {
         self.with_meta(MAX_AGE_KEY, max_age.as_secs_f64())

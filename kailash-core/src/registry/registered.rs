@@ -170,6 +170,17 @@ impl RegisteredType {
         self.roles().entry(name)?.role()
     }
 
+    /// Returns whether the side effects of such a node may reach beyond its host. They do unless the type is host-local or
+    /// works on files, has no peer, and names no other target.
+    #[must_use]
+    pub fn reaches_outside(&self) -> bool {
+        let is_file = |role: Role| matches!(role, Role::ReadFile | Role::WriteFile);
+        let is_other_target = |role: Role| role.chooses_target() && !is_file(role);
+
+        let is_local = self.spec.stays || self.roles().find(&is_file).is_some();
+        !is_local || self.spec.has_peer || self.roles().find(&is_other_target).is_some()
+    }
+
     /// Returns the paths of the fields and inputs that can hold text and have no role. No guard applies to those, so a
     /// test should expect none.
     #[must_use]
