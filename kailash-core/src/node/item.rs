@@ -66,6 +66,20 @@ impl Item {
         Duration::try_from_secs_f64(seconds).ok()
     }
 
+    /// Records that the item may have waited for `wait` before its source received it, for example at a broker. The nodes
+    /// that control machines add that to its age.
+    #[must_use]
+    pub fn with_prior_wait(self, wait: Duration) -> Self {
+        self.with_meta(PRIOR_WAIT_KEY, wait.as_secs_f64())
+    }
+
+    /// Returns the time that [`Item::with_prior_wait`] has recorded, or zero.
+    #[must_use]
+    pub fn prior_wait(&self) -> Duration {
+        let seconds = self.meta.as_ref().and_then(|meta| meta.get(PRIOR_WAIT_KEY)?.as_f64());
+        seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()).unwrap_or_default()
+    }
+
     /// Records in the metadata entry `trace` how many microseconds after its creation the item reached `step`.
     #[must_use]
     pub fn marked(self, step: &str, now: Timestamp) -> Self {
@@ -81,6 +95,8 @@ impl Item {
 const TRACE_KEY: &str = "trace";
 /// The metadata key that [`Item::with_max_age`] writes.
 const MAX_AGE_KEY: &str = "max_age_s";
+/// The metadata key that [`Item::with_prior_wait`] writes.
+const PRIOR_WAIT_KEY: &str = "prior_wait_s";
 
 impl<T: Into<Value>> From<T> for Item {
     fn from(value: T) -> Self {

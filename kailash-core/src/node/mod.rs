@@ -8,6 +8,7 @@ pub mod function_stage;
 mod inputs;
 mod item;
 mod keyed_state;
+mod local_device;
 mod outcome;
 mod outputs;
 mod peer;
@@ -31,6 +32,8 @@ pub use failure_report::FailureReport;
 pub use inputs::Inputs;
 pub use item::{Item, Origin};
 pub use keyed_state::{KeyState, KeyedState};
+#[doc(hidden)]
+pub use local_device::LocalDevice;
 pub use outcome::{Outcome, Wake, Woken};
 pub use outputs::Outputs;
 pub use peer::PeerCheck;

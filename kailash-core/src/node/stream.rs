@@ -59,6 +59,10 @@ pub trait Emit: Send {
         Err(error)
     }
 
+    /// Reports that the peer of a source has lost items before the source received them, so that the health of the flow
+    /// shows it. The source continues.
+    fn report_loss(&mut self, _error: &Error) {}
+
     /// Returns whether the node has a `retry` that [`Emit::wait_to_retry`] applies. Not a stable interface.
     #[doc(hidden)]
     fn retries_items(&self) -> bool {
@@ -73,6 +77,21 @@ pub trait Emit: Send {
     #[doc(hidden)]
     async fn wait_to_retry(&mut self, _attempt: u32, _error: &Error) -> Result<bool> {
         Ok(false)
+    }
+
+    /// Returns whether the next start of the flow continues from the [state](Source::state) of the source. It does not
+    /// in a run, in a test, or without a durable link.
+    fn keeps_state(&self) -> bool {
+        false
+    }
+
+    /// Checkpoints the changes of a source's `state` together with the items that it has emitted, before its pull ends.
+    /// [`Emit::flush`] waits until that is durable.
+    ///
+    /// # Errors
+    /// A storage failure.
+    fn commit(&mut self, _state: &mut StageState) -> Result<()> {
+        Ok(())
     }
 
     /// Waits until all items that a source has emitted are as durable as its links guarantee. The source may then
@@ -149,6 +168,15 @@ pub trait Source: Send {
     /// restarts from the beginning.
     fn state(&mut self) -> Option<&mut StageState> {
         None
+    }
+
+    /// Gives up what the peer keeps for the source, such as a session at a broker, because the flow is being removed.
+    /// It is called in place of the first pull, after the [state](Source::state) is restored.
+    ///
+    /// # Errors
+    /// The peer cannot be reached. The flow is removed nevertheless.
+    async fn release(&mut self, _cx: &Context) -> Result<()> {
+        Ok(())
     }
 }
 
