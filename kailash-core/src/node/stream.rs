@@ -35,6 +35,13 @@ pub trait Emit: Send {
         None
     }
 
+    /// Returns whether the flow stores checkpoints of the source, and has none yet. An empty state does not show that,
+    /// because a source may remove its entries. Not a stable interface.
+    #[doc(hidden)]
+    fn is_before_first_checkpoint(&self) -> bool {
+        false
+    }
+
     /// Returns whether columns are forwarded as columns. If not, a source should produce items directly.
     fn carries_columns(&self) -> bool {
         false
@@ -132,6 +139,8 @@ pub trait Source: Send {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress>;
 
     /// Returns the whole-value outputs, such as counts and positions, after the source has ended.
+    ///
+    /// A flow also calls it when it stops. The items of the last pull are then as durable as after [`Emit::flush`].
     ///
     /// # Errors
     /// Any failure to close the source.
