@@ -1,16 +1,17 @@
 //! What a nested workflow inherits from the enclosing ones, and the limits on their depth and total size.
 
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
     path::{Path, PathBuf},
     rc::Rc,
 };
 
-use super::{Issue, constants::ConstantBudget};
+use super::{Issue, Issues, constants::ConstantBudget};
 use crate::{
     Registry, Text,
     computed::bind_var,
-    workflow::{Document, NodeDraft, Vars},
+    path_text,
+    workflow::{Document, DocumentFiles, NodeDraft, Vars},
 };
 
 /// The maximum nesting depth of workflows, and of cycles.
@@ -28,6 +29,8 @@ pub struct Nesting {
     pub(super) vars: Rc<Vars>,
     is_short_form: bool,
     folder: Rc<Path>,
+    /// The documents from files, which all levels share.
+    pub(crate) files: Rc<RefCell<DocumentFiles>>,
     constants: Rc<ConstantBudget>,
     /// The constant starts of the computed inputs of the node that is being configured.
     constant_starts: Vec<(Text, String)>,
@@ -43,6 +46,7 @@ impl Default for Nesting {
             vars: Rc::default(),
             is_short_form: false,
             folder: Path::new("").into(),
+            files: Rc::default(),
             constants: Rc::default(),
             constant_starts: Vec::new(),
             answer_field: None,
@@ -138,6 +142,27 @@ impl Nesting {
     #[must_use]
     pub fn resolve(&self, path: &str) -> PathBuf {
         self.folder.join(path)
+    }
+
+    /// Returns the document in `file`, which becomes one of the [files](crate::Workflow::files) of the outermost
+    /// workflow. `read` gets the resolved path, and is only called for a file that is not among them yet.
+    ///
+    /// # Errors
+    /// Those of `read`.
+    pub fn document_in(
+        &self,
+        file: &str,
+        read: impl FnOnce(&Path) -> Result<Document, Issues>,
+    ) -> Result<Document, Issues> {
+        let path = self.resolve(file);
+        let name = Text::from(&*path_text::encode(&path));
+        if let Some(known) = self.files.borrow().get(&name) {
+            return Ok(known.clone());
+        }
+
+        let document = read(&path)?;
+        self.files.borrow_mut().insert(name, document.clone());
+        Ok(document)
     }
 
     /// Returns the number of enclosing workflows.

@@ -3,8 +3,8 @@
 use std::{path::Path, sync::Arc};
 
 use super::{
-    AFTER, ConnectionDraft, ConnectionField, CycleDraft, Document, InputDraft, Link, NodeDraft, OutputDraft,
-    PlaceRules, VarDraft, Workflow,
+    AFTER, ConnectionDraft, ConnectionField, CycleDraft, Document, DocumentFiles, InputDraft, Link,
+    NodeDraft, OutputDraft, PlaceRules, VarDraft, Workflow,
 };
 use crate::{
     Map, Registry, Text, Value,
@@ -36,6 +36,8 @@ pub struct WorkflowBuilder {
     pub(super) text: Option<Arc<SourceText>>,
     /// The file that it was read from, beside which the files of its sub-flows are.
     pub(super) file: Option<Arc<Path>>,
+    /// The documents that stand for files, which are then not read.
+    kept_files: DocumentFiles,
 }
 
 impl WorkflowBuilder {
@@ -260,6 +262,12 @@ impl WorkflowBuilder {
         self
     }
 
+    /// Uses the [`Workflow::files`] of an earlier build, whatever those files hold now.
+    pub fn keep_files(&mut self, files: DocumentFiles) -> &mut Self {
+        self.kept_files = files;
+        self
+    }
+
     /// Returns the document built so far.
     #[must_use]
     pub fn document(&self) -> &Document {
@@ -286,7 +294,7 @@ impl WorkflowBuilder {
         {
             subflow::expand(Arc::make_mut(&mut document), file, registry, subflows)?;
         }
-        self.with_malformed(validate(&mut document, registry, &Nesting::default(), &[]))
+        self.with_malformed(validate_outermost(&mut document, registry, &self.kept_files))
     }
 
     /// Validates a nested workflow at the level `nesting`. `external_inputs` lists the (node, input) pairs that the
@@ -306,7 +314,7 @@ impl WorkflowBuilder {
     /// Like [`WorkflowBuilder::build`], but names the inferred ports in the builder's own document instead of a copy.
     #[doc(hidden)]
     pub fn build_in_place(&mut self, registry: &Registry) -> Result<Workflow, Issues> {
-        let validated = validate(&mut self.document, registry, &Nesting::default(), &[]);
+        let validated = validate_outermost(&mut self.document, registry, &self.kept_files);
         self.with_malformed(validated)
     }
 
@@ -320,8 +328,21 @@ impl WorkflowBuilder {
     }
 }
 
+/// Validates a document that no other encloses, and gives the workflow the files that its nodes have read.
+fn validate_outermost(
+    document: &mut Arc<Document>,
+    registry: &Registry,
+    kept_files: &DocumentFiles,
+) -> Result<Workflow, Issues> {
+    let nesting = Nesting::default();
+    nesting.files.replace(kept_files.clone());
+    let workflow = validate(document, registry, &nesting, &[])?;
+    Ok(workflow.with_files(nesting.files.take()))
+}
+
 impl From<Document> for WorkflowBuilder {
     fn from(document: Document) -> Self {
-        Self { document: Arc::new(document), malformed: Vec::new(), text: None, file: None }
+        let kept_files = DocumentFiles::new();
+        Self { document: Arc::new(document), malformed: Vec::new(), text: None, file: None, kept_files }
     }
 }

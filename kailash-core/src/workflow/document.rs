@@ -1,6 +1,9 @@
 //! The document model: an unvalidated, lossless representation of a workflow as it was written.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use super::{InputDraft, Link, OutputDraft, PlaceSection, VarDraft};
 use crate::{
@@ -62,6 +65,9 @@ pub struct Document {
     /// All other fields: description, version, author, metadata, and fields that are specific to the dialect.
     pub extra: Map,
 }
+
+/// The documents that nodes such as `Workflow` have read from files, by the path of each file.
+pub type DocumentFiles = BTreeMap<Text, Document>;
 
 /// An unvalidated node, as it was written.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use super::{DeclaredInput, DeclaredOutput, Dialect, Document, Link, Vars};
+use super::{DeclaredInput, DeclaredOutput, Dialect, Document, DocumentFiles, Link, Vars};
 use crate::{
     Map, NodeConfig, Path, RegisteredType, Text, exec::NodeOptions, expr::Expr, format::write,
     validate::Issue,
@@ -39,6 +39,7 @@ struct WorkflowInner {
     outputs: Option<Vec<DeclaredOutput>>,
     warnings: Vec<Issue>,
     vars: OnceLock<Vars>,
+    files: OnceLock<DocumentFiles>,
     fingerprint: OnceLock<u128>,
 }
 
@@ -110,6 +111,7 @@ impl Workflow {
             outputs,
             warnings,
             vars: OnceLock::new(),
+            files: OnceLock::new(),
             fingerprint: OnceLock::new(),
         }))
     }
@@ -164,6 +166,17 @@ impl Workflow {
     pub(crate) fn with_vars(self, vars: &Vars) -> Self {
         self.0.vars.get_or_init(|| vars.clone());
         self
+    }
+
+    pub(super) fn with_files(self, files: DocumentFiles) -> Self {
+        self.0.files.get_or_init(|| files);
+        self
+    }
+
+    /// Returns the documents that the nodes have read from files, at any depth. Only the outermost workflow has them.
+    #[must_use]
+    pub fn files(&self) -> &DocumentFiles {
+        self.0.files.get_or_init(DocumentFiles::new)
     }
 
     /// Returns the document with each var fixed at its value, for a process that lacks the deployment's sources.

@@ -28,7 +28,7 @@ pub use builder::WorkflowBuilder;
 pub use cycle_limits::CycleLimits;
 pub(crate) use document::AFTER;
 pub use document::{
-    ConnectionDraft, ConnectionField, CycleDraft, Dialect, Document, DocumentFolder, NodeDraft,
+    ConnectionDraft, ConnectionField, CycleDraft, Dialect, Document, DocumentFiles, DocumentFolder, NodeDraft,
 };
 pub use graph::{Cycle, Edge, Node, Workflow};
 pub use inputs::{DeclaredInput, InputDraft, InputType};
