@@ -120,7 +120,7 @@ fn write_from(connections: &[&ConnectionDraft]) -> Value {
         "" => Value::from(connection.from.clone()),
         output => format!("{}.{output}", connection.from).into(),
     };
-    // Only neighbours are grouped, because the order decides which of several connections wins.
+    // Only neighbours are grouped, because a run joins the sources of an input in their order.
     let mut parts: Vec<Value> = Vec::new();
     for group in connections.chunk_by(|a, b| a.input.is_empty() == b.input.is_empty()) {
         let mut by_input = Map::new();

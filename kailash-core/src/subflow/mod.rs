@@ -47,16 +47,6 @@ pub fn is_used_in(document: &Document, registry: &Registry) -> bool {
     document.nodes.iter().any(|node| Subflow::is_type_of(node, registry))
 }
 
-/// Returns whether the nodes with these ids are in different instances of one sub-flow of the expanded `document`.
-#[must_use]
-pub fn are_in_sibling_instances(document: &Document, one: &str, other: &str) -> bool {
-    let Some(groups) = groups_of(document) else { return false };
-
-    let is_instance = |id: &str| groups.get(id).is_some_and(|group| group.get(IS_INSTANCE).is_some());
-    let first_difference = prefixes_of(one).zip(prefixes_of(other)).find(|(one, other)| one != other);
-    first_difference.is_some_and(|(one, other)| is_instance(one) && is_instance(other))
-}
-
 /// Replaces each sub-flow of the `document` in `file` with its nodes. Adds the files that it reads to `files`. Blocks.
 ///
 /// # Errors

@@ -274,16 +274,6 @@ fn diagram_shows_a_subflow_as_one_node_until_it_is_opened() {
 }
 
 #[test]
-fn nodes_of_two_instances_differ_from_those_of_one() {
-    let workflow = build_with("each: [a, b]").unwrap();
-    let ids = ids(workflow.document());
-    let with_end = |end: &str| *ids.iter().find(|id| id.ends_with(end)).unwrap();
-
-    assert!(are_in_sibling_instances(workflow.document(), with_end(":a:label"), with_end(":b:label")));
-    assert!(!are_in_sibling_instances(workflow.document(), with_end(":a:label"), with_end(":a:scale")));
-}
-
-#[test]
 fn default_of_a_var_wins_over_an_outer_var_of_its_name() {
     let main = main_with("each: [a]").replace("site: Graz", "factor: 5");
 

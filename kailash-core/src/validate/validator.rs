@@ -277,8 +277,8 @@ impl<'d> Validator<'d> {
         }
     }
 
-    /// Warns about inputs with several connections. That is correct for mutually exclusive branches, and otherwise a
-    /// mistake.
+    /// Warns about inputs with several entries in `connections`. That is correct for mutually exclusive branches, and
+    /// otherwise a mistake. The sources in a `from` are joined instead.
     fn warn_multiple_connections(&mut self, nodes: &[Option<Node>], edges: &[Edge]) {
         let mut inputs = 0;
         let first_input: Vec<usize> = nodes
@@ -291,11 +291,11 @@ impl<'d> Validator<'d> {
             .collect();
         // For each input, the number of forward connections and of back edges.
         let mut connection_counts = vec![[0_u32; 2]; inputs];
-        for edge in edges {
+        for (edge, draft) in edges.iter().zip(&self.document.connections) {
             let count =
                 &mut connection_counts[first_input[edge.to] + edge.input][usize::from(edge.cycle.is_some())];
             *count += 1;
-            if *count == 2 && edge.stream.is_none() && !self.document.short_form {
+            if *count == 2 && edge.stream.is_none() && !draft.is_in_node() {
                 let Some(node) = &nodes[edge.to] else { continue };
                 let message = format!(
                     "input `{}` has several connections; the last one that carries a value wins",

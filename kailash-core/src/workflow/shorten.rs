@@ -45,6 +45,7 @@ impl Workflow {
     /// Returns the nodes with a connection that `from` would read differently, or cannot hold.
     fn nodes_with_explicit_connections(&self, has_streams: bool) -> HashSet<usize> {
         let mut links = vec![None; self.nodes().len()];
+        let mut connected = HashSet::new();
         let connections = self.edges().iter().zip(&self.document().connections);
         let forward = connections.filter(|(edge, _)| edge.cycle.is_none());
         let unmovable = forward.filter(|(edge, connection)| {
@@ -53,7 +54,9 @@ impl Workflow {
             let is_whole_list =
                 edge.stream.is_none() && (output.streams || input.is_some_and(|input| input.streams));
             let would_be_split = output.kind == Kind::List && !self.emits_items(edge.from, edge.output);
+            let would_be_joined = !connected.insert((edge.to, edge.input)) && edge.stream.is_none();
             *links[edge.to].get_or_insert(edge.stream) != edge.stream
+                || would_be_joined
                 || connection.extra.contains_key(crate::import::SDK_RECORD)
                 || has_streams && (is_whole_list || would_be_split)
         });

@@ -71,8 +71,9 @@ pub(crate) struct PriorRun {
     pub(crate) logical_time: Timestamp,
     /// The number of the next event.
     pub(crate) next_event: u64,
-    /// Whether the run began under the rule that its results count as a reader of reported failures.
-    pub(crate) results_read_reports: bool,
+    /// Whether the run keeps two rules of those releases: its results count as a reader of reported failures, and an
+    /// input takes only the last of its sources.
+    pub(crate) began_before_0_3: bool,
     /// Whether its sagas compensate when it is interrupted.
     pub(crate) compensates: bool,
 }
@@ -386,12 +387,12 @@ impl JournaledRun {
     /// Returns the state that the run inherits when it resumes.
     pub(crate) fn prior_run(&self) -> PriorRun {
         let logical_time = self.logical_time();
-        let results_read_reports = self.release.starts_with("0.1.") || self.release.starts_with("0.2.");
+        let began_before_0_3 = self.release.starts_with("0.1.") || self.release.starts_with("0.2.");
         PriorRun {
             started_at: self.started_at,
             logical_time,
             next_event: self.numbering.next(),
-            results_read_reports,
+            began_before_0_3,
             compensates: super::interruptions::compensates(&self.labels),
         }
     }

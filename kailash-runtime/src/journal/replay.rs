@@ -64,14 +64,14 @@ impl Replayer {
         let run = past.run();
         let logical_time = past.logical_time();
         let completed = past.end().is_some_and(|end| end.status == RunStatus::Completed);
-        let compensates = past.prior_run().compensates;
+        let prior = past.prior_run();
         let (params, mut units, _) = past.into_parts();
-        let bound = plan.bind_recorded(&params)?;
+        let bound = plan.bind_recorded(&params, prior.began_before_0_3)?;
         let lineage: Arc<FrameLineage> = Arc::default();
         let mut schedule =
             Schedule::new(Arc::clone(plan), bound, Arc::clone(&lineage), *policy, Vec::new(), false);
         schedule.logical_time = Some(logical_time);
-        if compensates {
+        if prior.compensates {
             schedule.enable_compensation();
         }
         // Values from a journal share nothing, so those of a completed run may exceed the limit that it met.
@@ -93,7 +93,7 @@ impl Replayer {
                         failed.push((ready.unit, member, error));
                     }
                     // The sagas of earlier releases had no commit.
-                    None if !compensates
+                    None if !prior.compensates
                         && plan.scopes[ready.scope as usize].saga_part == Some(SagaPart::Commit) =>
                     {
                         schedule.complete(ready.unit, Outputs::default());

@@ -26,6 +26,8 @@ pub(crate) struct BoundParams {
     extra: ExtraParams,
     /// The positions in `values` that override the value of a connection.
     overrides: Vec<u32>,
+    /// Whether no input joins its sources, which is the rule of a run that an earlier release began.
+    pub(crate) takes_last_source: bool,
 }
 
 impl BoundParams {
@@ -69,8 +71,13 @@ impl Plan {
 
     /// As [`Plan::bind`], for a run from a journal. Variables and spelling are not checked, because earlier releases
     /// started runs without those checks.
-    pub(crate) fn bind_recorded(&self, params: &Params) -> Result<BoundParams, Issues> {
-        let (bound, mut issues) = self.resolve(params);
+    pub(crate) fn bind_recorded(
+        &self,
+        params: &Params,
+        began_before_0_3: bool,
+    ) -> Result<BoundParams, Issues> {
+        let (mut bound, mut issues) = self.resolve(params);
+        bound.takes_last_source = began_before_0_3;
         issues.extend(self.check_supplied(&bound.values));
         if issues.is_empty() { Ok(bound) } else { Err(Issues(issues)) }
     }
@@ -79,7 +86,10 @@ impl Plan {
         if params.is_empty() {
             let values = Arc::clone(&self.template);
             let extra = self.extra.clone();
-            return (BoundParams { values, extra, overrides: Vec::new() }, Vec::new());
+            return (
+                BoundParams { values, extra, overrides: Vec::new(), takes_last_source: false },
+                Vec::new(),
+            );
         }
         let mut values = self.template.to_vec();
         let mut overrides = Vec::new();
@@ -87,7 +97,7 @@ impl Plan {
         binder.overrides = Some(&mut overrides);
         binder.extend_extra(&self.extra);
         let (extra, issues) = binder.bind(params);
-        (BoundParams { values: values.into(), extra, overrides }, issues)
+        (BoundParams { values: values.into(), extra, overrides, takes_last_source: false }, issues)
     }
 
     fn check_supplied(&self, values: &[Option<Value>]) -> Vec<Issue> {

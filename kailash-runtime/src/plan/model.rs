@@ -252,12 +252,14 @@ pub(crate) struct InputPlan {
     pub(crate) bound: u32,
     pub(crate) kind: Kind,
     pub(crate) required: bool,
+    /// Whether the lists of several sources are joined, as a flow takes the items of all.
+    pub(crate) joins: bool,
 }
 
 // A run reads one of these per connection. Three fit in a cache line, which matters for runs of 10,000 nodes.
 const _: () = assert!(size_of::<InputPlan>() <= 24);
 
-/// The connections into an input. If there are several, the last live one wins.
+/// The connections into an input. If several have a value, the last one wins, unless the input [joins](InputPlan::joins).
 pub(crate) enum InputSources {
     None,
     One(WirePlan),

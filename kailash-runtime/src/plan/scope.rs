@@ -9,7 +9,7 @@ use kailash_core::{
     Error, Result, Text, Workflow,
     exec::NodeOptions,
     node::{Body, Effect, Whole},
-    workflow::{CycleLimits, Edge, Node},
+    workflow::{ConnectionField, CycleLimits, Edge, Node},
 };
 
 use super::{
@@ -238,8 +238,13 @@ impl PlanCompiler<'_> {
         // Dot paths are resolved inside the cycle, so that an error names the right node.
         for (index, (edge_index, role)) in (0_u32..).zip(incoming) {
             let edge = &workflow.edges()[*edge_index];
-            let wire =
-                PendingWire { from: role.wire_source(), node: edge.from, output: edge.output, path: None };
+            let wire = PendingWire {
+                from: role.wire_source(),
+                node: edge.from,
+                output: edge.output,
+                path: None,
+                is_in_from: false,
+            };
             builder.add_passthrough(&workflow.nodes()[edge.to].inputs[edge.input], wire);
             scoped_edges.push((*edge_index, role.in_cycle(index)));
         }
@@ -358,7 +363,15 @@ fn add_inputs(source: &WorkflowSource<'_>, builder: &mut ScopeBuilder, node: usi
         if edge.to == node {
             let from = role.wire_source();
             let path = edge.path.clone();
-            wires[edge.input].push(PendingWire { from, node: edge.from, output: edge.output, path });
+            let draft = source.workflow.document().connections.get(*index);
+            let is_in_from = draft.is_some_and(|draft| draft.field == ConnectionField::From);
+            wires[edge.input].push(PendingWire {
+                from,
+                node: edge.from,
+                output: edge.output,
+                path,
+                is_in_from,
+            });
         }
     }
     for (input, wires) in wires.into_iter().enumerate() {

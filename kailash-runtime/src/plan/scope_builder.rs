@@ -14,12 +14,14 @@ pub(super) struct PendingWire {
     pub(super) node: usize,
     pub(super) output: usize,
     pub(super) path: Option<Path>,
+    /// Whether the target names the source in its `from`.
+    pub(super) is_in_from: bool,
 }
 
 impl PendingWire {
     /// Creates a wire for a value that the enclosing scope passes in.
     pub(super) fn from_outer(from: WireSource) -> Self {
-        Self { from, node: 0, output: 0, path: None }
+        Self { from, node: 0, output: 0, path: None, is_in_from: false }
     }
 }
 
@@ -52,11 +54,14 @@ impl ScopeBuilder {
     /// Appends input `input` of `node`.
     pub(super) fn add_input(&mut self, node: &Node, input: usize, bound: u32, wires: Vec<PendingWire>) {
         let declared = node.config.ports.inputs.get(input);
+        // Any other input only triggers the node, which never sees its value.
+        let is_read = declared.is_some() || node.config.ports.open_inputs || node.item_input() == Some(input);
         self.plan.inputs.push(InputPlan {
             sources: InputSources::None,
             bound,
             kind: node.accepted_kind(input),
             required: declared.is_some_and(|declared| declared.required),
+            joins: is_read && wires.iter().any(|wire| wire.is_in_from),
         });
         self.plan.input_names.push(node.inputs[input].clone());
         self.pending.push(wires);
@@ -69,6 +74,7 @@ impl ScopeBuilder {
             bound: u32::MAX,
             kind: Kind::Any,
             required: false,
+            joins: false,
         });
         self.plan.input_names.push(name.clone());
         self.pending.push(vec![wire]);

@@ -96,6 +96,6 @@ mod tests {
         let issues = plan.bind(&Params::new().with("node", "y", 1)).err().unwrap();
         assert_eq!(issues.0[0].message, "the variable `x` has no value");
         assert!(plan.bind(&Params::new().with("node", "x", 1)).is_ok());
-        assert!(plan.bind_recorded(&Params::new()).is_ok());
+        assert!(plan.bind_recorded(&Params::new(), false).is_ok());
     }
 }

@@ -142,9 +142,12 @@ fn build_run(
         // Only new runs are checked: a resumed run waits for its workers.
         engine.check_remote(&plan)?;
     }
-    let bound = if resumed.is_some() { plan.bind_recorded(params)? } else { plan.bind(params)? };
-    let settings = &engine.settings;
     let prior = resumed.as_ref().map(|resumed| resumed.prior);
+    let bound = match prior {
+        Some(prior) => plan.bind_recorded(params, prior.began_before_0_3)?,
+        None => plan.bind(params)?,
+    };
+    let settings = &engine.settings;
     let first_start = prior.map_or_else(|| settings.clock.now(), |prior| prior.started_at);
     let logical_time = prior.map(|prior| prior.logical_time).or(start.logical_time).unwrap_or(first_start);
     let started_at = (prior.is_some() || settings.journal.is_some()).then_some(first_start);

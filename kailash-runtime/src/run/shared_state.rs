@@ -208,7 +208,7 @@ impl RunScope for SharedRunState {
     }
 
     fn is_unread(&self, unit: UnitKey, output: &str) -> bool {
-        if self.prior.is_some_and(|prior| prior.results_read_reports) {
+        if self.prior.is_some_and(|prior| prior.began_before_0_3) {
             return false;
         }
         self.lineage

@@ -79,11 +79,8 @@ pub(super) fn gather_any(
             }
             InputSources::One(wire) => read(frame, plan, wire, name, &mut alive)?,
             InputSources::Many(wires) => {
-                let mut last = None;
-                for wire in plan.wires(wires) {
-                    last = read(frame, plan, wire, name, &mut alive)?.or(last);
-                }
-                last
+                let joins = input.joins && !bound.takes_last_source;
+                read_several(frame, plan, plan.wires(wires), joins, name, &mut alive)?
             }
         };
         let value = match wired {
@@ -107,6 +104,44 @@ pub(super) fn gather_any(
         inputs.push(value);
     }
     Ok(GatherResult { alive, missing_required })
+}
+
+/// Reads several connections into one input. With `joins`, the values of its source nodes become one list. Any other
+/// value, such as that of a cycle's previous iteration, replaces those before it.
+fn read_several(
+    frame: &mut Frame,
+    plan: &ScopePlan,
+    wires: &[WirePlan],
+    joins: bool,
+    name: &Text,
+    alive: &mut bool,
+) -> Result<Option<Value>> {
+    let mut values = Vec::new();
+    let mut continues_list = false;
+    for wire in wires {
+        let Some(value) = read(frame, plan, wire, name, alive)? else { continue };
+        let is_joined = joins && matches!(wire.from, WireSource::Slot(_) | WireSource::Outer(_));
+        if !(is_joined && continues_list) {
+            values.clear();
+        }
+        values.push(value);
+        continues_list = is_joined;
+    }
+    if values.len() < 2 {
+        return Ok(values.pop());
+    }
+
+    let mut items = Vec::new();
+    for value in values {
+        items.extend(value.into_list().map_err(|value| cannot_join_error(name, &value))?);
+    }
+    Ok(Some(Value::list(items)))
+}
+
+fn cannot_join_error(input: &Text, value: &Value) -> Error {
+    let message = format!("input `{input}` has several sources, and one gives {}, not a list", value.kind());
+    Error::invalid("connection.several", message)
+        .with_hint("a run joins only lists; combine other values with `Merge`, or run the document as a flow")
 }
 
 /// Reads connections whose value a run parameter replaces. They still decide whether a branch leads to the node.

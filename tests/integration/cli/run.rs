@@ -188,16 +188,6 @@ fn nested_workflows_resolve_against_dir_and_errors_name_their_file() {
 }
 
 #[test]
-fn run_warns_that_it_takes_only_the_last_of_merged_sources() {
-    let document = r#"{"format": "2.0", "nodes": {
-        "a": {"type": "Expression", "config": {"expression": "[1]"}},
-        "b": {"type": "Expression", "config": {"expression": "[2]"}},
-        "pairs": {"type": "Window", "from": ["a", "b"], "config": {"size": 2}}}}"#;
-    let output = Folder::with("merged.json", document).kailash(&["run", "merged.json"]);
-    assert!(output.err.contains("`pairs` gets only the value of `b`, and not that of `a`"), "{}", output.err);
-}
-
-#[test]
 fn events_flag_writes_only_events_to_stderr() {
     let document = r#"{"format": "1.0", "nodes": {
         "a": {"type": "Expression", "config": {"expression": "1"}}, "b": {"type": "Expression", "config": {"expression": "2"}},

@@ -174,10 +174,8 @@ fn refused_step_fails_its_saga() -> Result<()> {
     Ok(())
 }
 
-/// Suspends a run before a refused operation, and continues it as if `release` had begun it.
-async fn resume_run_of(release: &str) -> Result<Results> {
-    let mut builder = import(Some("2.0"), &json!({"type": "SignalWait", "config": {"signal_name": "go"}}))?;
-    builder.add_node("EdgeMigration", "plan", kailash::to_value(&refused_node()["config"])?).after("n");
+/// Runs a workflow until it waits for the signal `go`, and continues it as if `release` had begun it.
+pub(super) async fn resume_run_of(release: &str, builder: &WorkflowBuilder) -> Result<Results> {
     let workflow = builder.build(&catalog())?;
     let log = Arc::new(MemoryRunLog::default());
     let journal = Journal::new(log.clone(), Arc::new(MemoryBlobStore::default()));
@@ -203,8 +201,11 @@ async fn resume_run_of(release: &str) -> Result<Results> {
 
 #[tokio::test]
 async fn open_run_keeps_the_rule_with_which_it_began() -> Result<()> {
-    assert_eq!(resume_run_of("0.2.0").await?.read::<String>("plan.status")?, "error");
-    assert_eq!(resume_run_of("0.3.0").await.unwrap_err().code(), "edge.failed");
+    let mut builder = import(Some("2.0"), &json!({"type": "SignalWait", "config": {"signal_name": "go"}}))?;
+    builder.add_node("EdgeMigration", "plan", kailash::to_value(&refused_node()["config"])?).after("n");
+
+    assert_eq!(resume_run_of("0.2.0", &builder).await?.read::<String>("plan.status")?, "error");
+    assert_eq!(resume_run_of("0.3.0", &builder).await.unwrap_err().code(), "edge.failed");
     Ok(())
 }
 

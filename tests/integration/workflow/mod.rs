@@ -11,6 +11,7 @@ mod edge_nodes;
 mod flow_rule;
 mod functions;
 mod guards;
+mod merged_sources;
 #[cfg(feature = "vision")]
 mod needs_ffmpeg;
 mod outputs;

@@ -17,9 +17,7 @@ use kailash_core::{
 use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::{Journal, JournaledRun, RunError, RunHandle, Settings, StartOptions};
 
-use super::{
-    RunOptions, environment, listener::RunListener, merged_sources, runtime::SelectedRuntime, summary,
-};
+use super::{RunOptions, environment, listener::RunListener, runtime::SelectedRuntime, summary};
 use crate::{
     local::journal,
     terminal::{
@@ -95,8 +93,7 @@ pub(crate) fn execute_and_report(
     signals.on_cancel(move || control.cancel());
     if !options.quiet && !options.events {
         let denied = environment::warnings(workflow, &options.allow_env);
-        let merged = merged_sources::warnings(workflow);
-        print_warnings(workflow.warnings().iter().chain(&variable_warnings).chain(&denied).chain(&merged))?;
+        print_warnings(workflow.warnings().iter().chain(&variable_warnings).chain(&denied))?;
         runtime.warn_if_no_workers()?;
     }
     let outcome = executor.block_on(handle.into_future());

@@ -4,7 +4,6 @@ mod environment;
 mod execute;
 mod inputs;
 mod listener;
-mod merged_sources;
 mod options;
 mod progress;
 #[cfg(feature = "redis")]
