@@ -321,8 +321,6 @@ impl Context {
     /// Returns whether values of `output` are discarded. A flow discards them if no link carries them. A run retains
     /// them as its results, but those of a node that works on items count as discarded, so that an item fails as it
     /// does in a flow. `output` names an output or a field in it, such as `response.status_code`.
-    ///
-    /// A node that reports failures through an output should return an error instead if that output is discarded.
     #[must_use]
     pub fn discards(&self, output: &str) -> bool {
         self.is_for_item && self.flow_start().is_none() || self.run.discards(self.unit, output)
@@ -330,6 +328,8 @@ impl Context {
 
     /// Returns whether the workflow does not read `output`: it is [discarded](Self::discards), or no connection and no
     /// declared output takes it, so that only the results of the run hold it.
+    ///
+    /// A node that [reports](super::Spec::reports_in) a failure in an output returns an error instead if that is unread.
     #[must_use]
     pub fn is_unread(&self, output: &str) -> bool {
         self.discards(output) || self.run.is_unread(self.unit, output)

@@ -199,6 +199,8 @@ pub struct Spec {
     pub checks_access: bool,
     /// How the node reports a failure in its outputs, if it does.
     pub failure_report: Option<FailureReport>,
+    /// See [`Spec::reports_in`].
+    pub reports: &'static [&'static str],
     /// See [`Spec::streams_lists`].
     #[doc(hidden)]
     pub streams_lists: bool,
@@ -229,6 +231,7 @@ impl Spec {
             roles: Vec::new(),
             checks_access: false,
             failure_report: None,
+            reports: &[],
             streams_lists: false,
             places_answer: false,
         }
@@ -260,6 +263,14 @@ impl Spec {
     #[must_use]
     pub fn reports_failures(mut self, report: FailureReport) -> Self {
         self.failure_report = Some(report);
+        self.reports_in(report.outputs)
+    }
+
+    /// Declares the outputs, or fields in them, that report a failure or a truncation. The body fails instead if such a
+    /// report [is unread](super::Context::is_unread). On a worker, it can ask only about these.
+    #[must_use]
+    pub fn reports_in(mut self, outputs: &'static [&'static str]) -> Self {
+        self.reports = outputs;
         self
     }
 

@@ -178,7 +178,9 @@ impl RunAsync for RemoteBody {
         Box::pin(async move {
             let TaskTemplate { definition, chain } = this.template()?;
             let (streams, route) = this.queue().await;
-            let options = &this.workflow.nodes()[this.node].options;
+            let node = &this.workflow.nodes()[this.node];
+            let options = &node.options;
+            let unread = node.registered.spec().reports.iter().filter(|report| cx.is_unread(report));
             let span = this.tracer.as_ref().and_then(|tracer| tracer.span_of(&cx));
             let millis = |left: std::time::Duration| u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
             let task = TaskMessage {
@@ -196,6 +198,7 @@ impl RunAsync for RemoteBody {
                 inputs: (0..inputs.len()).map(|index| inputs.take(index).map(Payload::Inline)).collect(),
                 trace: span.map(|span| span.to_string()),
                 logical_time: Some(cx.logical_time()),
+                unread: unread.map(|report| (*report).into()).collect(),
                 format: current_format(),
             };
             let priority = options.priority.unwrap_or_else(|| cx.priority());

@@ -101,6 +101,7 @@ async fn warm_worker(
         extra: Vec::new(),
         trace: None,
         logical_time: None,
+        unread: Vec::new(),
         format: current_format(),
     };
 

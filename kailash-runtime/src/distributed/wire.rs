@@ -75,6 +75,9 @@ pub(super) struct TaskMessage {
     /// The start of the run. A driver of an earlier release omits it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) logical_time: Option<Timestamp>,
+    /// The [reports](kailash_core::node::Spec::reports_in) of the node that its workflow does not read.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) unread: Vec<Text>,
     /// The format version of the task, which the reply uses too.
     #[serde(skip, default = "current_format")]
     pub(super) format: FormatVersion,
@@ -347,6 +350,7 @@ mod tests {
             extra: vec![("x".into(), value!(1))],
             trace: None,
             logical_time: None,
+            unread: Vec::new(),
             format: current_format(),
         }
     }

@@ -14,14 +14,23 @@ use serde_json::{Value, json};
 
 use crate::cli::support::Folder;
 
-/// Starts a server that responds to every request with status 500, and returns its address. Requests must have no body.
-fn failing_server() -> String {
+/// Starts a server that responds to every request with status 500, and returns its address.
+pub(super) fn failing_server() -> String {
+    server_that_answers("500 Oops", "")
+}
+
+/// Returns the address of a server that gives every request this status and this JSON body.
+pub(super) fn server_that_answers(status: &str, body: &str) -> String {
+    let head = format!("HTTP/1.1 {status}\r\ncontent-type: application/json\r\nconnection: close");
+    let response = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
         for mut stream in listener.incoming().map(Result::unwrap) {
             BufReader::new(&stream).lines().map(Result::unwrap).find(String::is_empty);
-            stream.write_all(b"HTTP/1.1 500 Oops\r\ncontent-length: 0\r\nconnection: close\r\n\r\n").unwrap();
+            stream.write_all(response.as_bytes()).unwrap();
+            // Closing with a part of the request unread would reset the connection.
+            drop(std::io::copy(&mut stream, &mut std::io::sink()));
         }
     });
     address
@@ -71,9 +80,6 @@ fn an_error_status_is_a_result_if_it_is_linked_or_raise_for_status_is_off() {
     for linked in ["success", "response", "response.status_code"] {
         assert_eq!(node_stats(&node, ("headers", json!({})), Some(linked))["failed"], 0, "{linked}");
     }
-    let run = json!({"format": "1.0", "nodes": {"post": node}});
-    let output = Folder::with("run.json", run.to_string()).kailash(&["run", "run.json", "--json"]);
-    assert_eq!((output.code, &output.json()["results"]["post"]["status_code"]), (0, &json!(500)));
     node["config"]["raise_for_status"] = json!(false);
     assert_eq!(node_stats(&node, ("headers", json!({})), None)["failed"], 0);
 }

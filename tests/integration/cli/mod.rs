@@ -79,6 +79,7 @@ mod stream_warnings;
 pub(crate) mod support;
 mod test_command;
 #[cfg(target_os = "linux")]
+mod unread_reports;
 mod upgrade;
 mod validate;
 #[cfg(target_os = "linux")]

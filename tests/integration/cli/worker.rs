@@ -94,6 +94,21 @@ mod needs_redis {
     }
 
     #[test]
+    fn error_status_on_a_worker_fails_the_run_unless_the_workflow_reads_it() {
+        let url = crate::cli::flow_failures::failing_server();
+        let mut document =
+            json!({"format": "2.0", "nodes": {"get": {"type": "HTTPRequest", "config": {"url": url}}}});
+        let folder = Folder::with("unread.json", document.to_string());
+        document["outputs"] = json!({"status": "get.status_code"});
+        folder.write("read.json", document.to_string());
+        let redis = RedisServer::start();
+        let _worker = WorkerProcess::start(&folder, &redis, &[]);
+
+        assert_eq!(run(&folder, &redis, &["unread.json"]).codes(), ["http.status"]);
+        assert_eq!(run(&folder, &redis, &["read.json"]).code, 0);
+    }
+
+    #[test]
     fn run_on_a_queue_without_workers_is_rejected_and_workers_are_listed() {
         let folder = Folder::with("f.json", crate::cli::support::ADD);
         let redis = RedisServer::start();

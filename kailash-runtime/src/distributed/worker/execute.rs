@@ -262,6 +262,7 @@ impl RunningTask {
             cancelled: self.cancelled.clone(),
             logical_time: task.logical_time.unwrap_or_else(|| clock.now()),
             clock,
+            unread: task.unread.clone(),
             warnings: WarningLog::default(),
             tokio: self.tokio.clone(),
         };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, FormatVersion, UnitId,
+    Error, FormatVersion, Text, UnitId,
     event::EventKind,
     exec::{Clock, SystemClock, Timestamp},
     node::{RunScope, UnitKey},
@@ -30,6 +30,7 @@ pub(super) struct TaskScope {
     pub(super) cancelled: CancellationToken,
     pub(super) logical_time: Timestamp,
     pub(super) clock: SystemClock,
+    pub(super) unread: Vec<Text>,
     pub(super) warnings: WarningLog,
     pub(super) tokio: Handle,
 }
@@ -49,6 +50,10 @@ impl RunScope for TaskScope {
 
     fn logical_time(&self) -> Timestamp {
         self.logical_time
+    }
+
+    fn is_unread(&self, _: UnitKey, output: &str) -> bool {
+        self.unread.iter().any(|unread| unread == output)
     }
 
     fn emit(&self, _: UnitKey, _: u32, what: EventKind) {

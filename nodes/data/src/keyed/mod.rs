@@ -34,7 +34,6 @@ pub(crate) use self::{
         value_bytes, with_fields,
     },
     settings::KeyedSettings,
-    stage::report_leftovers,
     time::{Micros, Seconds, seconds_value, time_value},
     timeline::{EventTime, TimeBase},
     whole_list::collect_outputs,

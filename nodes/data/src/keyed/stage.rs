@@ -19,11 +19,7 @@ use super::{
 };
 
 /// Warns of `count` items that a node could not use and emits by `output`, unless a link of a flow takes them.
-pub(crate) fn report_leftovers(output: &str, count: usize, cx: &Context) {
-    report_leftovers_with_cause(output, count, None, cx);
-}
-
-fn report_leftovers_with_cause(output: &str, count: usize, cause: Option<&str>, cx: &Context) {
+fn report_leftovers(output: &str, count: usize, cause: Option<&str>, cx: &Context) {
     // A node in a run cannot tell whether the output is linked.
     let is_in_run = cx.flow_start().is_none();
     if !is_in_run && !cx.discards(output) {
@@ -228,7 +224,7 @@ impl<L: KeyedLogic> KeyedStage<L> {
                 continue;
             }
             if let Some(output) = self.table.logic.leftover_output(port) {
-                report_leftovers_with_cause(output, items.len(), late_cause.as_deref(), cx);
+                report_leftovers(output, items.len(), late_cause.as_deref(), cx);
             }
             out.emit(port, std::mem::take(items)).await?;
         }

@@ -18,7 +18,7 @@ use super::live_table::{
     KeyColumns, LiveTable, TableConfig, TableSource, Trimming, default_refresh, default_settle, find_by_key,
     tidy_rows, unknown_column,
 };
-use crate::keyed::{self, Key, KeyConfig, KeyReader, Seconds, collect_outputs, is_gap, with_fields};
+use crate::keyed::{Key, KeyConfig, KeyReader, Seconds, collect_outputs, is_gap, with_fields};
 
 const MISSING: &str = "missing";
 
@@ -62,7 +62,7 @@ ports! {
         FOUND: new(Kind::List, "The items with their row.").streaming(),
         MISSING: new(
             Kind::List,
-            "The items without a row. In a flow they fail if no link takes them.",
+            "The items without a row. They fail if the workflow does not read this output.",
         ).streaming(),
     }
 }
@@ -208,7 +208,7 @@ impl Stage for LookupStage {
             };
             match key.map(|key| (find_by_key(&rows, &key).or(self.default.as_ref()), key)) {
                 Ok((Some(row), _)) => found.push(item.with_value(self.with_row(&item.value, row, cx))),
-                Ok((None, key)) if cx.discards(MISSING) => {
+                Ok((None, key)) if cx.is_unread(MISSING) => {
                     let error = Error::missing(
                         "table.key",
                         format!("the table has no row for {}", display_value(&key.to_value())),
@@ -221,10 +221,10 @@ impl Stage for LookupStage {
             }
         }
         out.emit(Out::FOUND, found).await?;
+        // With a `default`, the node lacks this output.
         if missing.is_empty() {
             return Ok(());
         }
-        keyed::report_leftovers(MISSING, missing.len(), cx);
         out.emit(Out::MISSING, missing).await
     }
 

@@ -296,19 +296,18 @@ async fn a_full_join_remembers_its_matches_in_a_crash() {
 }
 
 #[tokio::test]
-async fn a_run_warns_of_late_items_and_of_those_without_a_row() {
+async fn a_run_warns_of_late_items() {
     let mut registry = Registry::new();
     crate::register(&mut registry).unwrap();
-    let window = value!({"time": "t", "length": 10, "metrics": {"n": {"op": "count"}}});
-    let lookup = value!({"key": "t", "table": [{"t": 50}]});
-    for (type_name, config, output) in [("Window", window, "late"), ("Lookup", lookup, "missing")] {
-        let node = NodeTest::from_registry(&registry, type_name, config, &Services::default(), &[]).unwrap();
-        let outputs = node.run(value!({"data": [{"t": 50}, {"t": 1}]})).await.unwrap();
-        assert_eq!(outputs.get(output), Some(&value!([{"t": 1}])));
-        let [(1, warning)] = &node.warnings()[..] else { panic!("{:?}", node.warnings()) };
-        assert!(warning.message().contains(output), "{warning}");
-        assert_eq!(warning.hint(), None);
-    }
+    let config = value!({"time": "t", "length": 10, "metrics": {"n": {"op": "count"}}});
+    let node = NodeTest::from_registry(&registry, "Window", config, &Services::default(), &[]).unwrap();
+
+    let outputs = node.run(value!({"data": [{"t": 50}, {"t": 1}]})).await.unwrap();
+
+    assert_eq!(outputs.get("late"), Some(&value!([{"t": 1}])));
+    let [(1, warning)] = &node.warnings()[..] else { panic!("{:?}", node.warnings()) };
+    assert!(warning.message().contains("late"), "{warning}");
+    assert_eq!(warning.hint(), None);
 }
 
 #[tokio::test]

@@ -55,13 +55,16 @@ pub(super) fn repeated_page() -> Error {
         .with_retry(Retry::Never)
 }
 
+/// The limits that apply if the config has none. They stop a service whose pages never end.
+const DEFAULT_MAX_PAGES: u32 = 1000;
+const DEFAULT_MAX_ITEMS: u64 = 100_000;
+
 /// The limits on pages, items and bytes, and the usage so far.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PageBudget {
-    /// The maximum number of pages.
-    pub(super) max_pages: u32,
-    /// The maximum number of items.
-    pub(super) max_items: u64,
+    /// The limits that the config has.
+    max_pages: Option<u32>,
+    max_items: Option<u64>,
     /// Pages so far.
     pub(super) pages: u32,
     /// Items so far.
@@ -74,7 +77,7 @@ pub(super) struct PageBudget {
 
 impl PageBudget {
     /// Creates an unused budget.
-    pub(super) fn new(max_pages: u32, max_items: u64, bytes_left: Option<u64>) -> Self {
+    pub(super) fn new(max_pages: Option<u32>, max_items: Option<u64>, bytes_left: Option<u64>) -> Self {
         Self { max_pages, max_items, pages: 0, items: 0, truncated: false, bytes_left }
     }
 
@@ -96,12 +99,30 @@ impl PageBudget {
     /// one exists.
     pub(super) fn record_page(&mut self, items: &mut Vec<Value>, has_more: bool) -> bool {
         self.pages += 1;
-        let remaining = usize::try_from(self.max_items - self.items).unwrap_or(usize::MAX);
-        self.truncated =
-            items.len() > remaining || has_more && (items.len() == remaining || self.pages >= self.max_pages);
+        let max_items = self.max_items.unwrap_or(DEFAULT_MAX_ITEMS);
+        let remaining = usize::try_from(max_items - self.items).unwrap_or(usize::MAX);
+        let is_last_page = self.pages >= self.max_pages.unwrap_or(DEFAULT_MAX_PAGES);
+        self.truncated = items.len() > remaining || has_more && (items.len() == remaining || is_last_page);
         items.truncate(remaining);
         self.items += items.len() as u64;
         has_more && !self.truncated
+    }
+
+    /// Fails if a limit that the user has not written has cut off items, and the workflow does not read that in `report`.
+    pub(super) fn check_truncation(&self, report: &str, cx: &Context) -> Result<()> {
+        let is_wanted = if self.items == self.max_items.unwrap_or(DEFAULT_MAX_ITEMS) {
+            self.max_items.is_some()
+        } else {
+            self.max_pages.is_some()
+        };
+        if !self.truncated || is_wanted || !cx.is_unread(report) {
+            return Ok(());
+        }
+
+        let message = format!("the pages have not ended after {} items in {} pages", self.items, self.pages);
+        Err(Error::new(ErrorKind::Limit, "http.truncated", message)
+            .with_retry(Retry::Never)
+            .with_hint("set `pagination.max_pages` and `pagination.max_items` to as many as you want"))
     }
 }
 

@@ -46,7 +46,7 @@ request_config! {
         /// in that order, or else UTF-8. Text that is invalid in it becomes bytes, or with `text` an error.
         #[serde(default)]
         response_format: ResponseFormat,
-        /// Whether a status other than 2xx fails the node. If omitted, it fails an item unless a link takes the status.
+        /// Whether a status other than 2xx fails the node. If omitted, it does unless the workflow reads the status.
         #[serde(default)]
         raise_for_status: Option<bool>,
         #[serde(skip)]
@@ -102,12 +102,16 @@ ports! {
     }
 }
 
+/// The outputs that report the status of the response.
+pub(super) const STATUS_REPORTS: &[&str] = &["status_code", "success", "response.status_code"];
+
 impl NodeType for HttpRequest {
     fn spec() -> Spec {
         Spec::new("HTTPRequest", "http", "Sends an HTTP request and returns the response.")
             .ports(In)
             .checks_access()
             .ports(Out)
+            .reports_in(STATUS_REPORTS)
             .effect(Effect::Effectful)
             .aliases(&["AsyncHTTPRequest"])
     }
@@ -242,9 +246,7 @@ impl RequestRunner {
             self.executor.send(request, cx).await?
         };
         let status = received.status;
-        if !status.is_success()
-            && self.status_check.fails(&["status_code", "success", "response.status_code"], cx)
-        {
+        if !status.is_success() && self.status_check.fails(STATUS_REPORTS, cx) {
             return Err(received.status_error(idempotent, cx));
         }
         received.warn_of_unparsed_json(self.format, cx);

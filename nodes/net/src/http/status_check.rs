@@ -7,9 +7,9 @@ use kailash_core::node::Context;
 pub(super) enum StatusCheck {
     Always,
     Never,
-    /// Only if the status is [discarded](Context::discards). Otherwise the item would be lost but counted as a success.
+    /// Only if the status [is unread](Context::is_unread), because the failure would otherwise count as a success.
     #[default]
-    IfDiscarded,
+    IfUnread,
 }
 
 impl StatusCheck {
@@ -18,7 +18,7 @@ impl StatusCheck {
         match raise_for_status {
             Some(true) => Self::Always,
             Some(false) => Self::Never,
-            None => Self::IfDiscarded,
+            None => Self::IfUnread,
         }
     }
 
@@ -27,7 +27,7 @@ impl StatusCheck {
         match self {
             Self::Always => true,
             Self::Never => false,
-            Self::IfDiscarded => status_outputs.iter().all(|output| cx.discards(output)),
+            Self::IfUnread => status_outputs.iter().all(|output| cx.is_unread(output)),
         }
     }
 }

@@ -77,11 +77,14 @@ ports! {
             "The hash of the line, which the line also contains. Store it elsewhere to prove the content of the log.",
         ),
         REPEATED: new(Kind::Bool, "For append: whether the record of this unit already existed."),
-        VALID: new(Kind::Bool, "For verify: whether the hash chain is valid."),
+        VALID: new(Kind::Bool, "For verify: whether the hash chain is valid. If not, the node fails unless the workflow reads this or `problem`."),
         PROBLEM: new(Kind::Text, "For verify: the reason why the chain is invalid, if it is."),
         SUCCESS: new(Kind::Bool, "Always true."),
     }
 }
+
+/// The outputs that report a broken chain.
+const REPORTS: &[&str] = &["valid", "problem"];
 
 impl NodeType for AuditLog {
     fn spec() -> Spec {
@@ -89,6 +92,7 @@ impl NodeType for AuditLog {
             .ports(In)
             .checks_access()
             .ports(Out)
+            .reports_in(REPORTS)
             .effect(Effect::Effectful);
         Spec { honours_key: true, ..spec }
     }
@@ -120,7 +124,13 @@ impl NodeType for AuditLog {
             let logs = logs.clone();
             async move {
                 let request = request?;
-                cx.blocking(move || request.run(&logs)).await.map(Outcome::Done)
+                let outputs = cx.blocking(move || request.run(&logs)).await?;
+                if let Some(problem) = outputs.get(Out::PROBLEM).and_then(Value::as_str)
+                    && REPORTS.iter().all(|report| cx.is_unread(report))
+                {
+                    return Err(Error::invalid("audit.broken", problem));
+                }
+                Ok(Outcome::Done(outputs))
             }
         }))
     }

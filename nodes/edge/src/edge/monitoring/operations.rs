@@ -118,6 +118,7 @@ async fn query(monitoring: &Monitoring, inputs: &OperationInputs, cx: &Context) 
     let edge = inputs.text("edge_node").map(str::to_owned);
     let metric = inputs.text("metric_type").map(str::to_owned);
     let monitoring = monitoring.clone();
+    let may_truncate = !cx.is_unread("truncated");
     // A query over thousands of metrics takes several milliseconds.
     cx.blocking(move || {
         let tags = borrow_tags(&tags);
@@ -132,6 +133,12 @@ async fn query(monitoring: &Monitoring, inputs: &OperationInputs, cx: &Context) 
             step: None,
             limit: MAX_QUERY_RESULTS,
         });
+        if result.truncated && !may_truncate {
+            let message = format!("the query has more than {MAX_QUERY_RESULTS} results");
+            let hint = "narrow it, or read the output `truncated` to get the latest results";
+            return Err(Error::new(ErrorKind::Limit, "monitoring.truncated", message).with_hint(hint));
+        }
+
         Ok(success([
             ("metrics", readable(&result.metrics)?),
             ("count", result.count.into()),

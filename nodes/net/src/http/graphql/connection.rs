@@ -37,17 +37,22 @@ pub struct ConnectionPages {
     #[serde(default = "after_variable")]
     #[schemars(transform = Role::Data)]
     pub after_variable: String,
-    /// The maximum number of pages to fetch. Further pages are not an error, but set `page_info.truncated`.
-    #[serde(default = "max_pages")]
-    pub max_pages: u32,
-    /// The maximum number of items to return. Further items are not an error, but set `page_info.truncated`.
-    #[serde(default = "max_items")]
-    pub max_items: u64,
+    /// The number of pages after which to stop, and to set `page_info.truncated`. If omitted, more than 1,000 pages fail the
+    /// node, unless the workflow reads that field.
+    #[serde(default)]
+    pub max_pages: Option<u32>,
+    /// The number of items after which to stop, and to set `page_info.truncated`. If omitted, more than 100,000 items fail the
+    /// node, unless the workflow reads that field.
+    #[serde(default)]
+    pub max_items: Option<u64>,
     /// The maximum total size of the pages in bytes, after decompression, when they are collected into a list. It does
     /// not apply to a stream.
     #[serde(default = "max_total_bytes")]
     pub max_total_bytes: u64,
 }
+
+/// The field of an output that reports whether a limit has cut off items.
+pub(super) const TRUNCATED: &str = "page_info.truncated";
 
 fn page_size() -> u32 {
     100
@@ -61,14 +66,6 @@ fn after_variable() -> String {
     "after".into()
 }
 
-fn max_pages() -> u32 {
-    1000
-}
-
-fn max_items() -> u64 {
-    100_000
-}
-
 fn max_total_bytes() -> u64 {
     256 << 20
 }
@@ -78,8 +75,8 @@ impl ConnectionPages {
     pub(super) fn issues(&self) -> Vec<Issue> {
         let counts = [
             ("page_size", self.page_size == 0),
-            ("max_pages", self.max_pages == 0),
-            ("max_items", self.max_items == 0),
+            ("max_pages", self.max_pages == Some(0)),
+            ("max_items", self.max_items == Some(0)),
         ];
         let invalid = counts.into_iter().filter(|(_, is_zero)| *is_zero);
         invalid
@@ -193,6 +190,7 @@ impl PageStream for ConnectionReader {
         })?;
         let next = self.next_cursor(&connection)?;
         let has_more = self.budget.record_page(&mut items, next.is_some());
+        self.budget.check_truncation(TRUNCATED, cx)?;
         self.finished = !has_more;
         if let Some(cursor) = next {
             if !self.seen.insert(cursor.clone()) {

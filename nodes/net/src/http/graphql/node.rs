@@ -15,7 +15,7 @@ use reqwest::{
 };
 
 use super::{
-    connection::{ConnectionPages, ConnectionReader},
+    connection::{ConnectionPages, ConnectionReader, TRUNCATED},
     document::{OperationType, parse_operations, select_operation},
     reply::GraphQlReply,
 };
@@ -87,6 +87,7 @@ impl NodeType for GraphQl {
         .aliases(&["GraphQLClient"])
         .ports(In)
         .ports(Out)
+        .reports_in(&[TRUNCATED])
         .effect(Effect::Effectful)
     }
 

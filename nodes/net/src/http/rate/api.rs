@@ -19,7 +19,7 @@ use crate::http::{
     ResponseFormat,
     config::{bind_auth, check_seconds, check_url, duration, request_config, secret_url},
     parts::parse_method,
-    request::{In, Out, RequestRunner, checked_reference},
+    request::{In, Out, RequestRunner, STATUS_REPORTS, checked_reference},
     status_check::StatusCheck,
 };
 
@@ -56,7 +56,7 @@ request_config! {
         /// The format in which the response body is decoded.
         #[serde(default)]
         response_format: ResponseFormat,
-        /// Whether a status other than 2xx fails the node. If omitted, it fails an item unless a link takes the status.
+        /// Whether a status other than 2xx fails the node. If omitted, it does unless the workflow reads the status.
         #[serde(default)]
         raise_for_status: Option<bool>,
         #[serde(skip)]
@@ -96,6 +96,7 @@ impl NodeType for RateLimitedApi {
         .ports(In)
         .checks_access()
         .ports(Out)
+        .reports_in(STATUS_REPORTS)
         .effect(Effect::Effectful);
 
         let outputs = spec.ports.outputs.to_vec();

@@ -18,7 +18,7 @@ use reqwest::{
 };
 
 use super::{
-    pages::{RestPages, metadata},
+    pages::{RestPages, TRUNCATED, metadata},
     pagination::Pagination,
     paginator::Paginator,
     path,
@@ -60,7 +60,7 @@ request_config! {
         /// The format in which a response body is decoded.
         #[serde(default)]
         response_format: ResponseFormat,
-        /// Whether a status other than 2xx fails the node. If omitted, it fails an item unless a link takes the status.
+        /// Whether a status other than 2xx fails the node. If omitted, it does unless the workflow reads the status.
         /// With pagination or over a stream, it always does.
         #[serde(default)]
         raise_for_status: Option<bool>,
@@ -114,6 +114,7 @@ impl NodeType for RestClient {
             .ports(In)
             .checks_access()
             .ports(Out)
+            .reports_in(&["status_code", "success", TRUNCATED])
             .effect(Effect::Effectful)
     }
 
@@ -304,7 +305,7 @@ impl RestService {
         let next = paginator.as_mut().map_or_else(|| request.url.clone(), Paginator::first_url);
         let budget = match &self.pagination {
             Some(pagination) => PageBudget::new(pagination.max_pages, pagination.max_items, bytes_left),
-            None => PageBudget::new(1, u64::MAX, None),
+            None => PageBudget::new(Some(1), Some(u64::MAX), None),
         };
         let executor = Arc::clone(&self.executor);
         let format = self.format;

@@ -20,6 +20,9 @@ use crate::http::{
     response::BufferedResponse,
 };
 
+/// The field of an output that reports whether a limit has cut off items.
+pub(super) const TRUNCATED: &str = "metadata.truncated";
+
 /// Fetches the pages of a resource one by one.
 pub(super) struct RestPages {
     pub(super) executor: Arc<RequestExecutor>,
@@ -64,6 +67,7 @@ impl PageStream for RestPages {
         if self.budget.record_page(&mut items, next.is_some()) {
             self.next = next;
         }
+        self.budget.check_truncation(TRUNCATED, cx)?;
         self.last_response = Some(response);
         Ok(Some(items))
     }

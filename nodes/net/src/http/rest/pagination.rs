@@ -69,12 +69,14 @@ pub struct Pagination {
     /// the type `page`, status 404 and the corresponding WordPress error always do.
     #[serde(default)]
     pub end_statuses: Vec<u16>,
-    /// The maximum number of pages to fetch. Further pages are not an error, but set `metadata.truncated`.
-    #[serde(default = "max_pages")]
-    pub max_pages: u32,
-    /// The maximum number of items to return. Further items are not an error, but set `metadata.truncated`.
-    #[serde(default = "max_items")]
-    pub max_items: u64,
+    /// The number of pages after which to stop, and to set `metadata.truncated`. If omitted, more than 1,000 pages fail the
+    /// node, unless the workflow reads that field.
+    #[serde(default)]
+    pub max_pages: Option<u32>,
+    /// The number of items after which to stop, and to set `metadata.truncated`. If omitted, more than 100,000 items fail the
+    /// node, unless the workflow reads that field.
+    #[serde(default)]
+    pub max_items: Option<u64>,
     /// The maximum total size of the pages in bytes, after decompression, when they are collected into a list. It does
     /// not apply to a stream.
     #[serde(default = "max_total_bytes")]
@@ -84,14 +86,6 @@ pub struct Pagination {
     #[serde(default)]
     #[schemars(transform = Role::Data)]
     pub allowed_origins: Vec<String>,
-}
-
-fn max_pages() -> u32 {
-    1000
-}
-
-fn max_items() -> u64 {
-    100_000
 }
 
 fn max_total_bytes() -> u64 {
@@ -134,8 +128,8 @@ impl Pagination {
         }
         let counts = [
             ("page_size", self.page_size == Some(0)),
-            ("max_pages", self.max_pages == 0),
-            ("max_items", self.max_items == 0),
+            ("max_pages", self.max_pages == Some(0)),
+            ("max_items", self.max_items == Some(0)),
         ];
         for (name, is_zero) in counts {
             if is_zero {
