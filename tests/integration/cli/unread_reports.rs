@@ -44,7 +44,8 @@ fn only_a_limit_that_the_user_wrote_or_whose_report_is_read_cuts_off_items() {
     let page = json!({"data": {"all": {"nodes": items, "pageInfo": {"hasNextPage": false}}}});
     let url = server_that_answers("200 OK", &page.to_string());
     let rest = json!({"base_url": url, "resource": "r", "pagination": {"type": "link", "items_path": "data.all.nodes"}});
-    let graphql = json!({"endpoint": url, "query": "{ all }", "pagination": {"connection_path": "all"}});
+    let query = "query($first: Int, $after: String) { all(first: $first, after: $after) { nodes } }";
+    let graphql = json!({"endpoint": url, "query": query, "pagination": {"connection_path": "all"}});
 
     for (type_name, config, report) in
         [("RESTClient", rest, "metadata.truncated"), ("GraphQL", graphql, "page_info.truncated")]
