@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, path::PathBuf};
 
-use kailash_core::{Error, Result, Services, Text, Workflow, workflow::OpenInputs};
+use kailash_core::{Error, Result, Services};
 use kailash_host_base::{
     config::{Config, RuntimeName},
     finding::Finding,
@@ -102,12 +102,9 @@ fn allowlist_findings(nodes: &PolicySettings) -> Vec<Finding> {
 }
 
 /// Returns findings for registered workflows whose newest version holds a secret or leaves too much to its callers.
-pub(crate) fn workflow_findings(config: &Config, workflows: &Workflows) -> Vec<Finding> {
+pub(crate) fn workflow_findings(workflows: &Workflows) -> Vec<Finding> {
     let mut findings = Vec::new();
     for version in workflows.names().iter().filter_map(|name| workflows.newest(name).ok()) {
-        if !config.http.execute_only_data {
-            findings.extend(open_input_findings(&version.workflow));
-        }
         for issue in version.workflow.warnings() {
             let code = match issue.code.as_str() {
                 "config.secret" | "config.masked" | "http.auth.literal" | "pipeline.untracked" => {
@@ -122,33 +119,6 @@ pub(crate) fn workflow_findings(config: &Config, workflows: &Workflows) -> Vec<F
             let node = issue.node.as_ref().map(|node| format!(", node `{node}`")).unwrap_or_default();
             let message = format!("workflow `{}`{node}: {}", version.workflow.name(), issue.message);
             findings.push(Finding::warning(code, message, issue.hint.clone().unwrap_or_default()));
-        }
-    }
-    findings
-}
-
-/// Returns a finding for each node that lets keys with the scope `execute` choose a file, an address or another target.
-fn open_input_findings(workflow: &Workflow) -> Vec<Finding> {
-    // Callers set only the declared inputs, which the author has chosen.
-    if workflow.inputs().is_some() {
-        return Vec::new();
-    }
-    let inputs = OpenInputs::of(workflow);
-    let mut findings = Vec::new();
-    for (position, node) in workflow.nodes().iter().enumerate() {
-        let is_open =
-            |input: &&str| node.chosen_target(input).is_some() && inputs.closed(position, input).is_none();
-        let mut open: Vec<&str> = node.inputs.iter().map(Text::as_str).filter(is_open).collect();
-        open.sort_unstable();
-
-        if !open.is_empty() {
-            let open = open.join("` and `");
-            let message =
-                format!("workflow `{}`, node `{}`: every caller can set `{open}`", workflow.name(), node.id);
-            let hint = format!(
-                "set `{open}` in the config, declare the `inputs` of the workflow, or set `http.execute_only_data`"
-            );
-            findings.push(Finding::warning("workflow.open", message, hint));
         }
     }
     findings

@@ -15,6 +15,7 @@ pub use kailash_host_base::finding::Finding;
 /// None at present.
 pub fn findings(config: &Config, keys: &Keys, tls: Option<&Tls>) -> Result<Vec<Finding>> {
     let mut findings = authentication_findings(config, keys);
+    findings.extend(config.removed_keys.iter().copied().map(removed_key_finding));
     findings.extend(transport_findings(config));
     findings.extend(tls.into_iter().flat_map(Tls::warnings));
     findings.extend(cluster_token::warning(config));
@@ -61,11 +62,11 @@ fn authentication_findings(config: &Config, keys: &Keys) -> Vec<Finding> {
             ));
         }
     }
-    if http.execute_overrides_config {
-        let message = "keys with the scope `execute` can replace queries, paths and URLs of every workflow";
-        findings.push(Finding::open("keys.overrides", message, "remove `http.execute_overrides_config`"));
-    }
     findings
+}
+
+fn removed_key_finding(key: &str) -> Finding {
+    Finding::warning("config.removed", format!("the config key `{key}` has no effect"), "remove it")
 }
 
 fn transport_findings(config: &Config) -> Vec<Finding> {

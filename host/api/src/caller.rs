@@ -11,7 +11,6 @@ use kailash_edge::orchestration::Workload;
 use kailash_host::lifecycle::Host;
 use kailash_host_base::{
     caller_params::InputRights,
-    config::HttpSection,
     keys::{Key, Restrictions, Scope},
 };
 use kailash_host_runs::runs::Submitter;
@@ -110,8 +109,8 @@ impl Caller {
     }
 
     /// Returns which inputs of a registered workflow the caller may set.
-    pub(crate) fn input_rights(&self, config: &HttpSection) -> InputRights {
-        if self.allows(Scope::Manage) { InputRights::All } else { InputRights::of_execute_keys(config) }
+    pub(crate) fn input_rights(&self) -> InputRights {
+        if self.allows(Scope::Manage) { InputRights::All } else { InputRights::OnlyData }
     }
 
     /// Returns the origin of a run that the request starts. Only `POST` starts runs.

@@ -248,7 +248,7 @@ async fn put(
             None => get(caller, State(app), PathParams(name)).await,
         };
     }
-    let rights = caller.input_rights(&app.0.config);
+    let rights = caller.input_rights();
     let (record, is_new) = host.schedules.put(&name, definition, caller.key.as_deref(), rights).await?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
     json_response(status, &schedule_response(&app, &name, &ListedSchedule::Stored(record.into()), &caller))

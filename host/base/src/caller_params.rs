@@ -7,8 +7,6 @@ use kailash_core::{
 };
 use kailash_nodes_pipeline as pipeline;
 
-use crate::config::HttpSection;
-
 /// The maximum number of inputs of one run.
 const MAX_INPUTS: usize = 10_000;
 /// The maximum product of nodes and inputs without a node, each of which is offered to every node.
@@ -20,44 +18,22 @@ const MAX_BINDINGS: usize = 1_000_000;
 pub enum InputRights {
     /// All inputs. A caller that may change the document gains nothing by overriding it.
     All,
-    /// All inputs except those that are run as code.
-    AllButCode,
-    /// Inputs that the document neither connects nor configures, and that are not run as code.
+    /// Inputs that the document neither connects nor configures, and that are not run as code. These are the rights of
+    /// the host's own callers, such as a `StartRun` node, and are never stored.
+    #[serde(skip)]
     Open,
-    /// Those among the open inputs that choose no target, such as a file. It is stored as `Open`, which every release
-    /// reads, so apply [`InputRights::limited_by`] to stored rights.
-    #[serde(rename = "open", skip_deserializing)]
+    /// Those among the open inputs that choose no target, such as a file. These are the rights of a key without the scope
+    /// `manage`, which stored schedules have under both names.
+    #[serde(rename = "open", alias = "all_but_code")]
     OnlyData,
 }
 
 impl InputRights {
-    /// Returns the rights of a key with the scope `execute`.
-    #[must_use]
-    pub fn of_execute_keys(config: &HttpSection) -> Self {
-        if config.execute_only_data {
-            Self::OnlyData
-        } else if config.execute_overrides_config {
-            Self::AllButCode
-        } else {
-            Self::Open
-        }
-    }
-
-    /// Returns what remains of rights that a key had earlier, now that `execute` keys have `present`.
-    #[must_use]
-    pub fn limited_by(self, present: Self) -> Self {
-        match (self, present) {
-            (Self::All, _) => self,
-            (Self::AllButCode, _) | (_, Self::OnlyData) => present,
-            _ => Self::Open,
-        }
-    }
-
-    /// Returns the inputs of `workflow` that a caller may set, unless that is nearly all.
+    /// Returns the inputs of `workflow` that a caller may set, unless that is all.
     #[must_use]
     pub fn open_inputs(self, workflow: &Workflow) -> Option<OpenInputs<'_>> {
         match self {
-            Self::All | Self::AllButCode => None,
+            Self::All => None,
             Self::Open => Some(OpenInputs::of(workflow)),
             Self::OnlyData => Some(OpenInputs::of(workflow).only_data()),
         }
@@ -83,15 +59,13 @@ pub fn params(workflow: &Workflow, inputs: Map, rights: InputRights) -> Result<P
     }
     let params = workflow.params(inputs);
     check_count(workflow, &params)?;
-    if rights == InputRights::All || params.is_empty() {
+    if params.is_empty() {
         return Ok(params);
     }
+    let Some(open) = rights.open_inputs(workflow) else { return Ok(params) };
+
     // The run translates the SDK's names of inputs, so the check must see them as the run will.
     let params = workflow.translate_params(&params);
-    let Some(open) = rights.open_inputs(workflow) else {
-        return reject_code_inputs(workflow, params.into_owned());
-    };
-
     let mut checker = InputChecker { workflow, open, issues: Vec::new() };
     for (id, inputs) in params.nodes() {
         // A node or an input that does not exist is reported with all other problems when the run is prepared.
@@ -216,9 +190,7 @@ fn rejection(name: &str, closed: &Closed, hint: &str) -> Issue {
         Closed::Overrides { input } => format!("it would replace `{input}`, which the document sets"),
         Closed::Code => "it is run as code".to_owned(),
         Closed::SecretDestination => "a secret in the config of the node would be sent there".to_owned(),
-        Closed::ChoosesTarget { role } => {
-            format!("it chooses the {}, and `http.execute_only_data` is set", role.noun().unwrap_or("target"))
-        }
+        Closed::ChoosesTarget { role } => format!("it chooses the {}", role.noun().unwrap_or("target")),
         _ => "the document sets it in the config".to_owned(),
     };
     closed_issue(format!("this API key cannot set `{name}`: {reason}")).hint(hint)
@@ -226,4 +198,18 @@ fn rejection(name: &str, closed: &Closed, hint: &str) -> Issue {
 
 fn closed_issue(message: String) -> Issue {
     Issue { kind: ErrorKind::Denied, ..Issue::error("param.closed", message) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_rights_of_an_execute_key_are_read_as_only_data() {
+        for stored in ["open", "all_but_code"] {
+            let rights: InputRights = serde_json::from_value(stored.into()).unwrap();
+            assert_eq!(rights, InputRights::OnlyData, "{stored}");
+        }
+        assert_eq!(serde_json::to_value(InputRights::OnlyData).unwrap(), "open");
+    }
 }

@@ -118,7 +118,7 @@ impl Host {
             workflows.register(workflow).await?;
         }
         exposure::schedule_findings(&config, &workflows).iter().for_each(Finding::log);
-        confinement::workflow_findings(&config, &workflows).iter().for_each(Finding::log);
+        confinement::workflow_findings(&workflows).iter().for_each(Finding::log);
 
         let mut startup = Startup::new(&config, purpose, &unusable);
         let metrics = startup.metrics.clone();
@@ -221,7 +221,7 @@ impl Host {
         let functions = functions.open(&parts, &placement, &rollouts, &artifacts);
         startup.add(functions.clone()).await;
         let key_rates = KeyRates::new(config.http.rate_per_s);
-        let scheduler = Scheduler::new(&config, &identity.id, &cluster, &runs, &workflows, &functions);
+        let scheduler = Scheduler::new(&identity.id, &cluster, &runs, &workflows, &functions);
         let schedules = Schedules::new(scheduler, &config, &keys, &key_rates)?;
 
         // Measurements.

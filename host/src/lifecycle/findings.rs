@@ -26,7 +26,7 @@ impl Host {
             .chain(self.unresumable_runs())
             .chain(self.unusable.findings())
             .chain(schedule_findings(&self.config, &self.workflows))
-            .chain(confinement::workflow_findings(&self.config, &self.workflows))
+            .chain(confinement::workflow_findings(&self.workflows))
             .chain(findings(&self.config, &self.keys, self.identity.tls.as_ref())?)
             .collect())
     }

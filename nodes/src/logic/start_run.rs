@@ -25,7 +25,7 @@ ports! {
     inputs In {
         INPUTS as Selector: required(
             Kind::Map,
-            "The inputs of the run, as a caller with the scope `execute` may set them; `{}` for none.",
+            "The inputs of the run, except those that its document connects or configures; `{}` for none.",
         ),
     }
     outputs Out {

@@ -9,7 +9,7 @@ FOLDERS = ("kailash-edge/plant/src/history", "host/base/src/config", "nodes/kit/
 # Stands for the name that the user gives to a table, as in `[schedules.NAME]`.
 PLACEHOLDER = "NAME"
 # The fields of `Config` that are no tables with fixed keys.
-WITHOUT_KEYS = ("overlapping_schedules", "schedule_policies", "vars")
+WITHOUT_KEYS = ("overlapping_schedules", "removed_keys", "schedule_policies", "vars")
 # `Config` stores these keys of a schedule outside its table.
 SCHEDULE_POLICIES = (
     rust.Member("overlap", "OverlapPolicy", "What a time gets while the previous run has not ended. `true` means `allow`.", ""),

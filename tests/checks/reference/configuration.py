@@ -23,6 +23,7 @@ INTRODUCTION = """\
 - In a variable, `NIGHT_SHIFT` also stands for a name such as `Night-Shift` in the file.
 - A variable that nearly names a key, such as `KAILASH_HTTP_LISTEN`, gets a warning. Those that Kubernetes sets do not.
 - An unknown key is an error, which names the line, the variable or the setting.
+- A key that an earlier release had, and this one lacks, is ignored with a warning.
 - A secret is a reference, `env:NAME` or `file:PATH`, and never the value itself. Only `edge.api_key` also takes the value.
 - `kailash serve --check` prints the effective config, and its security findings on stderr, without starting the host.
 - A renamed key also works under its former name, which is the one that `--check` prints."""

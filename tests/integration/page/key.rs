@@ -61,14 +61,11 @@ fn missing_scope_is_shown() {
 
 #[test]
 fn home_page_shows_the_security_findings() {
-    let host = start_host(&[REPORT], &["http.execute_overrides_config=true"]);
+    let host = start_host(&[REPORT], &["audit.enabled=false"]);
     let mut browser = Browser::start();
     browser.open(&host.url_of(""));
     browser.wait_until("document.querySelector('#open')");
     let findings = browser.text("#open");
-    assert!(
-        findings.contains("without an API key") && findings.contains("http.execute_overrides_config"),
-        "{findings}"
-    );
+    assert!(findings.contains("without an API key") && findings.contains("audit.enabled"), "{findings}");
     browser.screenshot("open");
 }

@@ -188,7 +188,7 @@ impl PipelineCall<'_> {
         let Self { app, caller, headers: ExecuteHeaders { key, parent } } = self;
         let inputs = body.inputs.unwrap_or_default();
         let key = key.map(|key| submit_key(caller, &workflow, version, &inputs, &key)).transpose()?;
-        let params = caller_params::params(&workflow, inputs, caller.input_rights(&app.0.config))?;
+        let params = caller_params::params(&workflow, inputs, caller.input_rights())?;
         let priority = body.priority;
         let request =
             Request { workflow: workflow.clone(), version, params, priority, key, listened: false, parent };

@@ -174,7 +174,7 @@ async fn execute(
         None => None,
     };
 
-    let rights = caller.input_rights(&app.0.config);
+    let rights = caller.input_rights();
     if let Err(rejection) = app.0.host.runs.check_place(&workflow) {
         caller_params::params(&workflow, inputs.clone(), rights)?;
         let run = RejectedRun {

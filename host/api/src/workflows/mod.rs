@@ -260,7 +260,7 @@ async fn schema(
     params: Result<Query<VersionQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let workflow = find_version(&app, &name, parse_query(params)?)?.workflow;
-    let mut schema = match caller.input_rights(&app.0.config).open_inputs(&workflow) {
+    let mut schema = match caller.input_rights().open_inputs(&workflow) {
         Some(open) if caller.allows(Scope::Execute) => open.schema(),
         _ => workflow.input_schema(),
     };

@@ -58,6 +58,7 @@ macro_rules! config_file {
                     schedules: BTreeMap::new(),
                     overlapping_schedules: std::collections::BTreeSet::new(),
                     schedule_policies: BTreeMap::new(),
+                    removed_keys: std::collections::BTreeSet::new(),
                 };
                 file.schedules.into_iter().for_each(|(name, table)| add_schedule(&mut config, name, table));
                 config

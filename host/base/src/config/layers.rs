@@ -1,12 +1,16 @@
 //! Merges the config layers. Each layer is validated separately, so that an error names the location of the wrong key.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use kailash_core::{Error, Result};
-use toml::{Table, Value};
+use serde::Deserialize;
+use toml::{
+    Table, Value,
+    de::{DeTable, Deserializer},
+};
 
 use super::{
-    Config,
+    Config, removed,
     renamed::{KeyNames, reject_both_names, reject_both_names_in},
     telemetry::standard_endpoint,
     variables::{spelled_as_in, variable_path},
@@ -20,6 +24,7 @@ const MAX_BYTES: u64 = 1 << 20;
 pub struct Layers {
     table: Table,
     key_names: KeyNames,
+    removed_keys: BTreeSet<&'static str>,
 }
 
 impl Layers {
@@ -54,16 +59,19 @@ impl Layers {
     /// # Errors
     /// Invalid TOML and unknown keys, with line and column; a key that is set under both of its names.
     pub fn text(mut self, text: &str) -> Result<Self> {
-        let layer = text.parse::<Table>();
-        if let Ok(layer) = &layer {
-            reject_both_names_in(layer)?;
-        }
-        if let Err(error) = toml::from_str::<Config>(text) {
+        let located = |error: toml::de::Error| {
             let location = error.span().map(|span| line_and_column(text, span.start));
             let error = Error::invalid("config.invalid", error.message().to_owned());
-            return Err(location.into_iter().fold(error, Error::at));
-        }
-        self.push(layer.map_err(|error| invalid_config(error.message(), "config"))?);
+            location.into_iter().fold(error, Error::at)
+        };
+        let mut file = DeTable::parse(text).map_err(located)?;
+        self.removed_keys.extend(removed::take_from(file.get_mut()));
+
+        let layer = Table::deserialize(Deserializer::from(file.clone())).map_err(located)?;
+        reject_both_names_in(&layer)?;
+        Config::deserialize(Deserializer::from(file)).map_err(located)?;
+
+        self.push(layer);
         Ok(self)
     }
 
@@ -114,6 +122,11 @@ impl Layers {
 
     /// Adds one value: as TOML if the key accepts that, and otherwise as a string.
     fn add(&mut self, path: &[String], value: &str, location: &str) -> Result<()> {
+        if let Some(name) = removed::find(path) {
+            self.removed_keys.insert(name);
+            return Ok(());
+        }
+
         let as_text = || self.layer(path, Value::String(value.to_owned()), location);
         let parsed = format!("value = {value}").parse::<Table>().ok();
         let layer = match parsed.and_then(|mut table| table.remove("value")) {
@@ -161,6 +174,7 @@ impl Layers {
     pub fn config(self) -> Result<Config> {
         let mut config = parse_table(self.table)
             .map_err(|error| invalid_config(error.inner().message(), &error.path().to_string()))?;
+        config.removed_keys = self.removed_keys;
         config.follow_host_name(&rustix::system::uname().nodename().to_string_lossy())?;
         config.validate().map_err(|error| self.key_names.restore(error))?;
         Ok(config)

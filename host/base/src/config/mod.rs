@@ -29,6 +29,7 @@ mod nodes;
 mod placement;
 mod profile;
 mod public_url;
+mod removed;
 mod renamed;
 mod schedules;
 mod sections;

@@ -82,6 +82,8 @@ pub struct Config {
     pub overlapping_schedules: BTreeSet<String>,
     /// The other policies of schedules, where they are not the default.
     pub schedule_policies: BTreeMap<String, SchedulePolicies>,
+    /// The keys that a layer has set although they no longer exist. The host warns of them.
+    pub removed_keys: BTreeSet<&'static str>,
 }
 
 /// Settings for the execution of flows.
@@ -164,12 +166,6 @@ pub struct HttpSection {
     pub body_timeout_s: u64,
     /// Maximum requests per second for each key, or for each address without a key. 0 means no limit.
     pub rate_per_s: u32,
-    /// Whether keys with the scope `execute` may also set inputs that a document connects or configures. If enabled,
-    /// such a key can replace a query, a path or a URL in every registered workflow.
-    pub execute_overrides_config: bool,
-    /// Whether keys with the scope `execute` may set only plain data. If enabled, such a key cannot choose a file, an
-    /// address, a topic, a recipient or a statement, unless the document declares that input under `inputs`.
-    pub execute_only_data: bool,
     /// HTTP status of a run that fails. With `by_kind` it follows from the kind of the error, so a file that a node
     /// cannot find is a 404. With `500` every failure of a node is a 500, or a 422 if the workflow rejects its input.
     pub failed_run_status: FailedRunStatus,
@@ -347,8 +343,6 @@ impl Default for HttpSection {
             head_timeout_s: 10,
             body_timeout_s: 30,
             rate_per_s: 0,
-            execute_overrides_config: false,
-            execute_only_data: false,
             failed_run_status: FailedRunStatus::default(),
         }
     }

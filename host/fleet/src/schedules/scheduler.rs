@@ -15,7 +15,6 @@ use kailash_core::{
 use kailash_edge::coordination::Coordinator;
 use kailash_host_base::{
     caller_params::{self, InputRights},
-    config::Config,
     keys::{Key, Restrictions},
 };
 use kailash_host_runs::{
@@ -56,14 +55,11 @@ pub struct Scheduler {
     pub(super) workflows: Workflows,
     functions: SyncBox<Functions>,
     started: Instant,
-    /// The rights that keys with the scope `execute` have by the present config.
-    execute_rights: InputRights,
 }
 
 impl Scheduler {
     /// Creates the scheduler of the host with the id `host`.
     pub fn new(
-        config: &Config,
         host: &str,
         cluster: &Cluster,
         runs: &Runs,
@@ -77,7 +73,6 @@ impl Scheduler {
             workflows: workflows.clone(),
             functions: SyncBox::new(functions.clone()),
             started: Instant::now(),
-            execute_rights: InputRights::of_execute_keys(&config.http),
         }
     }
 
@@ -151,8 +146,7 @@ impl Scheduler {
         };
         let inputs = definition.inputs()?;
         let version = self.workflows.newest(workflow)?;
-        // The key had its rights from settings, which may have changed since.
-        let rights = owner.map_or(InputRights::All, |owner| owner.rights.limited_by(self.execute_rights));
+        let rights = owner.map_or(InputRights::All, |owner| owner.rights);
         Ok(Request {
             params: caller_params::params(&version.workflow, inputs, rights)?,
             workflow: version.workflow,

@@ -7,8 +7,8 @@ use super::{RecordingServer, assert_denied, outputs, single_node, start_host};
 
 /// Starts a host with these workflows and switches to a key that can only execute and read. Also returns the `manage`
 /// key.
-async fn host_with_execute_key(config: &str, workflows: &[(&str, Value)]) -> (HostProcess, Option<String>) {
-    let mut host = start_host(config);
+async fn host_with_execute_key(workflows: &[(&str, Value)]) -> (HostProcess, Option<String>) {
+    let mut host = start_host("");
     host.key = Some(host.add_key("operator", "read,execute,manage"));
     for (name, document) in workflows {
         let (status, response) = host.register(name, document).await;
@@ -44,41 +44,33 @@ async fn code_never_comes_from_an_execute_key() {
         ),
         ("direct", direct),
     ];
-    for config in ["", "[http]\nexecute_overrides_config = true"] {
-        let (mut host, manager) = host_with_execute_key(config, &workflows).await;
-        let code = json!({"processing_code": "result = [7]"});
-        for (name, inputs) in [
-            ("direct", json!({"n": {"update_fn": "1"}})),
-            ("direct", json!({"update_fn": "1"})),
-            ("batch", code.clone()),
-            ("declared", json!({"f": "1"})),
-            ("nested", json!({"n_update_fn": "1"})),
-            ("saga", json!({"f": "1"})),
-            ("connected", json!({"item": "1"})),
-        ] {
-            assert_denied(host.execute(name, inputs).await, "param.closed", "code");
-        }
-        assert_eq!(outputs(host.execute("batch", json!({"batch_size": 1})).await)["results"], json!([1]));
-        host.key = manager;
-        assert_eq!(outputs(host.execute("batch", code).await)["results"], json!([7]));
+    let (mut host, manager) = host_with_execute_key(&workflows).await;
+    let code = json!({"processing_code": "result = [7]"});
+    for (name, inputs) in [
+        ("direct", json!({"n": {"update_fn": "1"}})),
+        ("direct", json!({"update_fn": "1"})),
+        ("batch", code.clone()),
+        ("declared", json!({"f": "1"})),
+        ("nested", json!({"n_update_fn": "1"})),
+        ("saga", json!({"f": "1"})),
+        ("connected", json!({"item": "1"})),
+    ] {
+        assert_denied(host.execute(name, inputs).await, "param.closed", "code");
     }
+    assert_eq!(outputs(host.execute("batch", json!({"batch_size": 1})).await)["results"], json!([1]));
+    host.key = manager;
+    assert_eq!(outputs(host.execute("batch", code).await)["results"], json!([7]));
 }
 
 #[tokio::test]
-async fn open_inputs_and_unescaped_urls_are_findings() {
+async fn unescaped_url_is_a_finding() {
     let open = json!({"format": "1.0", "nodes": {
-        "data": {"type": "EdgeData", "config": {"action": "read"}},
-        "embed": {"type": "Embedding"},
         "link": {"type": "Template", "config": {"template": "http://127.0.0.1/{{ id }}"}},
         "get": {"type": "HTTPRequest"},
     }, "connections": [{"from": "link.text", "to": "get.url"}]});
-    let (host, _) = host_with_execute_key("", &[("w", open)]).await;
+    let (host, _) = host_with_execute_key(&[("w", open)]).await;
     let findings = host.get("/security").await.to_string();
-    for text in
-        ["`data`: every caller can set `collection`", "can set `model` and `provider`", "workflow.unescaped"]
-    {
-        assert!(findings.contains(text), "{findings}");
-    }
+    assert!(findings.contains("workflow.unescaped"), "{findings}");
 }
 
 #[tokio::test]
@@ -86,7 +78,7 @@ async fn a_signal_of_an_execute_key_never_becomes_code() {
     let waiting = json!({"format": "1.0", "nodes": {
         "wait": {"type": "SignalWait", "config": {"signal_name": "go"}}, "n": update(),
     }, "connections": [{"from": "wait.signal_data", "to": "n.update_fn"}]});
-    let (mut host, mut manager) = host_with_execute_key("", &[("w", waiting.clone())]).await;
+    let (mut host, mut manager) = host_with_execute_key(&[("w", waiting.clone())]).await;
     assert!(host.get("/security").await.to_string().contains("workflow.code"));
     for workflow in [json!("w"), waiting] {
         std::mem::swap(&mut host.key, &mut manager);
@@ -106,7 +98,7 @@ async fn a_closed_input_stays_closed_under_the_name_of_the_sdk() {
     let switch =
         json!({"node_type": "SwitchNode", "config": {"input_data": 1, "operator": "==", "value": 1}});
     let (mut host, manager) =
-        host_with_execute_key("", &[("w", json!({"nodes": {"n": switch}, "connections": []}))]).await;
+        host_with_execute_key(&[("w", json!({"nodes": {"n": switch}, "connections": []}))]).await;
     for inputs in [json!({"n": {"data": 2}}), json!({"data": 2})] {
         assert_denied(host.execute("w", inputs).await, "param.closed", "input_data");
     }
@@ -117,11 +109,9 @@ async fn a_closed_input_stays_closed_under_the_name_of_the_sdk() {
 #[tokio::test]
 async fn a_literal_secret_closes_the_url_of_its_node() {
     let server = RecordingServer::start();
-    let (host, _) = host_with_execute_key(
-        "",
-        &[("w", single_node("HTTPRequest", &json!({"headers": {"X-API-Key": "k"}})))],
-    )
-    .await;
+    let (host, _) =
+        host_with_execute_key(&[("w", single_node("HTTPRequest", &json!({"headers": {"X-API-Key": "k"}})))])
+            .await;
     assert_denied(host.execute("w", json!({"url": server.url("/")})).await, "param.closed", "secret");
     assert_eq!(server.heads(), [""; 0]);
 }

@@ -97,7 +97,7 @@ async fn execute_key_sets_only_open_inputs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trusted_loopback_and_execute_overrides_config_allow_closed_inputs() {
+async fn trusted_loopback_allows_closed_inputs() {
     let closed = json!({"inputs": {"set": {"item": "mine"}}});
     let (server, key, _) = host_with_keys(&["http.trust_loopback=true"], &[calc()]).await;
     let (status, response) = server.post("/workflows/calc/execute", &closed).await;
@@ -107,10 +107,20 @@ async fn trusted_loopback_and_execute_overrides_config_allow_closed_inputs() {
         StatusCode::FORBIDDEN,
         "the scopes of a key apply on loopback too"
     );
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_setting_opens_no_input_and_causes_a_warning() {
     let (server, key, _) = host_with_keys(&["http.execute_overrides_config=true"], &[calc()]).await;
-    let (status, response) = execute(&server, &key, "calc", &closed).await;
-    assert_eq!((status, &response["outputs"]["set"]["text"]), (StatusCode::OK, &json!("mine")), "{response}");
+
+    let (status, response) =
+        execute(&server, &key, "calc", &json!({"inputs": {"set": {"item": "mine"}}})).await;
+    assert_eq!(status, StatusCode::FORBIDDEN, "{response}");
+
+    let findings = server.host.findings().unwrap();
+    let finding = findings.iter().find(|finding| finding.code == "config.removed").unwrap();
+    assert!(finding.warning);
+    assert!(finding.message.contains("http.execute_overrides_config"), "{finding:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -307,40 +317,53 @@ async fn execute_key_cannot_change_workflows_flows_or_reserved_cluster_entries()
     }
 }
 
-/// A workflow that leaves a file to its callers, directly and in a nested workflow.
-fn open_files() -> Json {
+#[tokio::test(flavor = "multi_thread")]
+async fn execute_key_chooses_no_target() {
     let inner = json!({"format": "1.0", "nodes": {"read": {"type": "TextReader"}}});
-    json!({
-        "format": "1.0", "name": "files",
+    let document = json!({
+        "format": "1.0", "name": "targets",
         "nodes": {
             "read": { "type": "TextReader" },
             "nested": { "type": "Workflow", "config": { "workflow": inner, "input_mapping": {"place": "read.file_path"} } },
+            "fetch": { "type": "HTTPRequest", "config": { "url": "http://127.0.0.1:9/orders/7" } },
         },
-    })
+    });
+    let (server, key, _) = host_with_keys(&[], &[document]).await;
+
+    for (inputs, reason) in [
+        (json!({"read": {"file_path": "a.txt"}}), "it chooses the file"),
+        (json!({"nested": {"place": "a.txt"}}), "it chooses the file"),
+        (json!({"fetch": {"method": "DELETE"}}), "it chooses the selector"),
+        (json!({"method": "DELETE"}), "it chooses the selector"),
+    ] {
+        let (status, response) = execute(&server, &key, "targets", &json!({"inputs": inputs})).await;
+        assert_eq!(status, StatusCode::FORBIDDEN, "{response}");
+
+        let issue = &response["issues"][0];
+        assert!(issue["message"].as_str().unwrap().contains(reason), "{issue}");
+        assert!(issue["hint"].as_str().unwrap().contains("`inputs`"), "{issue}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn input_that_chooses_a_file_is_reported_until_the_setting_closes_it() {
-    let open_findings = |server: &TestServer| {
-        let findings = server.host.findings().unwrap();
-        findings.iter().filter(|finding| finding.code == "workflow.open").count()
-    };
-    let (server, ..) = host_with_keys(&[], &[open_files()]).await;
-    assert_eq!(open_findings(&server), 2);
+async fn execute_key_chooses_a_target_that_the_document_declares() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "pencils").unwrap();
+    let document = json!({
+        "format": "1.1", "name": "show",
+        "inputs": { "file": { "type": "string", "to": "read.file_path" } },
+        "nodes": { "read": { "type": "TextReader" } },
+    });
+    let (server, key, _) = host_with_keys(&[], &[document]).await;
 
-    let (server, key, _) = host_with_keys(&["http.execute_only_data=true"], &[open_files()]).await;
-    assert_eq!(open_findings(&server), 0);
-    for inputs in [json!({"read": {"file_path": "a.txt"}}), json!({"nested": {"place": "a.txt"}})] {
-        let (status, response) = execute(&server, &key, "files", &json!({"inputs": inputs})).await;
-        assert_eq!(status, StatusCode::FORBIDDEN, "{response}");
-        assert!(response.to_string().contains("http.execute_only_data"), "{response}");
-    }
+    let (_, response) = execute(&server, &key, "show", &json!({"inputs": {"file": file.path()}})).await;
+    assert_eq!(response["outputs"]["read"]["text"], "pencils", "{response}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_node_reads_the_keys_of_an_unconfined_host() {
     let document = json!({"format": "1.0", "name": "show", "nodes": {"read": {"type": "TextReader"}}});
-    let (server, key, _) = host_with_keys(&[], &[document]).await;
+    let (server, _, key) = host_with_keys(&[], &[document]).await;
 
     let keys = server.host.config.host.data.join("keys.json");
     let (_, response) = execute(&server, &key, "show", &json!({"inputs": {"file_path": keys}})).await;
