@@ -14,7 +14,7 @@ pub use kailash_host_base::finding::Finding;
 /// # Errors
 /// None at present.
 pub fn findings(config: &Config, keys: &Keys, tls: Option<&Tls>) -> Result<Vec<Finding>> {
-    let mut findings = authentication_findings(config, keys);
+    let mut findings = Vec::from_iter(loopback_finding(config, keys));
     findings.extend(config.removed_keys.iter().copied().map(removed_key_finding));
     findings.extend(transport_findings(config));
     findings.extend(tls.into_iter().flat_map(Tls::warnings));
@@ -42,27 +42,25 @@ pub(crate) fn schedule_findings(config: &Config, workflows: &Workflows) -> Vec<F
     .collect()
 }
 
-fn authentication_findings(config: &Config, keys: &Keys) -> Vec<Finding> {
+/// Returns who has all scopes without an API key, if anyone has.
+fn loopback_finding(config: &Config, keys: &Keys) -> Option<Finding> {
     let http = &config.http;
-    let mut findings = Vec::new();
-    if http.listen.ip().is_loopback() && !http.require_key {
-        let message = "every user of this machine has all scopes without an API key";
-        if http.trust_loopback {
-            findings.push(Finding::open("keys.loopback", message, "remove `http.trust_loopback`"));
-        } else if keys.is_legacy_folder() {
-            let message =
-                format!("{message}, even once there are keys: the data folder is from an earlier release");
-            let hint = "set `http.require_key = true`, or `http.trust_loopback = true` to keep this behavior";
-            findings.push(Finding::warning("keys.loopback", message, hint));
-        } else if keys.were_issued().is_ok_and(|were_issued| !were_issued) {
-            findings.push(Finding::open(
-                "keys.loopback",
-                message,
-                format!("create the first key: `kailash keys add NAME --data {}`", keys.folder().display()),
-            ));
-        }
+    if !http.listen.ip().is_loopback() || http.require_key {
+        return None;
     }
-    findings
+    if http.trust_loopback {
+        let message = "every user of this machine has all scopes without an API key";
+        return Some(Finding::open("keys.loopback", message, "remove `http.trust_loopback`"));
+    }
+    if keys.were_issued().unwrap_or(true) {
+        return None;
+    }
+
+    let mut users = vec!["the host's user".to_owned()];
+    users.extend(http.trusted_groups.iter().map(|group| format!("the group `{group}`")));
+    let message = format!("{} and root have all scopes without an API key", users.join(", "));
+    let hint = format!("create the first key: `kailash keys add NAME --data {}`", keys.folder().display());
+    Some(Finding::open("keys.loopback", message, hint))
 }
 
 fn removed_key_finding(key: &str) -> Finding {

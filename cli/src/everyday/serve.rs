@@ -61,7 +61,8 @@ Logs are written to stderr. `telemetry.log` sets the filter (default `info`); RU
 `telemetry.log_format=json` writes one JSON object per line.
 
 Flags override variables such as KAILASH_HTTP__LISTEN, which override the file, which overrides the defaults.
-Listening on a non-loopback address requires an API key: `kailash keys add NAME`, or KAILASH_FIRST_KEY.
+Without API keys, the host serves only its own user and root, on loopback.
+Other users, and listening on any other address, require a key: `kailash keys add NAME`, or KAILASH_FIRST_KEY.
 
 At startup the host skips and reports files that it cannot use; --check fails on them.
 

@@ -25,6 +25,7 @@ use crate::device_gate::DeviceGate;
 use crate::{
     caller::{Caller, ClientId, Forwarded},
     connections::ClientConnection,
+    local_users::TrustedUsers,
     problem::Problem,
 };
 
@@ -40,6 +41,7 @@ pub(crate) struct RequestGuard {
     /// `None` if any name is allowed.
     allowed_hosts: Option<Vec<String>>,
     key_requirement: KeyRequirement,
+    trusted_users: TrustedUsers,
     pub(crate) requests: Semaphore,
     hashing: Arc<Semaphore>,
     /// Permits for requests that wait for hashing, so that guessed tokens leave capacity for valid ones.
@@ -55,16 +57,17 @@ pub(crate) struct RequestGuard {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum KeyRequirement {
     Always,
+    /// Until the first key exists, trusted users of this machine need none.
     AfterFirstKey,
     Never,
 }
 
 impl RequestGuard {
     /// Creates the guard of a listener at `address`.
-    pub(crate) fn new(section: &HttpSection, address: SocketAddr, keys: &Keys, key_rates: &KeyRates) -> Self {
+    pub(crate) fn new(section: &HttpSection, address: SocketAddr, key_rates: &KeyRates) -> Self {
         let key_requirement = if section.require_key || !address.ip().is_loopback() {
             KeyRequirement::Always
-        } else if section.trust_loopback || keys.is_legacy_folder() {
+        } else if section.trust_loopback {
             KeyRequirement::Never
         } else {
             KeyRequirement::AfterFirstKey
@@ -77,6 +80,7 @@ impl RequestGuard {
         Self {
             allowed_hosts: checks_names.then(|| names.collect()),
             key_requirement,
+            trusted_users: TrustedUsers::new(&section.trusted_groups),
             requests: Semaphore::new(section.max_requests),
             hashing: Arc::new(Semaphore::new(MAX_CONCURRENT_HASHES)),
             hashing_queue: Semaphore::new(section.max_requests.div_ceil(2)),
@@ -87,7 +91,7 @@ impl RequestGuard {
         }
     }
 
-    /// Returns whether requests need an API key.
+    /// Returns whether all callers need an API key.
     pub(crate) fn key_needed(&self, keys: &Keys) -> bool {
         match self.key_requirement {
             KeyRequirement::Always => true,
@@ -132,7 +136,10 @@ impl RequestGuard {
         match &key {
             Some(key) => connection.set_key(&key.id),
             None if self.key_needed(&host.keys) => return Ok(None),
-            None => {}
+            // The member that forwards a request has checked its user.
+            None if self.key_requirement == KeyRequirement::Never || forwarded.is_some() => {}
+            None if self.trusted_users.own(connection).boxed().await => {}
+            None => return Ok(None),
         }
         let is_forwarded_start = forwarded.is_some_and(|forwarded| forwarded.is_start);
         Ok(Some(Caller { key, connection: connection.clone(), route, is_forwarded_start }))

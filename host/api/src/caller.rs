@@ -23,7 +23,7 @@ pub(crate) const HIDDEN_ERROR: &str = "the API key hides error messages";
 /// The sender of a request that has passed the guard.
 #[derive(Clone)]
 pub(crate) struct Caller {
-    /// `None` on a loopback address where no key is required; such a caller has all scopes.
+    /// `None` for a caller on loopback who needs no key, and has all scopes.
     pub(crate) key: Option<Arc<Key>>,
     pub(crate) connection: ClientConnection,
     /// The path of the route that it calls, with placeholders.
@@ -151,6 +151,16 @@ pub(crate) fn denied(code: &'static str, message: String) -> Problem {
 pub(crate) fn key_required() -> Problem {
     let error = Error::new(ErrorKind::Denied, "key.none", "this route requires an API key");
     let error = error.with_hint("send `Authorization: Bearer KEY`; `kailash keys add` creates a key");
+    Problem::from(error).with_status(StatusCode::UNAUTHORIZED)
+}
+
+/// The refusal of a host without API keys.
+pub(crate) fn untrusted_user() -> Problem {
+    let message = "this caller requires an API key: a host without keys serves only its own user, root and the groups in \
+                   `http.trusted_groups`";
+    let error = Error::new(ErrorKind::Denied, "key.none", message).with_hint(
+        "as the host's user, create a key with `kailash keys add NAME`; send it as `Authorization: Bearer KEY`",
+    );
     Problem::from(error).with_status(StatusCode::UNAUTHORIZED)
 }
 

@@ -17,6 +17,7 @@ use crate::hub;
 use crate::{
     access::{Access, Visibility, confine_panel_key},
     audit::{AuditTarget, AuditedRequest},
+    caller::untrusted_user,
     connections::ClientConnection,
     forward,
     problem::{Problem, without_suggestion},
@@ -88,7 +89,11 @@ async fn admit(
     let mut audited = None;
     let mut sees_all_names = true;
     let forwarded = request.extensions().get();
-    if let Some(caller) = guard.caller(host, request.headers(), forwarded, &connection, path).await?
+    let caller = guard.caller(host, request.headers(), forwarded, &connection, path).await?;
+    if caller.is_none() && matches!(access, Some(Access::Key(..))) && !guard.key_needed(&host.keys) {
+        return Err(untrusted_user());
+    }
+    if let Some(caller) = caller
         && let Some(caller) = confine_panel_key(caller, access)?
     {
         if let Some(run) = forward::foreign_run(host, &caller, &request)

@@ -36,6 +36,7 @@ mod guard;
 pub mod hub;
 mod hub_requests;
 pub mod listing;
+mod local_users;
 mod masking;
 pub mod migrations;
 pub mod monitor;

@@ -21,7 +21,6 @@ use kailash_host::lifecycle::Host;
 use kailash_host_base::config::HttpSection;
 use kailash_nodes_kit::server::{ACCEPT_RETRY_DELAY, HttpServer, LogTarget};
 use kailash_runtime::task;
-use rustix::process::geteuid;
 use tokio::net::{UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
@@ -29,6 +28,7 @@ use tower::ServiceExt;
 use crate::{
     app,
     connections::ClientConnection,
+    local_users::is_own_user_or_root,
     state::{App, limits},
 };
 
@@ -81,7 +81,7 @@ impl OwnerApi {
 
     fn admit(&self, stream: UnixStream) {
         // The socket has wider permissions for a moment after it is bound.
-        let is_owner = stream.peer_cred().is_ok_and(|peer| [0, geteuid().as_raw()].contains(&peer.uid()));
+        let is_owner = stream.peer_cred().is_ok_and(|peer| is_own_user_or_root(peer.uid()));
         let Some(connection) = is_owner.then(|| self.connect()).flatten() else { return };
         task::spawn(self.server.clone().serve(stream, connection));
     }

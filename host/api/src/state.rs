@@ -54,7 +54,7 @@ impl App {
         address: SocketAddr,
         stopping: CancellationToken,
     ) -> Self {
-        let guard = RequestGuard::new(&config, address, &host.keys, &host.key_rates);
+        let guard = RequestGuard::new(&config, address, &host.key_rates);
         Self(Arc::new(SyncBox::new(AppState {
             host,
             config,

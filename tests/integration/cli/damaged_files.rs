@@ -196,7 +196,7 @@ async fn damage_all_files(site: UsedFolder, damage: Damage) {
     let mut host =
         site.start(&[&webhook[..], &["--set", "monitor.webhook_token=file:webhook.token"]].concat());
     let anonymous = host.api().await;
-    assert_eq!(anonymous.get("/runs").await.0, 401, "{damage:?}: the marker `keys-required` still counts");
+    assert_eq!(anonymous.get("/runs").await.0, 401, "{damage:?}");
     let api = anonymous.with_key(&site.key);
     assert_eq!(api.post("/workflows/good/execute", json!({})).await["outputs"]["a"]["result"], 2);
     let findings = findings(&api).await;

@@ -137,8 +137,12 @@ pub struct HttpSection {
     pub listen: SocketAddr,
     /// Whether requests on a loopback address need an API key even before the first key is created.
     pub require_key: bool,
-    /// Whether requests on a loopback address need no API key even if there are keys.
+    /// Whether requests on a loopback address need no API key, from any user of the machine and even if there are keys.
     pub trust_loopback: bool,
+    /// Groups of the system whose members need no API key on a loopback address until the first key is created, like the
+    /// host's user and root.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub trusted_groups: Vec<String>,
     /// Host names that clients may use in addition to the host's addresses and `localhost`. Other names are rejected,
     /// which protects a host on loopback from DNS rebinding by web pages. Beyond loopback, an empty list allows all.
     ///
@@ -333,6 +337,7 @@ impl Default for HttpSection {
             listen: SocketAddr::from(([127, 0, 0, 1], 8470)),
             require_key: false,
             trust_loopback: false,
+            trusted_groups: Vec::new(),
             names: Vec::new(),
             public_url: None,
             max_body_bytes: 4 << 20,

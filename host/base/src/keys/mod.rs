@@ -2,8 +2,8 @@
 
 mod cluster;
 mod file;
+mod folder;
 mod hash;
-mod loopback;
 mod rate;
 mod restrictions;
 mod scope;
@@ -22,7 +22,7 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::loopback::prepare_folder;
+pub(crate) use self::folder::prepare_folder;
 pub use self::{
     rate::KeyRates,
     restrictions::{FUNCTION_PREFIX, Restrictions},
@@ -155,7 +155,6 @@ pub struct Keys(Arc<Inner>);
 
 struct Inner {
     path: PathBuf,
-    is_legacy_folder: bool,
     state: Mutex<State>,
     /// The ids of keys that the cluster has revoked. They are rejected even if the file cannot be written.
     revoked: Mutex<HashSet<String>>,
@@ -199,8 +198,7 @@ impl Keys {
     #[must_use]
     pub fn open_unchecked(data: &Path) -> Self {
         let path = data.join("keys.json");
-        let is_legacy_folder = loopback::is_legacy_folder(data);
-        Self(Arc::new(Inner { path, is_legacy_folder, state: Mutex::default(), revoked: Mutex::default() }))
+        Self(Arc::new(Inner { path, state: Mutex::default(), revoked: Mutex::default() }))
     }
 
     /// Returns the error that currently prevents reading the keys or their restrictions.
@@ -349,14 +347,7 @@ impl Keys {
     /// Returns whether a host has ever started in the data folder. Blocks.
     #[must_use]
     pub fn has_host(&self) -> bool {
-        loopback::was_used_by_host(self.folder())
-    }
-
-    /// Returns whether release 0.1.0 created the data folder. In that case, callers on a loopback address need no key,
-    /// even if keys exist.
-    #[must_use]
-    pub fn is_legacy_folder(&self) -> bool {
-        self.0.is_legacy_folder
+        folder::was_used_by_host(self.folder())
     }
 
     /// Returns whether `key` is neither revoked nor expired.

@@ -4,7 +4,7 @@ use std::{
     cmp::Reverse,
     collections::HashMap,
     hash::Hash,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -41,9 +41,20 @@ struct OpenConnections {
     by_id: HashMap<u64, Arc<ConnectionEntry>>,
 }
 
+/// The two ends of a TCP connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TcpEnds {
+    /// The end that has connected.
+    pub client: SocketAddr,
+    /// The end that has accepted.
+    pub server: SocketAddr,
+}
+
 struct ConnectionEntry {
     id: u64,
     address: IpAddr,
+    ends: Option<TcpEnds>,
+    is_trusted: AtomicBool,
     is_evicted: AtomicBool,
     is_aborted: AtomicBool,
     /// Wakes the task of the connection. The task polls on every request, which the locks of a cancellation token would
@@ -87,7 +98,11 @@ impl ConnectionTracker {
     }
 
     /// Registers a connection. Returns `None` if the limit is reached and no idle connection can be evicted yet.
-    pub(super) fn try_add(self: &Arc<Self>, address: IpAddr) -> Option<ClientConnection> {
+    pub(super) fn try_add(
+        self: &Arc<Self>,
+        address: IpAddr,
+        ends: Option<TcpEnds>,
+    ) -> Option<ClientConnection> {
         let is_full = self.open.locked().by_id.len() >= self.limits.max_open;
         if is_full && !self.close_one_idle() {
             return None;
@@ -99,6 +114,8 @@ impl ConnectionTracker {
         let entry = Arc::new(ConnectionEntry {
             id: open.next_id,
             address: address.to_canonical(),
+            ends,
+            is_trusted: AtomicBool::new(false),
             is_evicted: AtomicBool::new(false),
             is_aborted: AtomicBool::new(false),
             waker: AtomicWaker::new(),
@@ -180,6 +197,21 @@ impl ClientConnection {
     /// Returns the address of the client.
     pub fn address(&self) -> IpAddr {
         self.0.entry.address
+    }
+
+    /// Returns the ends of the connection, if the server has accepted it from a TCP listener.
+    pub fn ends(&self) -> Option<TcpEnds> {
+        self.0.entry.ends
+    }
+
+    /// Records that the server trusts whoever owns the connection, which spares the check at further requests.
+    pub fn set_trusted(&self) {
+        self.0.entry.is_trusted.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether [`Self::set_trusted`] was called.
+    pub fn is_trusted(&self) -> bool {
+        self.0.entry.is_trusted.load(Ordering::Relaxed)
     }
 
     /// Marks the connection as in use for a request. Returns `None` if `max_in_use` others are in use.

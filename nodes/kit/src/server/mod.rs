@@ -25,7 +25,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::connections::{ClientConnection, ConnectionTracker, IDLE_AFTER};
+use self::connections::{ClientConnection, ConnectionTracker, IDLE_AFTER, TcpEnds};
 
 /// The maximum size of a request's head, and the maximum number of headers in it.
 const MAX_HEAD_BYTES: usize = 64 << 10;
@@ -102,7 +102,7 @@ impl HttpServer {
 
     /// Registers a connection. Returns `None` while there is no capacity.
     pub fn try_add(&self, address: IpAddr) -> Option<ClientConnection> {
-        self.connections.try_add(address)
+        self.connections.try_add(address, None)
     }
 
     /// Runs `serve` in a task for each connection of `listener`, until the future is dropped.
@@ -127,8 +127,9 @@ impl HttpServer {
                     if let Err(error) = stream.set_nodelay(true) {
                         log!(self, debug, %error, "cannot set TCP_NODELAY");
                     }
+                    let ends = stream.local_addr().ok().map(|server| TcpEnds { client: peer, server });
                     let connection = loop {
-                        match self.try_add(peer.ip()) {
+                        match self.connections.try_add(peer.ip(), ends) {
                             Some(connection) => break connection,
                             None => sleep(CAPACITY_POLL_INTERVAL).await,
                         }

@@ -64,15 +64,13 @@ async fn the_first_key_closes_loopback_and_revoking_it_does_not_open_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_data_folder_of_an_earlier_release_keeps_loopback_open_with_a_warning() {
+async fn the_first_key_closes_loopback_in_a_data_folder_of_an_earlier_release() {
     let data = tempfile::tempdir().unwrap();
     std::fs::write(data.path().join("host-id"), "host-of-0.1.0").unwrap();
     let server = TestServer::with_data::<1>(Arc::new(data), &[]).await;
     server.host.keys.add("first", Scopes::all()).unwrap();
     let server = server.restarted(&[]).await;
-    let (_, security) = server.get("/security").await;
-    let first = &security["findings"][0];
-    assert_eq!((&first["code"], &first["warning"]), (&json!("keys.loopback"), &json!(true)), "{security}");
+    assert_eq!(code(&server.get("/runs").await), (401, "key.none"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

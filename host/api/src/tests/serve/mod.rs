@@ -26,6 +26,7 @@ mod key_restrictions;
 mod load;
 mod metrics;
 mod monitor;
+mod needs_root;
 mod pipelines;
 mod plant;
 mod retention;
