@@ -43,31 +43,35 @@ impl SentSecrets {
 
     /// Returns `data` with masks, if it repeats a secret.
     pub(super) fn mask_data(&self, data: &[u8]) -> Option<String> {
-        mask_tokens(data, &self.0, MIN_SECRET_BYTES_IN_DATA)
+        mask(data, &spellings_of(&self.0, MIN_SECRET_BYTES_IN_DATA))
     }
 }
 
-/// Masks the secrets of `request` and of `auth` that the server repeats in `response`.
+/// Masks the secrets of `request` and of `auth` that the server repeats in the headers or the body of `response`. The
+/// request began at the URL `first`, before any redirect.
 pub(super) fn mask_repeated_secrets(
     response: &mut BufferedResponse,
     request: &PreparedRequest,
+    first: &Url,
     auth: Option<&AuthHeader>,
 ) {
     let is_data = response.status.is_success();
     let min_bytes = if is_data { MIN_SECRET_BYTES_IN_DATA } else { MIN_SECRET_BYTES };
-    let auth_tokens = auth.map(|(name, value)| tokens_of(name, value)).unwrap_or_default();
-    // Headers lose only this token, because servers return a session token in them for the next request.
+
+    // In data, fields come back as cursors, refresh tokens and links to the next page, which must keep working.
+    let mut fields = if is_data { Vec::new() } else { secret_fields(request) };
+    fields.extend(parts_of_secret_url(first));
+    let SentSecrets(tokens) = SentSecrets::new(request, auth, fields);
+    let spellings = spellings_of(&tokens, min_bytes);
+
     for value in response.headers.values_mut() {
-        let masked = mask_tokens(value.as_bytes(), &auth_tokens, min_bytes);
-        if let Some(masked) = masked.and_then(|text| HeaderValue::try_from(text).ok()) {
+        if let Some(masked) = mask(value.as_bytes(), &spellings)
+            && let Ok(masked) = HeaderValue::try_from(masked)
+        {
             *value = masked;
         }
     }
-    // In data, fields come back as cursors, refresh tokens and links to the next page, which must keep working.
-    let mut fields = if is_data { Vec::new() } else { secret_fields(request) };
-    fields.extend(parts_of_secret_url(&request.url));
-    let SentSecrets(tokens) = SentSecrets::new(request, auth, fields);
-    if let Some(masked) = mask_tokens(&response.body, &tokens, min_bytes) {
+    if let Some(masked) = mask(&response.body, &spellings) {
         response.body = masked.into();
     }
 }
@@ -113,22 +117,27 @@ fn basic_password(value: &HeaderValue) -> Option<String> {
     Some(password.to_owned())
 }
 
-/// Returns `content` with masks, if it is text that holds a token of at least `min_bytes`.
-fn mask_tokens(content: &[u8], tokens: &[String], min_bytes: usize) -> Option<String> {
-    let mut tokens = tokens.iter().filter(|token| token.len() >= min_bytes).peekable();
-    tokens.peek()?;
-    let original = std::str::from_utf8(content).ok()?;
-
-    // One spelling may contain another.
+/// Returns the spellings of the tokens of at least `min_bytes`. The longest come first, because one may contain another.
+fn spellings_of(tokens: &[String], min_bytes: usize) -> Vec<String> {
+    let tokens = tokens.iter().filter(|token| token.len() >= min_bytes);
     let mut spellings: Vec<String> = tokens.flat_map(|token| secrets::spellings(token)).collect();
     spellings.sort_by(|a, b| (Reverse(a.len()), a).cmp(&(Reverse(b.len()), b)));
     spellings.dedup();
+    spellings
+}
+
+/// Returns `content` with masks, if it is text that holds one of `spellings`.
+fn mask(content: &[u8], spellings: &[String]) -> Option<String> {
+    if spellings.is_empty() {
+        return None;
+    }
+    let original = std::str::from_utf8(content).ok()?;
 
     let mut masked: Option<String> = None;
     for spelling in spellings {
         let text = masked.as_deref().unwrap_or(original);
-        if text.contains(&spelling) {
-            masked = Some(text.replace(&spelling, MASK));
+        if text.contains(spelling) {
+            masked = Some(text.replace(spelling, MASK));
         }
     }
     masked
@@ -215,7 +224,7 @@ mod tests {
 
         for echo in ["Key/of+4711 b", r"Key\/of+4711 b", "Key%2Fof%2B4711%20b", "S2V5L29mKzQ3MTEgYg"] {
             assert_eq!(
-                mask_tokens(echo.as_bytes(), &tokens, MIN_SECRET_BYTES).as_deref(),
+                mask(echo.as_bytes(), &spellings_of(&tokens, MIN_SECRET_BYTES)).as_deref(),
                 Some(MASK),
                 "{echo}"
             );

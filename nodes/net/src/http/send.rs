@@ -156,7 +156,7 @@ impl RequestSender {
                     apply_redirect(request.to_mut(), &mut secret, status, &first.url, next, cx)?;
                 }
                 HopOutcome::Final(mut response) => {
-                    mask_repeated_secrets(&mut response, &request, secret.as_ref());
+                    mask_repeated_secrets(&mut response, &request, &first.url, secret.as_ref());
                     if let Some(gate) = &self.gate {
                         let wait =
                             throttling::requested_delay(response.status, &response.headers, cx.clock());

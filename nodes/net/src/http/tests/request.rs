@@ -211,6 +211,44 @@ async fn successful_response_loses_a_repeated_secret_unless_it_is_short() {
     assert_eq!(content(value!({"url": (shop.uri())}), inputs).await, value!("pencils *** ***"));
 }
 
+/// Returns the header `content-location` of the response, as the node shows it.
+async fn content_location(config: Value) -> Value {
+    let outputs = Value::from(run(config, value!({})).await.unwrap());
+    let headers = outputs.get("response").and_then(|response| response.get("headers")).unwrap();
+    headers.get("content-location").cloned().unwrap()
+}
+
+#[tokio::test]
+async fn header_of_a_response_loses_a_repeated_password_or_key() {
+    let echo = ResponseTemplate::new(200).insert_header("content-location", "/users/open-sesame-4711");
+    let shop = server(Mock::given(any()).respond_with(echo)).await;
+
+    for config in [
+        value!({
+            "url": (shop.uri()), "auth_type": "basic", "auth_username": "ada", "auth_password": "open-sesame-4711",
+        }),
+        value!({"url": (shop.uri()), "headers": {"X-Api-Key": "open-sesame-4711"}}),
+    ] {
+        assert_eq!(content_location(config).await, value!("/users/***"));
+    }
+}
+
+#[tokio::test]
+async fn header_of_a_response_loses_the_path_of_a_secret_url_also_after_a_redirect() {
+    let echo = ResponseTemplate::new(200).insert_header("content-location", "/hooks/Echoed0123456789");
+    let chat = server(Mock::given(path("/hooks/Echoed0123456789")).respond_with(echo)).await;
+    let moved = ResponseTemplate::new(307).insert_header("location", "/hooks/Echoed0123456789");
+    Mock::given(path("/old/Echoed0123456789")).respond_with(moved).mount(&chat).await;
+
+    for (folder, shown) in [("hooks", "/***"), ("old", "/hooks/***")] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("{}/{folder}/Echoed0123456789", chat.uri())).unwrap();
+
+        let config = value!({"url": (format!("file:{}", file.path().display()))});
+        assert_eq!(content_location(config).await, Value::from(shown));
+    }
+}
+
 #[tokio::test]
 async fn redirect_loop_fails() {
     let redirect_loop = ResponseTemplate::new(302).insert_header("location", "/again");
