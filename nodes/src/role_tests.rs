@@ -47,6 +47,7 @@ fn forbidden_value(role: Role) -> Option<Value> {
         Role::Listen => "127.0.0.1:9".into(),
         Role::Database | Role::Secret => "env:OTHER".into(),
         Role::Environment => value!({"NAME": "env:OTHER"}),
+        Role::PythonMemory => value!(513),
         Role::Sandbox => "trusted".into(),
         _ if matches!(role.noun(), Some("file" | "command")) => "/etc".into(),
         _ => return None,
@@ -96,6 +97,19 @@ fn every_forbidden_value_is_refused_at_registration() {
         }
     }
     assert!(checked > 20, "only {checked} fields are guarded");
+}
+
+#[test]
+fn memory_of_python_is_refused_at_registration_only_above_the_limit() {
+    let mut registry = catalog();
+    let mut settings = PolicySettings::default();
+    settings.python.memory_mb = 200;
+    NodePolicy::new(&settings, None).unwrap().guard(&mut registry, None).unwrap();
+    let refuses = |memory_mb: i64| is_refused(&registry, "Python", &value!({"memory_mb": memory_mb}));
+
+    assert!(!refuses(200));
+    assert!(refuses(201));
+    assert!(refuses(0), "0 means no limit");
 }
 
 #[test]

@@ -74,6 +74,9 @@ impl NodeGuard for DocumentGuard {
 
         let checks: Vec<Result<()>> = match value.role {
             Role::Environment => check_variables(value, &files.policy),
+            Role::PythonMemory => {
+                Vec::from_iter(value.value.as_u64().map(|mb| files.policy.check_python_memory(mb)))
+            }
             Role::Command => value.texts().take(1).map(|program| files.program(program).map(drop)).collect(),
             Role::DocumentFile => value.texts().map(|file| self.check_file(&folder.join(file))).collect(),
             _ => value.texts().map(|text| check_text(value, text, &files)).collect(),

@@ -176,6 +176,22 @@ impl NodePolicy {
         }
         Err(denied("policy.python", "`sandbox_mode: trusted` needs `nodes.trusted_python = true`"))
     }
+
+    /// Checks that a Python process may have `memory_mb` MiB, where 0 means no limit.
+    ///
+    /// # Errors
+    /// Kind `Denied`, code `policy.python`.
+    pub fn check_python_memory(&self, memory_mb: u64) -> Result<()> {
+        let Some(settings) = self.settings() else { return Ok(()) };
+        let limit = settings.python.memory_mb;
+        if (1..=u64::from(limit)).contains(&memory_mb) {
+            return Ok(());
+        }
+        Err(denied(
+            "policy.python",
+            format!("`memory_mb` exceeds `nodes.python.memory_mb`, which is {limit}"),
+        ))
+    }
 }
 
 /// A policy equals its clones: connections are shared only under the same one.

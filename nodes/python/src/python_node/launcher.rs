@@ -16,7 +16,7 @@ use kailash_core::{
 use kailash_nodes_kit::{
     artifacts::NodeArtifacts,
     frames::Frames,
-    policy::{FileAccess, denied},
+    policy::FileAccess,
     python_settings::PythonSettings,
     secret::{SecretRef, read_environment},
 };
@@ -92,15 +92,14 @@ impl PythonLauncher {
         for secret in config.environment.values().filter_map(|value| SecretRef::parse(value)) {
             policy.check_secret(&secret)?;
         }
+        if let Some(memory_mb) = config.memory_mb {
+            policy.check_python_memory(memory_mb.into())?;
+        }
+
         let mut settings = policy.python_settings();
         let memory = config
             .memory_mb
             .map_or(settings.memory, |mb| if mb == 0 { u64::MAX } else { u64::from(mb) << 20 });
-        if policy.settings().is_some() && memory > settings.memory {
-            let message =
-                format!("`memory_mb` exceeds `nodes.python.memory_mb`, which is {}", settings.memory >> 20);
-            return Err(denied("policy.python", message));
-        }
         settings.memory = memory.saturating_add(SHARED_BYTES);
         let artifacts = cx.services.get::<NodeArtifacts>().cloned().unwrap_or_default();
         Ok(Self {

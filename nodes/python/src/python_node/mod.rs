@@ -63,6 +63,7 @@ process_config! {
         /// The address space of each replica, in MiB. Defaults to `nodes.python.memory_mb` of a host, which also caps
         /// it, or to 512. A GPU needs 0, for no limit.
         #[serde(default)]
+        #[schemars(transform = Role::PythonMemory)]
         memory_mb: Option<u32>,
         /// The form in which the code gets JPEG and PNG files.
         #[serde(default)]
