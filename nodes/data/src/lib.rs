@@ -12,6 +12,7 @@ mod damage_tests;
 mod data_types;
 mod directory;
 mod encoding;
+mod formula;
 mod growing_file;
 mod growth;
 mod invalid_line;
@@ -31,9 +32,9 @@ mod text;
 mod transfer;
 mod xml;
 
-#[doc(hidden)]
-pub use csv::is_formula;
 pub use data_types::register as register_data_types;
+#[doc(hidden)]
+pub use formula::needs_formula_escape;
 use kailash_core::{Registry, Result};
 
 /// Registers the node types of this family.

@@ -6,7 +6,7 @@ use anyhow::Result;
 use jiff::tz::TimeZone;
 use kailash_core::{Map, Value, exec::Timestamp};
 use kailash_edge::plant::history::{Interval, Point};
-use kailash_nodes::data::is_formula;
+use kailash_nodes::data::needs_formula_escape;
 
 use crate::terminal::term::{columns, err, out, padded, sanitize};
 
@@ -150,7 +150,7 @@ fn csv_cell(value: &Value) -> String {
     };
 
     // A name or a text may come from a device, and a spreadsheet must not compute it.
-    let guard = if is_formula(text) { "'" } else { "" };
+    let guard = if needs_formula_escape(text) { "'" } else { "" };
     if text.contains([',', '"', '\n', '\r']) {
         return format!("\"{guard}{}\"", text.replace('"', "\"\""));
     }

@@ -216,7 +216,13 @@ fn open_table(path: &Path, options: &CsvWriteOptions) -> Result<Table> {
 
 fn settings(options: &CsvWriteOptions) -> TableSettings {
     let encoding = (!options.encoding.is_utf_8()).then(|| options.encoding.name());
-    TableSettings { headers: options.headers, encoding, skip_invalid: true, ..TableSettings::default() }
+    TableSettings {
+        headers: options.headers,
+        encoding,
+        skip_invalid: true,
+        has_escapes: options.rows.for_spreadsheets,
+        ..TableSettings::default()
+    }
 }
 
 fn check_format(table: &Table, path: &Path, options: &CsvWriteOptions) -> Result<()> {
@@ -259,16 +265,8 @@ fn find_header(
 ) -> Result<(u64, Vec<Text>)> {
     let keys = first.as_map();
     let has_key = |name: &str| keys.is_some_and(|keys| keys.contains_key(name));
-    let names = |table: &Table| -> Vec<Text> {
-        let name = |name: &str| match name.strip_prefix('\'') {
-            // This writer added the apostrophe to escape a formula.
-            Some(unescaped) if !has_key(name) && options.rows.needs_escape(unescaped) => {
-                Text::from(unescaped)
-            }
-            _ => Text::from(name),
-        };
-        table.columns().iter().map(|column| name(column.name())).collect()
-    };
+    let names =
+        |table: &Table| -> Vec<Text> { table.columns().iter().map(|column| column.name().into()).collect() };
     let names_after = |lines| {
         let delimiter = Some(char::from(options.rows.delimiter));
         let settings = TableSettings { delimiter, skip_lines: Some(lines), ..settings(options) };

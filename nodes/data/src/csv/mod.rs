@@ -15,5 +15,4 @@ mod table_file;
 mod writer;
 
 pub(super) use reader::CsvReader;
-pub use row_format::is_formula;
 pub(super) use writer::CsvWriter;

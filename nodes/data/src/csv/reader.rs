@@ -74,7 +74,7 @@ pub(crate) struct CsvReader {
     /// below set apart. Group names above a complete header may be taken for a title; 0 prevents that.
     skip_lines: Option<u64>,
     /// Whether to read the file like Python's `csv` module: no format detection and no trimming of spaces. Extra cells
-    /// are dropped, and a row has no value for a missing cell.
+    /// are dropped, a row has no value for a missing cell, and an apostrophe before a formula stays.
     plain: bool,
     /// Whether to skip a damaged line with a warning. Otherwise it fails a run, and a flow applies `flow.on_error`.
     skip_invalid: bool,

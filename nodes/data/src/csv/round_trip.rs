@@ -27,6 +27,8 @@ fn cell() -> impl Strategy<Value = String> {
             "1.234",
             "sep=;",
             "```",
+            "+A1",
+            "'=1",
             " x",
             "name",
             "id",
@@ -54,7 +56,7 @@ fn table() -> impl Strategy<Value = (Vec<String>, Vec<Vec<String>>)> {
 }
 
 fn options(delimiter: u8, line_ending: LineEnding, encoding: &str, append: bool) -> CsvWriteOptions {
-    let rows = RowFormat { delimiter, line_ending, has_decimal_comma: false, for_spreadsheets: false };
+    let rows = RowFormat { delimiter, line_ending, has_decimal_comma: false, for_spreadsheets: true };
     let encoding = encoding.parse().unwrap();
     CsvWriteOptions {
         headers: true,

@@ -9,6 +9,8 @@ use kailash_core::{Error, Result, Text, columns::Cell};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::formula::needs_formula_escape;
+
 /// The line ending to write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -68,8 +70,8 @@ impl RowFormat {
     }
 
     /// Returns whether `text` needs a leading apostrophe so that spreadsheets treat it as text.
-    pub(super) fn needs_escape(&self, text: &str) -> bool {
-        self.for_spreadsheets && is_formula(text)
+    fn needs_escape(&self, text: &str) -> bool {
+        self.for_spreadsheets && needs_formula_escape(text)
     }
 
     fn escape<'a>(&self, text: &'a str) -> Cow<'a, str> {
@@ -115,16 +117,6 @@ impl RowFormat {
         }
         Ok(buffer)
     }
-}
-
-/// Returns whether a spreadsheet would evaluate `text`. Numbers such as `-5` are not formulas. Some spreadsheets accept
-/// full-width operators and skip a leading tab or carriage return.
-#[must_use]
-pub fn is_formula(text: &str) -> bool {
-    let rest = text.trim_start();
-    rest.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
-        && rest.replace(',', ".").trim_end().parse::<f64>().is_err()
-        || text.starts_with(['\t', '\r'])
 }
 
 impl RowBuffer {
@@ -191,10 +183,8 @@ mod tests {
 
     #[test]
     fn formulas_are_escaped_and_numbers_are_not() {
-        let values = value!(["=1+1", "+41 79", "@x", "-cmd", " =1", "a=1", "-5", "-0,5", (-5), (-1.5)]);
-        assert_eq!(line(&values, &[]), "'=1+1,'+41 79,'@x,'-cmd,' =1,a=1,-5,\"-0,5\",-5,-1.5\n");
-        let values = value!(["＝1+1", "＋1", "－1", "＠x", "\t=1", "\rx"]);
-        assert_eq!(line(&values, &[]), "'＝1+1,'＋1,'－1,'＠x,'\t=1,\"'\rx\"\n");
+        let values = value!(["=1+1", "+41 79", "'=1", " =1", "\r@x", "-0,5", (-5), (-1.5)]);
+        assert_eq!(line(&values, &[]), "'=1+1,+41 79,''=1,' =1,\"'\r@x\",\"-0,5\",-5,-1.5\n");
     }
 
     #[test]

@@ -47,14 +47,20 @@ pub(crate) struct CsvWriter {
     /// run, because an appending node is not re-executed after a crash during the append. In a run, each
     /// append copies the file, so that it is never incomplete. Compressed files and workbooks are refused.
     append: bool,
-    /// Whether to prefix text that a spreadsheet would interpret as a formula, such as `=1+1`, with an apostrophe.
-    /// Numbers such as -5 are unchanged. The names of columns are protected too.
+    /// Whether text that a spreadsheet would evaluate gets a leading apostrophe, which `CSVReader` removes again: text
+    /// that begins with `=` or `@`, or with a sign and then holds a call or a reference. Numbers and phone numbers are
+    /// unchanged. The names of columns are protected too.
+    #[serde(default = "default_for_spreadsheets")]
     for_spreadsheets: bool,
     /// Whether to write numbers with a decimal comma, as spreadsheets in many locales expect.
     decimal_comma: bool,
     /// The text encoding, such as utf-8-sig (with a byte order mark, for Excel), utf-16 or windows-1252 [default: utf-8].
     #[schemars(transform = Role::Data)]
     encoding: Option<String>,
+}
+
+fn default_for_spreadsheets() -> bool {
+    true
 }
 
 ports! {
@@ -83,7 +89,11 @@ impl NodeType for CsvWriter {
     }
 
     fn sdk(_: &str) -> SdkNode {
-        SdkNode::new().set("line_ending", "crlf").set("create_directories", true).ignored(&["columns"])
+        SdkNode::new()
+            .set("line_ending", "crlf")
+            .set("create_directories", true)
+            .set("for_spreadsheets", false)
+            .ignored(&["columns"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -224,6 +234,7 @@ mod tests {
     use kailash_nodes_kit::files::WorkDir;
 
     use super::*;
+    use crate::csv::CsvReader;
 
     struct WriterFixture(tempfile::TempDir);
 
@@ -239,6 +250,13 @@ mod tests {
 
         async fn write(&self, config: Value, data: Value) -> Result<Map> {
             self.node(config).run(value!({"file_path": "out.csv", "data": data})).await
+        }
+
+        async fn read(&self, config: Value) -> Value {
+            let reader = NodeTest::new::<CsvReader>(config, &Services::default()).unwrap();
+            let path = self.0.path().join("out.csv");
+            let outputs = reader.run(value!({"file_path": (path.to_str().unwrap())})).await.unwrap();
+            outputs.get("data").cloned().unwrap()
         }
 
         fn content(&self) -> String {
@@ -336,7 +354,7 @@ mod tests {
     async fn spreadsheet_output_is_encoded_and_escapes_formulas() {
         let fixture = WriterFixture::new();
         let config = value!({
-            "for_spreadsheets": true, "decimal_comma": true, "delimiter": ";", "encoding": "windows-1252",
+            "decimal_comma": true, "delimiter": ";", "encoding": "windows-1252",
         });
         fixture
             .write(config.clone(), value!([{"name": "=1+1", "price": (-5.5)}, {"name": "5 €"}]))
@@ -346,6 +364,28 @@ mod tests {
         assert_eq!(bytes, b"name;price\n'=1+1;-5,5\n5 \x80;\n");
         let error = fixture.write(config, value!([{"name": "ж"}])).await.unwrap_err();
         assert_eq!((error.code(), error.place()), ("text.encoding", Some("row 1")));
+    }
+
+    #[tokio::test]
+    async fn formula_is_escaped_in_the_file_and_read_back_unchanged() {
+        let fixture = WriterFixture::new();
+        let rows = value!([{"=name": "=1+1", "phone": "+41 79"}, {"=name": "'=2", "phone": "'none'"}]);
+        fixture.write(value!({}), rows.clone()).await.unwrap();
+        assert_eq!(fixture.content(), "'=name,phone\n'=1+1,+41 79\n''=2,'none'\n");
+
+        assert_eq!(fixture.read(value!({})).await, rows);
+        let plain = fixture.read(value!({"plain": true})).await;
+        assert_eq!(plain.as_list().unwrap()[0], value!({"'=name": "'=1+1", "phone": "+41 79"}));
+    }
+
+    #[tokio::test]
+    async fn without_for_spreadsheets_text_is_written_as_it_is() {
+        let fixture = WriterFixture::new();
+        for _ in 0..2 {
+            let config = value!({"for_spreadsheets": false, "append": true});
+            fixture.write(config, value!([{"'=a": "=1+1", "b": 2}])).await.unwrap();
+        }
+        assert_eq!(fixture.content(), "'=a,b\n=1+1,2\n=1+1,2\n");
     }
 
     #[tokio::test]

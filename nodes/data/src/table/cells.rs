@@ -2,7 +2,10 @@
 
 use std::ops::Range;
 
+use memchr::memchr;
+
 use super::simple_row;
+use crate::formula;
 
 /// The byte range of a cell in the buffer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -11,12 +14,14 @@ pub(super) struct CellSpan {
     end: u32,
     /// Whether the cell was quoted. If so, emptiness is intentional and spaces are significant.
     pub(super) is_quoted: bool,
+    /// Whether an apostrophe before the range escapes a formula.
+    is_escaped: bool,
 }
 
 impl CellSpan {
     #[inline]
     pub(super) fn new(range: Range<usize>, is_quoted: bool) -> Self {
-        Self { start: range.start as u32, end: range.end as u32, is_quoted }
+        Self { start: range.start as u32, end: range.end as u32, is_quoted, is_escaped: false }
     }
 }
 
@@ -82,10 +87,12 @@ impl CellBuffer {
         rows.map(|row| self.row(row).get(column).map_or(0..0, |cell| cell.start..cell.end)).collect()
     }
 
-    /// Returns the range from the first to the last cell of `row`, with their quotes.
+    /// Returns the range from the first to the last cell of `row`, with their quotes and escapes.
     pub(super) fn row_range(&self, row: usize) -> Range<usize> {
         let cells = self.row(row);
-        let start = cells.first().map_or(0, |cell| cell.start.saturating_sub(cell.is_quoted.into()));
+        let start = cells.first().map_or(0, |cell| {
+            cell.start.saturating_sub(u32::from(cell.is_quoted) + u32::from(cell.is_escaped))
+        });
         let end = cells.last().map_or(0, |cell| cell.end + u32::from(cell.is_quoted));
         start as usize..end as usize
     }
@@ -174,6 +181,23 @@ impl CellBuffer {
             cell.end = cell.start + to as u32;
             // Blank the remainder so that no partial character is left in the buffer.
             text[to..].fill(b' ');
+        }
+    }
+
+    /// Takes the apostrophe that escapes a formula out of each cell. `text` is the buffer as valid UTF-8.
+    pub(super) fn unescape_formulas(&mut self, text: &str) {
+        // Most tables have no apostrophe, and one search is cheaper than a look at each cell.
+        if memchr(b'\'', text.as_bytes()).is_none() {
+            return;
+        }
+
+        for row in &self.rows {
+            for cell in &mut self.cells[row.first as usize..row.end as usize] {
+                if text.get(cell.start as usize..cell.end as usize).and_then(formula::unescape).is_some() {
+                    cell.start += 1;
+                    cell.is_escaped = true;
+                }
+            }
         }
     }
 

@@ -11,6 +11,7 @@ use super::{
     header::HeaderSample,
     settings::{Inference, TableSettings},
 };
+use crate::formula;
 
 /// Returns the names, and the number of rows that the header takes. Without a header, the columns are numbered.
 pub(super) fn read(
@@ -48,7 +49,8 @@ pub(super) fn read(
         let is_quoted = cells.row(0).get(column).is_some_and(|cell| cell.is_quoted);
         // A header within a file may have a byte order mark of its own.
         let text = if cells.line(0) > 1 { text.trim_start_matches('\u{feff}') } else { text };
-        Ok(String::from(if is_quoted || settings.is_plain { text } else { text.trim() }))
+        let text = if is_quoted || settings.is_plain { text } else { text.trim() };
+        Ok(formula::unescape(text).filter(|_| settings.removes_escapes()).unwrap_or(text).to_owned())
     };
     let names: Vec<String> = match name_rows {
         0 => (1..=width).map(|number| number.to_string()).collect(),

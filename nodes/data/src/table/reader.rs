@@ -197,6 +197,9 @@ impl Table {
         while let Some(mut cells) = self.rows.next(buffer, &self.path)? {
             let invalid = &mut self.rows.scanner.invalid;
             let text = invalid.valid_text(&mut cells, &self.schema.columns, &self.settings, &self.path)?;
+            if self.settings.removes_escapes() {
+                cells.unescape_formulas(&text);
+            }
             if cells.len() > 0 {
                 return Ok(Some(Batch {
                     text: Arc::new(text),

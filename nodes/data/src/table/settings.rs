@@ -92,6 +92,8 @@ pub struct TableSettings {
     pub skip_invalid: bool,
     /// Whether a last row without a line break is skipped in the same way, even if it looks complete.
     pub skip_incomplete: bool,
+    /// Whether an apostrophe before a formula is an [escape](crate::formula), unless the table is plain or a sheet.
+    pub(crate) has_escapes: bool,
     /// Whether the text was converted from a workbook sheet.
     pub(crate) is_sheet: bool,
     /// The index and the last line of each column of that sheet.
@@ -129,6 +131,7 @@ impl Default for TableSettings {
             max_bytes: u64::MAX,
             skip_invalid: false,
             skip_incomplete: false,
+            has_escapes: true,
             is_sheet: false,
             last_lines: Vec::new(),
             accepts_empty: false,
@@ -170,6 +173,10 @@ impl TableSettings {
 
     pub(super) fn zone(&self) -> Result<Option<TimeZone>> {
         self.timezone.as_deref().map(parse_zone).transpose()
+    }
+
+    pub(super) fn removes_escapes(&self) -> bool {
+        self.has_escapes && !self.is_plain && !self.is_sheet
     }
 
     pub(super) fn delimiter_byte(&self) -> Result<Option<u8>> {
