@@ -6,7 +6,7 @@ use anyhow::Result;
 use kailash_core::{
     Workflow,
     format::{Syntax, to_text},
-    validate::{Issue, Issues},
+    validate::Issue,
     workflow::Dialect,
 };
 
@@ -86,10 +86,10 @@ fn prepare(args: &Args) -> Result<Result<(SourceText, Workflow, RunRequest), Ref
     }
     let text = to_text(journaled.document(), Dialect::Own, Syntax::Json)?;
     let source = SourceText::new(format!("run {}", journaled.run()), text, Syntax::Json);
-    let document = journaled.document().clone();
-    Ok(load::workflow(source, document)
-        .map(|(source, workflow)| {
-            (source, workflow, RunRequest::Resume { journaled: Box::new(journaled), journal })
-        })
-        .map_err(|refusal| Refusal { issues: Issues(refusal.issues).0, ..refusal }))
+    Ok(match journaled.workflow_builder().build(&load::registry()) {
+        Ok(workflow) => {
+            Ok((source, workflow, RunRequest::Resume { journaled: Box::new(journaled), journal }))
+        }
+        Err(issues) => Err(Refusal::in_source(source, issues)),
+    })
 }

@@ -3,15 +3,16 @@
 use std::collections::{HashMap, HashSet};
 
 use kailash_core::{
-    Error, ErrorKind, Map, Result, Retry, RunId, RunStatus, Text, UnitId, Value,
+    Error, ErrorKind, Map, Result, Retry, RunId, RunStatus, Text, UnitId, Value, Workflow, WorkflowBuilder,
     exec::Timestamp,
     format::document_of,
     node::{Outputs, Wake, Woken},
-    workflow::{Document, Params},
+    workflow::{Document, DocumentFiles, Params},
 };
 
 use super::{
     CarriedResult, CarriedResults, Journal, SignalBuffer,
+    documents::decode_files,
     reader::{RecordReader, unknown_run_error},
     record::{FORMAT, JournalRecord, MemoryChange, UnitPath},
 };
@@ -24,6 +25,8 @@ pub struct JournaledRun {
     /// The release that started the run.
     release: Text,
     document: Document,
+    /// Empty also for a run of a release that did not record them.
+    files: DocumentFiles,
     params: Params,
     versions: NodeVersions,
     end: Option<RunEnd>,
@@ -275,6 +278,7 @@ impl JournaledRun {
             kailash: release,
             at: started_at,
             document,
+            files,
             nodes,
             everywhere,
             versions,
@@ -288,6 +292,10 @@ impl JournaledRun {
         FORMAT.check(format)?;
         let document = document.load(&*journal.blobs).await?;
         let document = document_of(&document).map_err(Error::from)?;
+        let files = match files {
+            Some(stored) => decode_files(*stored, &*journal.blobs).await?,
+            None => DocumentFiles::new(),
+        };
         let mut params = Params::new();
         for (node, inputs) in expect_map(nodes.load(&*journal.blobs).await?)? {
             for (name, value) in expect_map(inputs)? {
@@ -306,6 +314,7 @@ impl JournaledRun {
             started_at,
             release,
             document,
+            files,
             params,
             versions,
             end,
@@ -345,6 +354,21 @@ impl JournaledRun {
     #[must_use]
     pub fn document(&self) -> &Document {
         &self.document
+    }
+
+    /// Returns a builder for the workflow with which the run began. It reads no `workflow_file` that the run has kept.
+    #[must_use]
+    pub fn workflow_builder(&self) -> WorkflowBuilder {
+        let mut builder = WorkflowBuilder::from(self.document.clone());
+        builder.keep_files(self.files.clone());
+        builder
+    }
+
+    /// Returns whether `workflow` has all documents that the run has kept.
+    #[must_use]
+    pub fn is_of(&self, workflow: &Workflow) -> bool {
+        *workflow.document() == self.document
+            && self.files.iter().all(|(path, kept)| workflow.files().get(path) == Some(kept))
     }
 
     /// Returns the node type versions that the run started with.

@@ -9,6 +9,7 @@
 //! on and its own `Started` record are durable.
 
 mod blocked_runs;
+mod documents;
 mod end_recorder;
 mod history;
 pub(crate) mod interruptions;
@@ -36,6 +37,7 @@ use kailash_core::{
 };
 
 pub(crate) use blocked_runs::{BlockedRunGuard, BlockedRuns};
+pub(crate) use documents::EncodedDocuments;
 pub use end_recorder::{EndRecorder, RunEnding};
 pub use history::{HistoryEntry, TimedHistoryEntry};
 pub use journaled_run::{JournaledRun, RunEnd};

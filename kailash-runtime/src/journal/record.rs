@@ -55,6 +55,9 @@ pub(crate) enum JournalRecord {
         name: Text,
         /// The document in the native Kailash format.
         document: Payload,
+        /// The documents that its nodes have read from files, by path. Older releases did not record them.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        files: Option<Box<Payload>>,
         /// The run parameters for single nodes (`nodes`) and for all nodes (`everywhere`).
         nodes: Payload,
         everywhere: Payload,
@@ -297,8 +300,9 @@ impl JournalRecord {
     /// Returns the values of the record.
     pub(super) fn payloads_mut(&mut self) -> Vec<&mut Payload> {
         match self {
-            Self::RunStarted { document, nodes, everywhere, carried, .. } => {
-                [document, nodes, everywhere].into_iter().chain(carried.as_deref_mut()).collect()
+            Self::RunStarted { document, files, nodes, everywhere, carried, .. } => {
+                let optional = [files.as_deref_mut(), carried.as_deref_mut()].into_iter().flatten();
+                [document, nodes, everywhere].into_iter().chain(optional).collect()
             }
             Self::Done { outputs, .. } => outputs.iter_mut().flatten().collect(),
             Self::Woken { signal, .. } => signal.iter_mut().collect(),

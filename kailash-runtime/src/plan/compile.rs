@@ -89,7 +89,7 @@ impl Plan {
             versions,
             remote_nodes,
             warmups: warmups.collect(),
-            encoded_document: OnceLock::new(),
+            encoded_documents: OnceLock::new(),
         })
     }
 }

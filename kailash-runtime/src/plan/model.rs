@@ -5,7 +5,6 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use bytes::Bytes;
 use kailash_core::{
     Kind, Path, Text, Value, Workflow,
     exec::NodeOptions,
@@ -17,6 +16,7 @@ use kailash_core::{
 use super::{
     RemoteNode, bind::ExtraParams, cost::CostEstimate, enum_checks::EnumChecks, versions::NodeVersions,
 };
+use crate::journal::EncodedDocuments;
 
 /// A workflow compiled against its node types and a host's services, ready to run any number of times.
 pub struct Plan {
@@ -42,8 +42,8 @@ pub struct Plan {
     pub(crate) remote_nodes: Vec<RemoteNode>,
     /// The warmups of the bodies that run in this process, including those in nested workflows.
     pub(crate) warmups: Vec<Arc<Warmup>>,
-    /// The workflow's document in the journal's encoding, cached on first use.
-    pub(crate) encoded_document: OnceLock<Bytes>,
+    /// The workflow's documents in the journal's encoding, cached on first use.
+    pub(crate) encoded_documents: OnceLock<EncodedDocuments>,
 }
 
 /// The nodes of one workflow or one cycle, in topological order.

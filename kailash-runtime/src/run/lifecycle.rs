@@ -6,14 +6,12 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Map, RunId, RunStatus, Workflow,
     event::EventKind,
     exec::{Monotonic, Priority, TAKEN_OVER, Timestamp},
-    format::write,
     node::BoxFuture,
-    workflow::{Dialect, Params},
+    workflow::Params,
 };
 use tokio::{runtime::Handle, sync::Notify};
 
@@ -28,9 +26,9 @@ use super::{
 };
 use crate::{
     journal::{
-        FORMAT, JournalRecord, JournalWriter, JournaledRun, PRIORITY_LABEL, Payload, PendingNotes, PriorRun,
-        ResumeCondition, SignalBuffer, TIME_LABEL, interruptions::COMPENSATES_LABEL, priority_of,
-        run_ended_error,
+        EncodedDocuments, FORMAT, JournalRecord, JournalWriter, JournaledRun, PRIORITY_LABEL, Payload,
+        PendingNotes, PriorRun, ResumeCondition, SignalBuffer, TIME_LABEL, interruptions::COMPENSATES_LABEL,
+        priority_of, run_ended_error,
     },
     plan::Plan,
     schedule::{Schedule, leaves_effects},
@@ -268,14 +266,15 @@ fn run_started_record(
         labels.insert(COMPENSATES_LABEL, true);
     }
     let carried = start.carried.as_ref().map(Payload::encode_value).transpose()?;
-    let document = plan.encoded_document()?;
+    let documents = plan.encoded_documents()?;
     let nodes: Map = params.nodes().map(|(id, inputs)| (id.clone(), inputs.clone().into())).collect();
     Ok(JournalRecord::RunStarted {
         format: FORMAT,
         kailash: env!("CARGO_PKG_VERSION").into(),
         at,
         name: plan.workflow.name().clone(),
-        document: Payload::Encoded(document),
+        document: Payload::Encoded(documents.outermost.clone()),
+        files: documents.files.clone().map(|files| Box::new(Payload::Encoded(files))),
         nodes: Payload::Inline(nodes.into()),
         everywhere: Payload::Inline(params.everywhere().clone().into()),
         versions: if carried.is_some() { plan.versions.of_retry() } else { plan.versions.clone() },
@@ -449,13 +448,13 @@ impl Drop for RunGuard<'_> {
 }
 
 impl Plan {
-    /// Returns the workflow's document in the journal's encoding. It is encoded only once.
-    fn encoded_document(&self) -> Result<Bytes, Error> {
-        if let Some(encoded) = self.encoded_document.get() {
-            return Ok(encoded.clone());
+    /// Returns the workflow's documents in the journal's encoding. They are encoded only once.
+    fn encoded_documents(&self) -> Result<&EncodedDocuments, Error> {
+        if let Some(encoded) = self.encoded_documents.get() {
+            return Ok(encoded);
         }
-        let encoded = Payload::encode_value(&write(self.workflow.document(), Dialect::Own)?)?;
-        Ok(self.encoded_document.get_or_init(|| encoded).clone())
+        let encoded = EncodedDocuments::of(&self.workflow)?;
+        Ok(self.encoded_documents.get_or_init(|| encoded))
     }
 
     /// Returns, for each slot, the number of reads after which its value may be dropped. Outputs of leaf nodes and

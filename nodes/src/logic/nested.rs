@@ -38,14 +38,7 @@ pub(super) fn load_document(
                 inner
             })
         }
-        (None, Some(file)) => {
-            let path = setup.nesting.resolve(file);
-            setup
-                .registry
-                .check_file(&path)
-                .map_err(Issues::from)
-                .and_then(|()| read_file(&path, setup.registry))
-        }
+        (None, Some(file)) => setup.nesting.document_in(file, |path| read_file(path, setup.registry)),
         _ => {
             let message = "exactly one of `workflow` and `workflow_file` is needed";
             setup.issues.push(Issue::error("workflow.source", message).in_config());
@@ -84,6 +77,8 @@ fn without_unversioned_outputs(inline: &Value, setup: &mut Setup<'_>) -> Value {
 }
 
 fn read_file(path: &std::path::Path, registry: &Registry) -> Result<Document, Issues> {
+    registry.check_file(path)?;
+
     let failed = |error| Error::io(path, error);
     let mut text = String::new();
     // Read one byte more than the limit, regardless of the size that the file reports.

@@ -79,7 +79,7 @@ impl RunReplayer {
     }
 
     /// Returns the workflow of a run: that of its waiting caller, the registered one if it is unchanged, or one built
-    /// from the run's document.
+    /// from the run's documents.
     pub(super) fn workflow_of(&self, journaled: &JournaledRun, version: u32) -> Result<Workflow> {
         if let Some(caller) = self.store.state.locked().callers.get(&journaled.run()) {
             return Ok(caller.workflow.clone());
@@ -87,12 +87,12 @@ impl RunReplayer {
 
         let registered = self.workflows.version(&journaled.document().name, version);
         if let Ok(registered) = registered
-            && registered.workflow.document() == journaled.document()
+            && journaled.is_of(&registered.workflow)
         {
             return Ok(registered.workflow);
         }
 
-        Ok(self.workflows.rebuild(journaled.document())?)
+        Ok(self.workflows.rebuild(journaled)?)
     }
 
     /// Returns the workflow of a run that has not ended. Without a journal, only registered workflows are available.
@@ -102,11 +102,12 @@ impl RunReplayer {
             return Ok(None);
         }
         match (self.workflows.version(&summary.workflow, summary.version), &self.store.storage) {
-            (Ok(registered), _) => Ok(Some(registered.workflow)),
-            (Err(_), Some(storage)) => {
+            // The files of a version may have changed since the run began.
+            (Ok(registered), _) if registered.workflow.files().is_empty() => Ok(Some(registered.workflow)),
+            (_, Some(storage)) => {
                 self.workflow_of(&storage.journal.load(run).await?, summary.version).map(Some)
             }
-            (Err(_), None) => Ok(None),
+            (registered, None) => Ok(registered.ok().map(|registered| registered.workflow)),
         }
     }
 }

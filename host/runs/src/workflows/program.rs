@@ -8,7 +8,7 @@ use std::{
 use kailash_core::{
     Registry, Result, Text, Workflow, WorkflowBuilder, locks::RwLockExt, validate::Issues, workflow::Document,
 };
-use kailash_runtime::task;
+use kailash_runtime::{JournaledRun, task};
 
 use super::Workflows;
 
@@ -30,18 +30,21 @@ impl ProgramWorkflows {
         self.0.read_locked().get(name).cloned()
     }
 
-    /// Builds a stored document. That of an earlier version gets the functions of the program's present workflow.
+    /// Builds a stored document, unless it is that of the program's present workflow.
     pub(super) fn build(&self, document: Document, registry: &Registry) -> Result<Workflow, Issues> {
-        let Some(present) = self.get(&document.name) else {
-            return WorkflowBuilder::from(document).build(registry);
-        };
-        if *present.document() == document {
-            return Ok(present);
+        match self.get(&document.name) {
+            Some(present) if *present.document() == document => Ok(present),
+            _ => self.build_earlier(&WorkflowBuilder::from(document), registry),
         }
+    }
+
+    /// Builds an earlier version of a workflow, with the functions of the program's present one.
+    fn build_earlier(&self, builder: &WorkflowBuilder, registry: &Registry) -> Result<Workflow, Issues> {
+        let Some(present) = self.get(&builder.document().name) else { return builder.build(registry) };
 
         let mut registry = registry.clone();
         registry.add_types_of(&present);
-        WorkflowBuilder::from(document).build(&registry)
+        builder.build(&registry)
     }
 }
 
@@ -81,8 +84,12 @@ impl Workflows {
         names.iter().flat_map(|name| self.in_use(name)).collect()
     }
 
-    /// Builds the document of a run again.
-    pub(crate) fn rebuild(&self, document: &Document) -> Result<Workflow, Issues> {
-        task::compute_in_place(|| self.0.program.build(document.clone(), &self.0.registry))
+    /// Builds the documents of a run again, unless they are those of the program's present workflow.
+    pub(crate) fn rebuild(&self, run: &JournaledRun) -> Result<Workflow, Issues> {
+        let program = &self.0.program;
+        match program.get(&run.document().name) {
+            Some(present) if run.is_of(&present) => Ok(present),
+            _ => task::compute_in_place(|| program.build_earlier(&run.workflow_builder(), &self.0.registry)),
+        }
     }
 }

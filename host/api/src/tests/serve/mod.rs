@@ -22,6 +22,7 @@ mod fuzz;
 mod guard;
 mod hub;
 mod input_rights;
+mod kept_documents;
 mod key_restrictions;
 mod load;
 mod metrics;
