@@ -25,8 +25,9 @@ pub use kailash_runtime::{
     JournaledRun, KeyPage, KeyQuery, LinkTransport, Linker, LocalRuntime, MemoryLimits, NodeChange,
     NodeError, NodeFate, NodeHealth, NodeRef, NodeStats, NodeStatus, NodeWarning, OutputRetention,
     PeerConnection, PeerConnector, Permit, Plan, Prepared, Results, ResumeCondition, RunControl, RunEnd,
-    RunError, RunHandle, Runtime, SalvageOutcome, Salvaged, Settings, Stall, StartOptions, SteadyTime,
-    Summary, System, TimedHistoryEntry, TimelineEntry, TimerClock, Unfinished, WarmupReport, runtime_by_name,
+    RunError, RunHandle, RunSignal, Runtime, SalvageOutcome, Salvaged, Settings, Stall, StartOptions,
+    SteadyTime, Summary, System, TimedHistoryEntry, TimelineEntry, TimerClock, Unfinished, WarmupReport,
+    runtime_by_name,
 };
 
 #[cfg(feature = "isolated")]

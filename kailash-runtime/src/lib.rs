@@ -111,8 +111,8 @@ pub use flow::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime, SocketF
 pub use flow::{RedisListener, RedisSockets};
 pub use journal::{
     CarriedResults, EndRecorder, HistoryEntry, Journal, JournaledRun, LastRecord, NodeNotes, Replayer,
-    ResumeCondition, RetryOptions, RunEnd, RunEnding, SalvageOutcome, Salvaged, SignalWaits, Summary,
-    TimedHistoryEntry, TimelineEntry,
+    ResumeCondition, RetryOptions, RunEnd, RunEnding, RunSignal, SalvageOutcome, Salvaged, SignalWaits,
+    Summary, TimedHistoryEntry, TimelineEntry,
 };
 pub use memory_limits::MemoryLimits;
 pub use plan::{Plan, WarmupReport};

@@ -21,7 +21,7 @@ use crate::{
     state::App,
 };
 
-static IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+pub(crate) static IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
 /// The `Idempotency-Key` and `traceparent` headers of an execute request.
@@ -70,7 +70,23 @@ pub(crate) async fn accepted_response(app: &App, submitted: SubmittedRun) -> Res
     ))
 }
 
-/// Builds the submit key from the `Idempotency-Key` header, which has up to 255 printable characters.
+/// Returns the key in the `Idempotency-Key` header, which has up to 255 printable characters, in the caller's namespace.
+pub(crate) fn callers_key(caller: &Caller, key: &HeaderValue) -> Result<String, Problem> {
+    let key = key.to_str().ok().filter(|key| !key.is_empty() && key.len() <= 255);
+    let invalid_key =
+        || Error::invalid("submit.key", "an idempotency key must have 1 to 255 printable ASCII characters");
+    let key = key.ok_or_else(invalid_key)?;
+    // A header cannot contain a line break, so these prefixes form separate namespaces.
+    Ok(match &caller.key {
+        // Replaying the request of another caller would reveal the outputs.
+        Some(api_key) if !caller.can_see_outputs() => format!("{}\n{key}", api_key.id),
+        // The keys of schedules are predictable: using one would suppress a scheduled run.
+        _ if key.starts_with("schedule/") => format!("\n{key}"),
+        _ => key.to_owned(),
+    })
+}
+
+/// Builds the submit key from the `Idempotency-Key` header.
 pub(crate) fn submit_key(
     caller: &Caller,
     workflow: &Workflow,
@@ -78,18 +94,7 @@ pub(crate) fn submit_key(
     inputs: &Map,
     key: &HeaderValue,
 ) -> Result<SubmitKey, Problem> {
-    let key = key.to_str().ok().filter(|key| !key.is_empty() && key.len() <= 255);
-    let invalid_key =
-        || Error::invalid("submit.key", "an idempotency key must have 1 to 255 printable ASCII characters");
-    let key = key.ok_or_else(invalid_key)?;
-    // A header cannot contain a line break, so these prefixes form separate namespaces.
-    let key = match &caller.key {
-        // Replaying the request of another caller would reveal the outputs.
-        Some(api_key) if !caller.can_see_outputs() => format!("{}\n{key}", api_key.id),
-        // The keys of schedules are predictable: using one would suppress a scheduled run.
-        _ if key.starts_with("schedule/") => format!("\n{key}"),
-        _ => key.to_owned(),
-    };
+    let key = callers_key(caller, key)?;
     let mut payload = Value::from(inputs.clone()).to_json()?.into_bytes();
     if version == 0 {
         payload.extend_from_slice(&workflow.fingerprint().to_be_bytes());
@@ -97,10 +102,15 @@ pub(crate) fn submit_key(
     Ok(SubmitKey::new(workflow.name(), &key, &payload))
 }
 
-/// Describes the header `Idempotency-Key`.
+/// Describes the header `Idempotency-Key` of a request that starts a run.
 pub(crate) fn idempotency_key(operation: Operation) -> Operation {
     let description = "A request to the same workflow with the same key and inputs returns the run of the first \
                        request. The same key with other inputs is rejected with 409.";
+    key_header(operation, description)
+}
+
+/// Describes the header `Idempotency-Key`.
+pub(crate) fn key_header(operation: Operation, description: &str) -> Operation {
     let schema = json!({ "type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[!-~][\\t -~]*$" });
     operation.parameter("header", "Idempotency-Key", description, schema)
 }

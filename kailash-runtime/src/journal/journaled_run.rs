@@ -11,7 +11,7 @@ use kailash_core::{
 };
 
 use super::{
-    CarriedResult, CarriedResults, Journal, SignalBuffer,
+    CarriedResult, CarriedResults, Journal, RunSignal, SignalBuffer,
     documents::decode_files,
     reader::{RecordReader, unknown_run_error},
     record::{FORMAT, JournalRecord, MemoryChange, UnitPath},
@@ -259,8 +259,10 @@ impl JournaledRun {
                         };
                         units.wake(unit, signal, &mut signals);
                     }
-                    JournalRecord::Signalled { name, value } => {
-                        signals.force_push(name, value.load(&*journal.blobs).await?);
+                    JournalRecord::Signalled { name, value, key } => {
+                        let signal = RunSignal { name, value: value.load(&*journal.blobs).await?, key };
+                        signals.keys.insert(&signal);
+                        signals.force_push(signal.name, signal.value);
                     }
                     JournalRecord::RunSuspended { events, .. } => {
                         units.suspend_run();

@@ -21,6 +21,7 @@ mod record;
 mod replay;
 mod retry;
 mod salvage;
+mod signal_keys;
 mod signal_waits;
 mod signals;
 mod summary;
@@ -32,7 +33,7 @@ mod writer;
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, ErrorKind, Result, RunId, RunStatus, Text, Value,
+    Error, ErrorKind, Result, RunId, RunStatus,
     exec::{BlobStore, RunLog, Timestamp},
 };
 
@@ -53,6 +54,8 @@ pub use replay::Replayer;
 pub(crate) use retry::{CarriedResult, leaves_doubt};
 pub use retry::{CarriedResults, RetryOptions};
 pub use salvage::{SalvageOutcome, Salvaged};
+pub use signal_keys::RunSignal;
+pub(crate) use signal_keys::SignalKeys;
 pub use signal_waits::SignalWaits;
 pub(crate) use signals::{SignalBuffer, SignalUsage};
 pub use summary::{LastRecord, Summary};
@@ -170,14 +173,14 @@ impl Journal {
     }
 
     /// Stores a signal for a suspended run that is not waiting for it. The run stays suspended and is not loaded.
-    /// Returns `false` if the run waits, or may wait, for the signal; the caller must then resume the run with it. If a
-    /// driver writes to the run concurrently, one of the two writers fails.
+    /// Returns `false` if the run waits, or may wait, for the signal; the caller must then resume the run with it. A
+    /// repeated signal counts as stored. If a driver writes to the run concurrently, one of the two writers fails.
     ///
     /// # Errors
-    /// Kind `Missing`, code `run.unknown`; kind `Limit`, code `run.signals`, if the signal buffer is full; a storage
-    /// failure.
-    pub async fn buffer_signal(&self, run: RunId, name: &Text, value: &Value) -> Result<bool> {
-        suspended::buffer_signal(self, run, name, value).await
+    /// Kind `Missing`, code `run.unknown`; kind `Limit`, code `run.signals`, if the signal buffer is full; kind
+    /// `Conflict`, code `signal.key`, if its key belongs to another signal; a storage failure.
+    pub async fn buffer_signal(&self, run: RunId, signal: &RunSignal) -> Result<bool> {
+        suspended::buffer_signal(self, run, signal).await
     }
 
     /// Ends a run that has no driver as `Cancelled`, at time `at`. Its sagas compensate nothing. If a driver writes to

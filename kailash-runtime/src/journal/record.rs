@@ -113,7 +113,13 @@ pub(crate) enum JournalRecord {
     /// A suspended node was woken by a signal with this value, or by its timer.
     Woken { unit: UnitPath, signal: Option<Payload> },
     /// A signal was sent to the run.
-    Signalled { name: Text, value: Payload },
+    Signalled {
+        name: Text,
+        value: Payload,
+        /// The sender's idempotency key. Older releases ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        key: Option<Text>,
+    },
     /// The run was suspended with no unit in flight.
     #[serde(rename = "parked")]
     RunSuspended {

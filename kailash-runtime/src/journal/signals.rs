@@ -5,6 +5,8 @@ use std::{collections::VecDeque, io};
 use kailash_core::{Error, ErrorKind, Result, Text, Value};
 use serde::{Deserialize, Serialize};
 
+use super::SignalKeys;
+
 /// The limits on the number and the total size of a run's buffered signals.
 const MAX_BUFFERED: SignalUsage = SignalUsage { count: 1024, bytes: 16 << 20 };
 
@@ -48,6 +50,8 @@ impl SignalUsage {
 pub(crate) struct SignalBuffer {
     entries: VecDeque<(Text, Value)>,
     usage: SignalUsage,
+    /// The keys of all signals of the run, including those that a unit has consumed.
+    pub(crate) keys: SignalKeys,
 }
 
 impl SignalBuffer {

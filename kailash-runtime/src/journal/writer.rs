@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 
 use kailash_core::{
-    Error, Result, Text, Value,
+    Error, Result, Text,
     node::{Effect, Outcome, Wake, Woken},
 };
 use tokio::sync::oneshot;
 
 use super::{
     CarriedResult, CarriedResults, JournalRecord, MemoryChange, NodeNotes, NodeTime, NodeTimer, Payload,
-    RecordedResult, RecordedUnits, SuspensionState, UnitPath, in_doubt_error,
+    RecordedResult, RecordedUnits, RunSignal, SuspensionState, UnitPath, in_doubt_error,
 };
 use crate::schedule::{ReadyUnit, SuspendedAttempt};
 
@@ -174,10 +174,9 @@ impl JournalWriter {
         None
     }
 
-    /// Records a signal. The returned receiver completes when the record is durable.
-    pub(crate) fn record_signal(&mut self, name: Text, value: Value) -> oneshot::Receiver<()> {
-        self.buffer.push(JournalRecord::Signalled { name, value: Payload::Inline(value) });
-        self.flush()
+    /// Records a signal.
+    pub(crate) fn record_signal(&mut self, signal: RunSignal) {
+        self.buffer.push(signal.into_record());
     }
 
     /// Returns a receiver that completes when all records so far are durable.

@@ -11,7 +11,7 @@ use kailash_core::{Error, IntoValue, RunId, Text, exec::Timestamp, node::BoxFutu
 use tokio::task::JoinHandle;
 
 use super::{Events, Outcome, Permit, Run, RunError, lifecycle::run_to_end};
-use crate::journal::EndRecorder;
+use crate::journal::{EndRecorder, RunSignal};
 
 /// A run that is ready to start. The caller drives it by awaiting it, or spawns it.
 pub struct Prepared {
@@ -187,8 +187,16 @@ impl RunControl {
     /// Kind `Conflict`, code `run.over`, if the run has ended or is suspended; kind `Limit`, code `run.signals`, if the
     /// signal buffer is full; the error of [`IntoValue::into_value`].
     pub async fn signal<M>(&self, name: impl Into<Text>, value: impl IntoValue<M>) -> Result<(), Error> {
-        let value = value.into_value()?;
-        self.0.signal(name.into(), value).await
+        let signal = RunSignal::new(name, value.into_value()?);
+        self.send(signal).await
+    }
+
+    /// Like [`RunControl::signal`], for a signal that may have an idempotency key.
+    ///
+    /// # Errors
+    /// As [`RunControl::signal`]; kind `Conflict`, code `signal.key`, if the key belongs to another name or value.
+    pub async fn send(&self, signal: RunSignal) -> Result<(), Error> {
+        self.0.signal(signal).await
     }
 }
 

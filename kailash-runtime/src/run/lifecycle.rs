@@ -106,7 +106,7 @@ pub(crate) fn prepare_resumed(
     let prior = journaled.prior_run();
     let priority = priority_of(journaled.labels());
     let (params, units, signals) = journaled.into_parts();
-    let awaited = start.signal.as_ref().is_some_and(|(name, _)| units.awaits_signal(name));
+    let awaited = start.signal.as_ref().is_some_and(|signal| units.awaits_signal(&signal.name));
     let mut writer = JournalWriter::resume(units, record_count);
     writer
         .record_resumed(JournalRecord::Resumed { at: engine.settings.clock.now(), events: prior.next_event });
@@ -163,14 +163,17 @@ fn build_run(
             )
         }
     };
-    if let Some((name, value)) = &start.signal {
+    if let Some(signal) = &start.signal
+        && !signals.keys.is_repeat(signal)?
+    {
         if awaited {
-            signals.force_push(name.clone(), value.clone());
+            signals.force_push(signal.name.clone(), signal.value.clone());
         } else {
-            signals.try_push(name.clone(), value.clone())?;
+            signals.try_push(signal.name.clone(), signal.value.clone())?;
         }
+        signals.keys.insert(signal);
         if let Some(writer) = &mut writer {
-            writer.record_signal(name.clone(), value.clone());
+            writer.record_signal(signal.clone());
         }
     }
     // Decided once, so that an untraced run creates no events for its nodes.

@@ -3,12 +3,12 @@
 use std::any::Any;
 
 use kailash_core::{
-    Map, RunId, Text, Value,
+    Map, RunId,
     exec::{Priority, Timestamp},
     node::BoxFuture,
 };
 
-use crate::CarriedResults;
+use crate::{CarriedResults, RunSignal};
 
 /// Options for starting or resuming a run.
 #[derive(Default)]
@@ -22,7 +22,7 @@ pub struct StartOptions {
     /// Whether the run's events are buffered for [`RunHandle::events`](crate::RunHandle::events).
     pub listened: bool,
     /// A signal that is delivered before any unit runs, for a run that resumes because of it.
-    pub signal: Option<(Text, Value)>,
+    pub signal: Option<RunSignal>,
     /// A future that the run awaits before it does anything except write its first journal record. The resulting permit
     /// is dropped when the run ends. Use it to limit the number of concurrent runs.
     pub admission: Option<BoxFuture<'static, Permit>>,

@@ -3,14 +3,14 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use kailash_core::{
-    Error, ErrorKind, Result, Text, Value,
+    Error, ErrorKind, Result,
     event::EventKind,
     node::{UnitKey, Wake, Woken},
 };
 
 use super::{ClockReading, Run, SteadyTime, body_guard, driver::RunState};
 use crate::{
-    journal::{JournalWriter, ResumeCondition},
+    journal::{JournalWriter, ResumeCondition, RunSignal},
     schedule::ReadyUnit,
 };
 
@@ -155,16 +155,21 @@ impl Run {
     /// Sends a signal to the run. With a journal, the signal is durable when this returns.
     ///
     /// # Errors
-    /// Kind `Conflict`, code `run.over`, if the run has ended or is suspended; kind `Limit` if the signal buffer is
-    /// full.
-    pub(crate) async fn signal(&self, name: Text, value: Value) -> Result<()> {
+    /// Kind `Conflict`, code `run.over` if the run has ended or is suspended, and `signal.key` if the key belongs to
+    /// another signal; kind `Limit` if the signal buffer is full.
+    pub(crate) async fn signal(&self, signal: RunSignal) -> Result<()> {
         let durable = {
             let mut state = self.lock();
             if state.schedule.is_done() {
                 return Err(run_over_error("the run no longer accepts signals"));
             }
-            state.suspended.signal(name.clone(), value.clone())?;
-            state.journal_writer.as_mut().map(|writer| writer.record_signal(name, value))
+            if state.suspended.signal_once(&signal)?
+                && let Some(writer) = &mut state.journal_writer
+            {
+                writer.record_signal(signal);
+            }
+            // A repeat waits too, because the first signal may not be durable yet.
+            state.journal_writer.as_mut().map(JournalWriter::flush)
         };
         self.journal_notify.notify_one();
         self.driver_notify.notify_one();

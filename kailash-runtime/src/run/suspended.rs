@@ -14,7 +14,7 @@ use kailash_core::{
 };
 
 use crate::{
-    journal::{ResumeCondition, SignalBuffer, SignalUsage},
+    journal::{ResumeCondition, RunSignal, SignalBuffer, SignalUsage},
     schedule::ReadyUnit,
 };
 
@@ -73,11 +73,25 @@ impl SuspendedUnits {
         self.units.insert(entry.ready.unit, entry);
     }
 
+    /// Delivers a signal unless it repeats an earlier one. Returns whether it was new.
+    ///
+    /// # Errors
+    /// Code `signal.key` if its key belongs to another signal, and `run.signals` if the signal buffer is full.
+    pub(crate) fn signal_once(&mut self, signal: &RunSignal) -> Result<bool> {
+        if self.signals.keys.is_repeat(signal)? {
+            return Ok(false);
+        }
+
+        self.signal(signal.name.clone(), signal.value.clone())?;
+        self.signals.keys.insert(signal);
+        Ok(true)
+    }
+
     /// Delivers a signal to the unit that has waited longest for it, or buffers it.
     ///
     /// # Errors
     /// Kind `Limit`, code `run.signals`, if the signal buffer is full.
-    pub(crate) fn signal(&mut self, name: Text, value: Value) -> Result<()> {
+    fn signal(&mut self, name: Text, value: Value) -> Result<()> {
         while let Some(unit) = self.signal_waiters.get_mut(&name).and_then(VecDeque::pop_front) {
             let waits = self.units.get(&unit).is_some_and(|entry| entry.wake.signal() == Some(&name));
             if waits && let Some(entry) = self.units.remove(&unit) {

@@ -22,7 +22,7 @@ use super::{
     streams::{count_to, failing_after},
     suspension::{on_go_signal, waiting_node},
 };
-use crate::{Journal, ResumeCondition, RunError, Runtime, Settings, StartOptions};
+use crate::{Journal, ResumeCondition, RunError, RunSignal, Runtime, Settings, StartOptions};
 
 /// Records the numbers that it receives, both when it runs and when it is restored.
 #[derive(Clone, Default)]
@@ -74,7 +74,7 @@ async fn suspend(harness: &Harness, runtime: &Arc<dyn Runtime>) -> (kailash_core
 }
 
 fn go() -> StartOptions {
-    StartOptions { signal: Some(("go".into(), 1.into())), ..StartOptions::default() }
+    StartOptions { signal: Some(RunSignal::new("go", 1)), ..StartOptions::default() }
 }
 
 pub(super) async fn every_value_survives_a_task_and_the_journal(make: RuntimeFactory) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    ErrorKind, RunId, RunStatus, Text, Value,
+    ErrorKind, RunId, RunStatus, Value,
     event::EventKind,
     exec::{Clock, MemoryBlobStore, MemoryRunLog, SystemClock},
     node::Wake,
@@ -19,7 +19,7 @@ use super::{
     probes::{Counter, Gate},
     suspension::{in_ms, on_go_signal, waiting_node},
 };
-use crate::{Journal, NodeStatus, ResumeCondition, RunError, StartOptions};
+use crate::{Journal, NodeStatus, ResumeCondition, RunError, RunSignal, StartOptions};
 
 /// Returns a harness that suspends idle runs, and its journal.
 fn suspending_harness(make: &RuntimeFactory) -> (Harness, Journal) {
@@ -65,7 +65,7 @@ pub(super) async fn suspended_run_resumes_where_it_stopped(make: RuntimeFactory)
         assert_eq!(expect_suspended(resumed.await), wait, "nothing woke it");
 
         let journaled = journal.load(run).await.expect("known");
-        let start = StartOptions { signal: Some(("go".into(), value!(5))), ..StartOptions::default() };
+        let start = StartOptions { signal: Some(RunSignal::new("go", value!(5))), ..StartOptions::default() };
         let handle = runtime.resume_with(&workflow, journaled, start).expect("the run resumes");
         let (results, _) = handle.await.expect("the run completes");
         assert_eq!(*out(&results, "waits"), value!(5), "{flavour:?}");
@@ -114,7 +114,7 @@ pub(super) async fn signal_sent_before_suspension_is_not_lost(make: RuntimeFacto
     signalled.open(1);
     assert_eq!(expect_suspended(handle.await).signals, ["go"]);
     let journaled = journal.load(run).await.expect("known");
-    let start = StartOptions { signal: Some(("go".into(), value!(1))), ..StartOptions::default() };
+    let start = StartOptions { signal: Some(RunSignal::new("go", value!(1))), ..StartOptions::default() };
     let handle = runtime.resume_with(&workflow, journaled, start).expect("the run resumes");
     let (results, _) = handle.await.expect("the run completes");
     assert_eq!((out(&results, "first"), out(&results, "second")), (&value!(1), &value!(2)));
@@ -143,8 +143,10 @@ pub(super) async fn run_with_a_full_signal_buffer_accepts_the_awaited_signal(mak
     while control.signal("other", 0).await.is_ok() {}
     full.open(1);
     assert_eq!(expect_suspended(handle.await).signals, ["go"]);
-    let with =
-        |name: &str| StartOptions { signal: Some((name.into(), value!(5))), ..StartOptions::default() };
+    let with = |name: &str| StartOptions {
+        signal: Some(RunSignal::new(name, value!(5))),
+        ..StartOptions::default()
+    };
     let journaled = journal.load(run).await.expect("known");
     match runtime.resume_with(&workflow, journaled, with("other")) {
         Err(RunError::Refused(issues)) => assert_eq!(issues.0[0].code, "run.signals"),
@@ -166,9 +168,9 @@ pub(super) async fn unawaited_signal_is_stored_without_resuming_the_run(make: Ru
     let run = handle.id();
     let wait = expect_suspended(handle.await);
     let store_signal = |name: &str, value: Value| {
-        let name = name.into();
+        let signal = RunSignal::new(name, value);
         let journal = journal.clone();
-        async move { journal.buffer_signal(run, &name, &value).await }
+        async move { journal.buffer_signal(run, &signal).await }
     };
     assert!(store_signal("later", value!(2)).await.expect("the signal is stored"));
     assert!(!store_signal("go", value!(1)).await.expect("known"), "the run is to be resumed with this one");
@@ -178,7 +180,7 @@ pub(super) async fn unawaited_signal_is_stored_without_resuming_the_run(make: Ru
     assert_eq!((error.kind(), error.code()), (ErrorKind::Limit, "run.signals"));
 
     let journaled = journal.load(run).await.expect("known");
-    let start = StartOptions { signal: Some(("go".into(), value!(1))), ..StartOptions::default() };
+    let start = StartOptions { signal: Some(RunSignal::new("go", value!(1))), ..StartOptions::default() };
     let handle = runtime.resume_with(&workflow, journaled, start).expect("the run resumes");
     let (results, _) = handle.await.expect("the run completes");
     assert_eq!((out(&results, "first"), out(&results, "second")), (&value!(1), &value!(2)));
@@ -195,7 +197,7 @@ pub(super) async fn event_numbers_continue_after_suspension(make: RuntimeFactory
     let run = handle.id();
     let mut events = collect_events(handle.events().expect("the events are available")).await;
     let mut wait = expect_suspended(handle.await);
-    let mut signal = Some((Text::from("go"), value!(5)));
+    let mut signal = Some(RunSignal::new("go", value!(5)));
     let outcome = loop {
         if let Some(until) = wait.until {
             tokio::time::sleep(until.saturating_since(SystemClock::default().now())).await;

@@ -14,7 +14,7 @@ use kailash_core::{
     workflow::Params,
 };
 use kailash_runtime::{
-    Journal, LocalRuntime, RetryOptions, Runtime, Settings, StartOptions, TimelineEntry,
+    Journal, LocalRuntime, RetryOptions, RunSignal, Runtime, Settings, StartOptions, TimelineEntry,
     testing::{Counter, TestNode, TestWorkflow, one},
 };
 
@@ -287,7 +287,8 @@ async fn resumed_retry_still_knows_the_earlier_effects_and_its_time() {
     let retrier = Retrier::new(flow);
     let workflow = retrier.flow.workflow();
     let signal = async |run| {
-        let start = StartOptions { signal: Some(("go".into(), Value::Null)), ..StartOptions::default() };
+        let start =
+            StartOptions { signal: Some(RunSignal::new("go", Value::Null)), ..StartOptions::default() };
         let past = retrier.journal.load(run).await.unwrap();
         drop(retrier.runtime().resume_with(&workflow, past, start).unwrap().await);
     };

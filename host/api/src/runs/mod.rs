@@ -6,7 +6,7 @@ mod retry;
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
-    http::StatusCode,
+    http::{HeaderMap, StatusCode},
     response::{IntoResponse, Response},
 };
 use kailash_core::{Error, Text, Value};
@@ -14,7 +14,7 @@ use kailash_host_base::{
     caller_params::check_connected_code,
     keys::Scope::{Execute, Manage, Read},
 };
-use kailash_runtime::TimedHistoryEntry;
+use kailash_runtime::{RunSignal, TimedHistoryEntry};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -36,6 +36,7 @@ use crate::{
     route::{Route, Topic},
     run_response::{REDACTED_MESSAGE, RunResponse, json_response, status_response},
     state::App,
+    submit::{IDEMPOTENCY_KEY, callers_key, key_header},
 };
 
 pub(crate) const TOPIC: Topic = Topic {
@@ -100,10 +101,14 @@ fn routes() -> Vec<Route> {
                 api.named("signalRun", "Send a signal to a run")
                     .description(SIGNAL_DESCRIPTION)
                     .with(run_in_path)
+                    .with(|api| key_header(api, SIGNAL_KEY_DESCRIPTION))
                     .body::<SignalRequest>()
                     .example(&json!({ "name": "approved", "value": { "by": "Ada" } }))
                     .returns_empty(204, "The signal is in the journal.")
-                    .error(409, "The run has already ended, or is quarantined.")
+                    .error(
+                        409,
+                        "The run has already ended or is quarantined, or the key belongs to another signal.",
+                    )
             }),
     ]
 }
@@ -111,6 +116,10 @@ fn routes() -> Vec<Route> {
 const SIGNAL_DESCRIPTION: &str = "\
 The signal is delivered to the node that waits for it, now or later. A run buffers up to 1024 undelivered signals with \
 16 MiB in total; further signals are rejected with `run.signals`.";
+
+const SIGNAL_KEY_DESCRIPTION: &str = "\
+A repeated signal to the same run with the same key counts once, and gets 204 even if the run has ended. The same key \
+with another name or value is rejected with 409.";
 
 fn returns_status(api: Operation) -> Operation {
     api.with(run_in_path)
@@ -227,9 +236,11 @@ async fn signal(
     caller: Caller,
     State(app): State<App>,
     PathParams(run): PathParams<String>,
+    headers: HeaderMap,
     content: RequestBody,
 ) -> Result<Response, Problem> {
     let run = resolve_run(&app, &run).await?;
+    let key = headers.get(&IDEMPOTENCY_KEY).map(|key| callers_key(&caller, key)).transpose()?;
     let SignalRequest { name, value } = content.json()?;
     if name.is_empty() || name.len() > 255 {
         return Err(Error::invalid("signal.name", "a signal name must have 1 to 255 bytes")
@@ -241,7 +252,7 @@ async fn signal(
     {
         check_connected_code(&workflow)?;
     }
-    app.0.host.runs.signal(run, name, value).await?;
+    app.0.host.runs.signal(run, RunSignal::new(name, value).with_key(key.map(Text::from))).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

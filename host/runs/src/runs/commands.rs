@@ -1,10 +1,10 @@
 //! The methods of [`Runs`] that start, signal, cancel and delete runs.
 
 use futures_util::FutureExt;
-use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, Text, Value, node::BoxFuture};
+use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, node::BoxFuture};
 use kailash_edge::coordination::{RunRequest, state::Encoded};
 use kailash_host_base::keys::Key;
-use kailash_runtime::StartOptions;
+use kailash_runtime::{RunSignal, StartOptions};
 
 use super::{
     ExecutedRun, Request, Runs, SubmitError, SubmittedRun, Submitter,
@@ -90,19 +90,21 @@ impl Runs {
         KeyCallPermit::acquire(&self.0.store.state, key)
     }
 
-    /// Sends a signal to a run on the host that drives it. The signal is in the journal when this returns.
+    /// Sends a signal to a run on the host that drives it. The signal is in the journal when this returns. A repeat
+    /// with the same key succeeds, and changes nothing.
     ///
     /// # Errors
-    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.ended`, for an ended run; kind `Limit` for too
-    /// many signals; kind `Unavailable`, code `run.unreached`, if the host that drives it does not confirm the signal.
-    pub async fn signal(&self, run: RunId, name: Text, value: Value) -> Result<()> {
-        let request = RunRequest::Signal { name: name.clone(), value: Encoded::of(&value)? };
+    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.ended` for an ended run, and `signal.key` if the key
+    /// belongs to another signal; kind `Limit` for too many signals; kind `Unavailable`, code `run.unreached`, if the
+    /// host that drives it does not confirm the signal.
+    pub async fn signal(&self, run: RunId, signal: RunSignal) -> Result<()> {
+        let value = Encoded::of(&signal.value)?;
+        let request = RunRequest::Signal { name: signal.name.clone(), value, key: signal.key.clone() };
         let runs = self.clone();
         let local = move || -> BoxFuture<'static, Result<()>> {
             let runs = runs.clone();
-            let name = name.clone();
-            let value = value.clone();
-            Box::pin(async move { runs.0.signals.signal_locally(run, name, value).await })
+            let signal = signal.clone();
+            Box::pin(async move { runs.0.signals.signal_locally(run, signal).await })
         };
         run_on_owner(&self.0.store, run, request, local).await.map(drop)
     }

@@ -6,7 +6,7 @@ use kailash_core::{
     node::BoxFuture,
 };
 use kailash_host_base::caller_params::{self, InputRights};
-use kailash_runtime::{Results, RunError};
+use kailash_runtime::{Results, RunError, RunSignal};
 
 use super::{Request, Runs, SubmitKey};
 
@@ -37,9 +37,32 @@ impl DurableRun {
     /// # Errors
     /// As [`Runs::signal`].
     pub async fn signal<M>(&self, name: impl Into<Text>, value: impl IntoValue<M>) -> Result<()> {
-        let value = value.into_value()?;
+        let signal = RunSignal::new(name, value.into_value()?);
+        self.send(signal).await
+    }
+
+    /// Like [`DurableRun::signal`], under an `id` of the caller's. A repeat with that `id` succeeds and changes nothing,
+    /// also after a restart, on another member, or when the run has ended.
+    ///
+    /// # Errors
+    /// As [`Runs::signal`]; code `signal.key` also for an empty `id`.
+    pub async fn signal_once<M>(
+        &self,
+        id: &str,
+        name: impl Into<Text>,
+        value: impl IntoValue<M>,
+    ) -> Result<()> {
+        if id.is_empty() {
+            return Err(Error::invalid("signal.key", "the id of the signal is empty"));
+        }
+
+        let signal = RunSignal::new(name, value.into_value()?).with_key(Some(program_key(id).into()));
+        self.send(signal).await
+    }
+
+    async fn send(&self, signal: RunSignal) -> Result<()> {
         self.wait_for_quorum().await?;
-        self.runs.signal(self.run, name.into(), value).await
+        self.runs.signal(self.run, signal).await
     }
 
     /// Cancels the run, and waits until it has stopped. Its sagas compensate first.
@@ -147,9 +170,13 @@ impl Runs {
     }
 }
 
-/// No header of a request can begin with a line break, so no client of the HTTP API can take the id of a program.
 fn key_of(workflow: &str, id: &str, payload: &[u8]) -> SubmitKey {
-    SubmitKey::new(workflow, &format!("\nid\n{id}"), payload)
+    SubmitKey::new(workflow, &program_key(id), payload)
+}
+
+/// No header of a request can begin with a line break, so no client of the HTTP API can take the id of a program.
+fn program_key(id: &str) -> String {
+    format!("\nid\n{id}")
 }
 
 /// Returns the same bytes for equal inputs, although a `HashMap` lists its entries in another order each time.

@@ -14,7 +14,7 @@ use kailash_core::{
 };
 use kailash_host_base::{config::Config, files, identity::Identity};
 use kailash_nodes_kit::signal_link::{LinkHost, LinkKey, Question};
-use kailash_runtime::{SignalWaits, task};
+use kailash_runtime::{RunSignal, SignalWaits, task};
 use tokio::sync::{Mutex, OnceCell};
 
 use super::{Runs, WeakRuns, detached::run_detached, stopping};
@@ -102,7 +102,7 @@ impl RunLinks {
                 return Err(invalid_link());
             }
 
-            links.runs()?.signal(run, question.signal.clone(), answer.into()).await?;
+            links.runs()?.signal(run, RunSignal::new(question.signal.clone(), answer)).await?;
             record(&question);
             Ok(question)
         };

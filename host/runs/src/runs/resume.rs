@@ -3,13 +3,13 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, RunId, RunStatus, Text, Value,
+    Error, ErrorKind, Result, Retry, RunId, RunStatus,
     exec::{TAKEN_OVER, Timestamp},
     locks::MutexExt,
     node::BoxFuture,
     validate::Issue,
 };
-use kailash_runtime::{Permit, RunError, StartOptions};
+use kailash_runtime::{Permit, RunError, RunSignal, StartOptions};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::{sync::CancellationToken, task::task_tracker::TaskTrackerToken};
 
@@ -42,7 +42,7 @@ pub(super) enum RunLookup {
 
 /// What a resumed run gets before its first step. Sent later, it might find the run suspended again.
 pub(super) enum ResumeInput {
-    Signal(Text, Value),
+    Signal(RunSignal),
     Stop(StopMode),
 }
 
@@ -222,8 +222,8 @@ impl RunResumer {
         let has_waiting_caller = self.store.state.locked().callers.contains_key(&run);
         let mut start =
             StartOptions { admission: Some(admission), has_waiting_caller, ..StartOptions::default() };
-        if let Some(ResumeInput::Signal(name, value)) = &input {
-            start.signal = Some((name.clone(), value.clone()));
+        if let Some(ResumeInput::Signal(signal)) = &input {
+            start.signal = Some(signal.clone());
         }
         let prepared =
             self.executor.runtime.prepare_resumed(&workflow, journaled, start).map_err(flatten_error)?;

@@ -5,11 +5,13 @@
 //! suspended, waits for this signal ────> the run resumes with it
 //! suspended, waits for something else ─> the journal buffers it, and the run stays suspended
 //! active on another host ──────────────> the signal is forwarded to that host
+//! has taken its idempotency key ───────> nothing happens, also if the run has ended since
 //! ```
 
 use std::{pin::pin, sync::Arc};
 
-use kailash_core::{Result, RunId, Text, Value};
+use kailash_core::{Result, RunId};
+use kailash_runtime::RunSignal;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
@@ -29,14 +31,28 @@ pub(super) struct SignalDelivery {
 }
 
 impl SignalDelivery {
-    pub(super) async fn signal_locally(self: &Arc<Self>, run: RunId, name: Text, value: Value) -> Result<()> {
+    pub(super) async fn signal_locally(self: &Arc<Self>, run: RunId, signal: RunSignal) -> Result<()> {
+        let Err(error) = self.signal_open_run(run, &signal).await else { return Ok(()) };
+
+        // The first delivery may be what has ended the run.
+        let has_ended = self.store.summary(run).is_ok_and(|summary| summary.status.is_end());
+        if has_ended
+            && let Some(storage) = self.store.storage_of(run)
+            && storage.journal.has_signal(run, &signal).await?
+        {
+            return Ok(());
+        }
+        Err(error)
+    }
+
+    async fn signal_open_run(self: &Arc<Self>, run: RunId, signal: &RunSignal) -> Result<()> {
         loop {
             let mut changed = pin!(self.store.changed.notified());
             changed.as_mut().enable();
-            let signal = (name.clone(), value.clone());
+            let signal = signal.clone();
             let (active, sent) = match self.resumer.lookup_or_claim(run)? {
                 RunLookup::Active(active) => {
-                    let sent = active.control.signal(signal.0, signal.1).await;
+                    let sent = active.control.send(signal).await;
                     (active, sent)
                 }
                 RunLookup::Claimed(claim, token) => {
@@ -75,17 +91,17 @@ impl SignalDelivery {
         &self,
         run: RunId,
         claim: ResumeClaim,
-        signal: (Text, Value),
+        signal: RunSignal,
         token: TaskTrackerToken,
     ) -> Result<Option<ActiveRun>> {
         let buffered = match (&self.store.storage, self.store.cluster().take_over(run).await) {
             (_, Err(error)) => Err(error),
-            (Some(storage), Ok(())) => storage.journal.buffer_signal(run, &signal.0, &signal.1).await,
+            (Some(storage), Ok(())) => storage.journal.buffer_signal(run, &signal).await,
             (None, Ok(())) => Ok(false),
         };
         if let Ok(false) = buffered {
             let admission = self.admission.admit(run);
-            let input = ResumeInput::Signal(signal.0, signal.1);
+            let input = ResumeInput::Signal(signal);
             return self.resumer.resume(run, claim, Some(input), admission, token).await.map(Some);
         }
         self.store.return_to_suspended(run, claim.until);

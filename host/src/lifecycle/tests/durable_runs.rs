@@ -73,6 +73,21 @@ async fn id_starts_one_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn signal_with_an_id_can_be_repeated() {
+    let folder = tempfile::tempdir().unwrap();
+    let host = host_in(&folder, "a").workflow(&Orders::with_approval().workflow).start().await.unwrap();
+    let run = host.submit("order", "o-17", value!({"charge": {"item": 5}})).await.unwrap();
+    let unordered = || (0..20).map(|n| (n.to_string(), n)).collect::<HashMap<_, _>>();
+
+    run.signal_once("click-1", "approve", &unordered()).await.unwrap();
+    run.result().await.unwrap();
+
+    run.signal_once("click-1", "approve", &unordered()).await.expect("it repeats the first");
+    assert_eq!(run.signal_once("click-1", "approve", ()).await.unwrap_err().code(), "signal.key");
+    assert_eq!(run.signal_once("click-2", "approve", ()).await.unwrap_err().code(), "run.ended");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cancellation_reaches_those_who_wait() {
     let folder = tempfile::tempdir().unwrap();
     let orders = Orders::with_approval();

@@ -16,7 +16,7 @@ use kailash_edge::{
     warming::Warming,
 };
 use kailash_host_base::run_usage::RUN_FAILED;
-use kailash_runtime::{Journal, Outcome, ParallelRuntime, RunError, Runtime, Settings};
+use kailash_runtime::{Journal, Outcome, ParallelRuntime, RunError, RunSignal, Runtime, Settings};
 use kailash_test_support::wait::Wait;
 use tokio::task::JoinHandle;
 
@@ -55,7 +55,7 @@ async fn waiting_runs_hold_no_permit() {
 
     let quick = Orders::after("Template", value!({"template": "now"}));
     host.execute_async(&quick.workflow, amount(1)).await.unwrap();
-    host.runs.signal(run, "approve".into(), Value::Null).await.unwrap();
+    host.runs.signal(run, RunSignal::new("approve", Value::Null)).await.unwrap();
 
     waiting.await.unwrap().unwrap();
     assert_eq!(orders.charges(), 1, "the run kept its own function");
@@ -73,7 +73,7 @@ async fn dropped_future_cancels_a_suspended_run_for_good() {
     caller.abort();
     assert!(caller.await.unwrap_err().is_cancelled());
     // The signal may reach the run before the task that cancels it.
-    drop(host.runs.signal(run, "approve".into(), Value::Null).await);
+    drop(host.runs.signal(run, RunSignal::new("approve", Value::Null)).await);
     run_with(&host, RunStatus::Cancelled).await;
     host.stop().await;
     drop(host);
@@ -119,7 +119,7 @@ async fn stop_releases_the_caller_and_cancels_nothing() {
     drop(host);
 
     let host = host_in(&folder, "a").workflow(&orders.workflow).start().await.unwrap();
-    host.runs.signal(run, "approve".into(), Value::Null).await.unwrap();
+    host.runs.signal(run, RunSignal::new("approve", Value::Null)).await.unwrap();
     run_with(&host, RunStatus::Completed).await;
     assert_eq!(orders.charges(), 1);
 }

@@ -30,6 +30,7 @@ mod monitor;
 mod needs_root;
 mod pipelines;
 mod plant;
+mod repeated_signals;
 mod retention;
 mod rollouts;
 mod runs;

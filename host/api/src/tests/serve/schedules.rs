@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use kailash_host_base::keys::{Restrictions, Scopes};
+use kailash_runtime::RunSignal;
 use kailash_test_support::wait::Wait;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
@@ -59,7 +60,7 @@ async fn stored_schedules_stop_at_their_limits_and_survive_a_restart() {
     server
         .host
         .runs
-        .signal(run["run_id"].as_str().unwrap().parse().unwrap(), "go".into(), 1.into())
+        .signal(run["run_id"].as_str().unwrap().parse().unwrap(), RunSignal::new("go", 1))
         .await
         .unwrap();
     assert_eq!(

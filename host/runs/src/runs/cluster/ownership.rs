@@ -7,7 +7,7 @@ use kailash_core::{
     node::BoxFuture,
 };
 use kailash_edge::coordination::{RunDriver, RunOwner, RunRequest};
-use kailash_runtime::ResumeCondition;
+use kailash_runtime::{ResumeCondition, RunSignal};
 
 use super::{
     ClusterStorage,
@@ -155,8 +155,9 @@ impl RunDriver for WeakRuns {
                 return Err(taken_over("another host now drives the run"));
             }
             match request {
-                RunRequest::Signal { name, value } => {
-                    runs.0.signals.signal_locally(run, name, value.value()?).await
+                RunRequest::Signal { name, value, key } => {
+                    let signal = RunSignal::new(name, value.value()?).with_key(key);
+                    runs.0.signals.signal_locally(run, signal).await
                 }
                 RunRequest::Cancel => runs.0.canceller.stop_locally(run, StopMode::Cancel).await.map(drop),
                 RunRequest::Terminate => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId, Text, exec::TAKEN_OVER, locks::MutexExt, node::BoxFuture,
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer, ser::SerializeMap};
 
 use super::{Journals, unexpected_response};
 use crate::coordination::{
@@ -20,16 +20,34 @@ use crate::coordination::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RunRequest {
     /// Delivers a signal to the run.
+    #[serde(serialize_with = "signal_by_field_names")]
     Signal {
         /// The signal's name.
         name: Text,
         /// The signal's value.
         value: Encoded,
+        /// The sender's idempotency key.
+        #[serde(default)]
+        key: Option<Text>,
     },
     /// Cancels the run.
     Cancel,
     /// Stops the run without letting its sagas compensate.
     Terminate,
+}
+
+/// Writes a signal as a map, in which a member of the previous release ignores `key`. It would refuse a longer list.
+fn signal_by_field_names<S: Serializer>(
+    name: &Text,
+    value: &Encoded,
+    key: &Option<Text>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let mut fields = serializer.serialize_map(Some(3))?;
+    fields.serialize_entry("name", name)?;
+    fields.serialize_entry("value", value)?;
+    fields.serialize_entry("key", key)?;
+    fields.end()
 }
 
 /// Handles requests from other hosts for the runs that this host drives.
@@ -89,4 +107,30 @@ impl Coordinator {
 fn not_owner_error(run: RunId) -> Error {
     Error::new(ErrorKind::Conflict, TAKEN_OVER, format!("the host does not drive run {run}"))
         .with_retry(Retry::Now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::coordination::msgpack::decode;
+
+    /// The request as the previous release declares it.
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum PreviousRequest {
+        Signal { name: Text, value: Encoded },
+    }
+
+    #[test]
+    fn signal_is_understood_by_this_release_and_the_previous_one() {
+        let value = Encoded::of(&17.into()).unwrap();
+        let with_key = |key| RunRequest::Signal { name: "go".into(), value: value.clone(), key };
+        let previous = PreviousRequest::Signal { name: "go".into(), value: value.clone() };
+
+        let sent = rmp_serde::to_vec(&with_key(Some("k".into()))).unwrap();
+        let received = rmp_serde::to_vec(&previous).unwrap();
+
+        assert_eq!(decode::<RunRequest>(&sent).unwrap(), with_key(Some("k".into())));
+        assert_eq!(decode::<PreviousRequest>(&sent).unwrap(), previous);
+        assert_eq!(decode::<RunRequest>(&received).unwrap(), with_key(None));
+    }
 }

@@ -114,7 +114,10 @@ pub(super) fn requests() -> Vec<PeerRequest> {
         state(StateRequest::All),
         state(StateRequest::Get("key".into())),
         state(StateRequest::Append { key: "key".into(), value: value() }),
-        PeerRequest::Run { run: RUN, ask: RunRequest::Signal { name: "go".into(), value: value() } },
+        PeerRequest::Run {
+            run: RUN,
+            ask: RunRequest::Signal { name: "go".into(), value: value(), key: None },
+        },
         PeerRequest::Run { run: RUN, ask: RunRequest::Cancel },
     ]
 }
