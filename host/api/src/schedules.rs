@@ -137,7 +137,7 @@ pub struct ScheduleResponse {
     running_on: Option<String>,
     /// When the last run started.
     last_run: Option<Timestamp>,
-    /// The id of the last run that the host accepted.
+    /// The id of the last run of the latest occurrence; null if none of its attempts could start a run.
     #[schemars(with = "Option<String>")]
     pub last_run_id: Option<RunId>,
     /// The successful runs.

@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     claims::{ClaimResult, ClusterClaims},
     record::ScheduleDefinition,
-    scheduler::{MAX_SLEEP, Schedule, Scheduler, occurrence_key, refused},
+    scheduler::{MAX_SLEEP, Schedule, Scheduler, occurrence_key, refused, submitter},
 };
 
 /// How long a stopping host tries to release the locks of its schedules.
@@ -291,8 +291,10 @@ impl ConfigSchedule<'_> {
         let ConfigEntry { name, definition, .. } = self.entry;
         let submit = async {
             let request = self.scheduler.request(definition, None).await?;
+            let submitter = submitter(name, Some(time), None);
             self.scheduler
-                .submit(name, Some(time), Request { key, ..request }, None)
+                .runs
+                .submit_as(Request { key, ..request }, submitter)
                 .await
                 .map_err(|error| refused(&error))
         };

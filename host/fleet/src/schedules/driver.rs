@@ -30,12 +30,13 @@ use super::{
     handover::hand_over,
     machine::{ScheduleRule, jitter},
     record::{KIND, RunClaim, ScheduleOwner, ScheduleRecord},
-    scheduler::{MAX_SLEEP, SYNC_POLL_INTERVAL, Schedule, Scheduler, occurrence_key, refused},
+    scheduler::{MAX_SLEEP, SYNC_POLL_INTERVAL, Schedule, Scheduler, occurrence_key, refused, submitter},
     store::{RevisedRecord, ScheduleStore, unknown},
 };
 
-/// How long a host of a cluster that cannot run the workflow leaves an occurrence to the others. It then records the failure.
-const MISSING_WORKFLOW_DELAY: Duration = Duration::from_secs(5);
+/// How long a host of a cluster that lacks the workflow, or the run to continue, leaves an attempt to the others. It then
+/// makes the attempt itself, which records the failure.
+const UNFIT_HOST_DELAY: Duration = Duration::from_secs(5);
 /// How long a claim outlasts the presence of its host. It covers a restart.
 const LOST_HOST_DELAY: Duration = Duration::from_secs(30);
 
@@ -232,13 +233,17 @@ impl RecordDriver {
         if scheduler.runs.is_draining() || home.is_some_and(|host| self.scheduler.is_present(host)) {
             return Some(MAX_SLEEP);
         }
-        let cannot_run = scheduler.coordinator.is_some()
-            && record
-                .definition
-                .workflow
-                .as_ref()
-                .is_some_and(|name| scheduler.check_runnable(name).is_err());
-        Some(if cannot_run { due.after(MISSING_WORKFLOW_DELAY) } else { due }.saturating_since(now))
+        if scheduler.coordinator.is_some() && self.is_unfit_for(record) {
+            return Some(due.after(UNFIT_HOST_DELAY).saturating_since(now));
+        }
+        Some(Duration::ZERO)
+    }
+
+    /// Returns whether this host lacks the workflow of the next attempt, or the run that it continues.
+    fn is_unfit_for(&self, record: &ScheduleRecord) -> bool {
+        let scheduler = &self.scheduler;
+        record.definition.workflow.as_ref().is_some_and(|name| scheduler.check_runnable(name).is_err())
+            || record.run_to_continue().is_some_and(|run| scheduler.runs.summary(run).is_err())
     }
 
     /// Returns the time until this host should look after an open claim.
@@ -281,6 +286,7 @@ impl RecordDriver {
         }
         // A key that is gone does not come back, so a retry is of no use.
         let is_key_gone = started.as_ref().is_err_and(|error| error.code() == "schedule.key");
+        let run = started.as_ref().ok().copied();
         let result = match started {
             Ok(_) if known.record.definition.may_overlap() => Ok(()),
             Ok(run) => self.wait_for_end(run, &claim).await?,
@@ -299,11 +305,19 @@ impl RecordDriver {
             let rule = record.definition.rule()?;
             let skips = record.definition.overlap == Some(OverlapPolicy::Skip);
             let progress = &mut record.progress;
+            if run.is_none() && !progress.is_retrying() {
+                // The next attempt must not continue the run of an earlier occurrence.
+                record.last_run_id = None;
+            }
+
             match &result {
                 _ if own.is_replaced => {
                     progress.resolve_overlap_after_change(&rule, self.scheduler.now(), skips);
                 }
                 Ok(()) => {
+                    if let Some(time) = run.and_then(|run| self.scheduler.runs.time_of(run)) {
+                        progress.plan_after(&rule, time);
+                    }
                     progress.succeed(&rule);
                     progress.resolve_overlap(&rule, self.scheduler.now(), skips);
                 }
@@ -335,20 +349,29 @@ impl RecordDriver {
             None => None,
         };
         let mut request = self.scheduler.request(&record.definition, record.owner.as_ref()).await?;
-        let workflow = request.workflow.name();
-        // If the last attempt could not start, the last run is an older one, which has another error.
-        let failed = record.last_run_id.zip(record.progress.retried_failure());
-        let attempt_key = failed
-            .and_then(|(run, failure)| self.scheduler.runs.next_attempt_key(run, workflow, &failure.code));
-        request.key = Some(attempt_key.unwrap_or_else(|| occurrence_key(workflow, name, &at)));
-        let time = record.definition.rule()?.latest(at);
-        let submitted =
-            self.scheduler.submit(name, time, request, key).await.map_err(|error| match error {
-                SubmitError::Host(error) => error,
-                other => refused(&other),
-            })?;
+        let submitter = submitter(name, record.definition.rule()?.latest(at), key);
+
+        let runs = &self.scheduler.runs;
+        if let Some(failed) = self.failed_run(record).await? {
+            return runs.attempt_again(failed, request, submitter).boxed().await.map_err(refusal);
+        }
+
+        request.key = Some(occurrence_key(request.workflow.name(), name, &at));
+        let submitted = runs.submit_as(request, submitter).await.map_err(refusal)?;
         submitted.recorded().await?;
         Ok(submitted.run)
+    }
+
+    /// Returns the run that a further attempt continues, once this host has seen its end.
+    async fn failed_run(&self, record: &ScheduleRecord) -> Result<Option<RunId>> {
+        let Some(run) = record.run_to_continue() else { return Ok(None) };
+        let runs = &self.scheduler.runs;
+        runs.discover(run).await?;
+        runs.wait_until_done(run).await;
+
+        // The previous release left the run of an earlier occurrence in the record when an attempt could not start.
+        let status = runs.summary(run).map(|summary| summary.status);
+        Ok(Some(run).filter(|_| !matches!(status, Ok(RunStatus::Completed | RunStatus::Cancelled))))
     }
 
     async fn key_of(&self, owner: &ScheduleOwner) -> Result<Arc<Key>> {
@@ -393,6 +416,13 @@ impl RecordDriver {
                 Ok(_) => sleep(SYNC_POLL_INTERVAL).await,
             }
         }
+    }
+}
+
+fn refusal(error: SubmitError) -> Error {
+    match error {
+        SubmitError::Host(error) => error,
+        other => refused(&other),
     }
 }
 

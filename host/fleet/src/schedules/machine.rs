@@ -200,9 +200,9 @@ impl ScheduleProgress {
         !self.paused && (self.next_run.is_some() || self.exhausted)
     }
 
-    /// Returns the failure that the next run repeats, if it is a further attempt.
-    pub(super) fn retried_failure(&self) -> Option<&ScheduleFailure> {
-        self.last_error.as_ref().filter(|_| self.retries > 0)
+    /// Returns whether the next run is a further attempt.
+    pub(super) fn is_retrying(&self) -> bool {
+        self.retries > 0
     }
 
     /// Returns when the schedule is due. However many occurrences were missed, they make one run.
@@ -256,6 +256,14 @@ impl ScheduleProgress {
             None => (self.next_run, self.retries) = (rule.next(now), 0),
         }
         self.planned_at = now;
+    }
+
+    /// Notes that the present attempt is for `time`. A time of the cron pattern that has passed between the attempts then
+    /// counts like one that passed during a run.
+    pub(super) fn plan_after(&mut self, rule: &ScheduleRule, time: Timestamp) {
+        if self.is_retrying() && matches!(rule.timing, ScheduleTiming::Cron(_)) {
+            self.next_run = rule.next(time);
+        }
     }
 
     /// Applies the policy for overlap after a successful run. A time that has passed is dropped, or becomes due `now`.
@@ -343,6 +351,23 @@ mod tests {
             progress.succeed(&rule);
             progress.resolve_overlap(&rule, at(130), skips);
             assert!(!progress.skip_missed(&rule, at(130), at(125)));
+            assert_eq!(progress.due_at(), Some(at(due)));
+        }
+    }
+
+    #[test]
+    fn time_between_two_attempts_is_skipped_or_waits() {
+        let rule = ScheduleRule::cron("* * * * *", "UTC").unwrap();
+        for (skips, due) in [(true, 180), (false, 130)] {
+            let mut progress = ScheduleProgress::new(&rule, at(0));
+            progress.begin(&rule, at(60));
+            progress.fail(&rule, at(119), Error::invalid("test.broken", "broken"), 0.0);
+            progress.begin(&rule, at(121));
+
+            progress.plan_after(&rule, at(60));
+            progress.succeed(&rule);
+            progress.resolve_overlap(&rule, at(130), skips);
+
             assert_eq!(progress.due_at(), Some(at(due)));
         }
     }

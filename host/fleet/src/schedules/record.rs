@@ -159,7 +159,7 @@ pub struct ScheduleRecord {
     pub definition: ScheduleDefinition,
     /// How far it has come.
     pub progress: ScheduleProgress,
-    /// The last run that was started.
+    /// The last run of the latest occurrence, unless no attempt could start one.
     pub last_run_id: Option<RunId>,
     pub(super) owner: Option<ScheduleOwner>,
     pub(super) claim: Option<RunClaim>,
@@ -175,6 +175,11 @@ impl ScheduleRecord {
 
     pub(super) fn encode(&self, name: &str) -> Result<DesiredRecord> {
         Ok(DesiredRecord::new(RecordKey::new(KIND, name), to_ordered_value(self)?))
+    }
+
+    /// Returns the failed run that the next attempt continues.
+    pub(super) fn run_to_continue(&self) -> Option<RunId> {
+        self.last_run_id.filter(|_| self.progress.is_retrying())
     }
 
     /// Returns the id of the key that created the schedule.

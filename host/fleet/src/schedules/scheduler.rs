@@ -19,7 +19,7 @@ use kailash_host_base::{
 };
 use kailash_host_runs::{
     cluster::Cluster,
-    runs::{Request, RunOccasion, Runs, SubmitError, SubmitKey, SubmittedRun, Submitter},
+    runs::{Request, RunOccasion, Runs, SubmitError, SubmitKey, Submitter},
     workflows::Workflows,
 };
 use tokio::time::{sleep, timeout};
@@ -157,18 +157,12 @@ impl Scheduler {
             parent: None,
         })
     }
+}
 
-    /// Starts a run of the schedule `name` for `time`, within the limits of `key`.
-    pub(super) async fn submit(
-        &self,
-        name: &str,
-        time: Option<exec::Timestamp>,
-        request: Request,
-        key: Option<Arc<Key>>,
-    ) -> Result<SubmittedRun, SubmitError> {
-        let occasion = time.map_or(RunOccasion::Now, RunOccasion::For);
-        self.runs.submit_as(request, Submitter { key, occasion, ..Submitter::schedule(name) }).await
-    }
+/// Returns the submitter of a run of the schedule `name` for `time`, within the limits of `key`.
+pub(super) fn submitter(name: &str, time: Option<exec::Timestamp>, key: Option<Arc<Key>>) -> Submitter {
+    let occasion = time.map_or(RunOccasion::Now, RunOccasion::For);
+    Submitter { key, occasion, ..Submitter::schedule(name) }
 }
 
 pub(super) fn refused(error: &SubmitError) -> Error {

@@ -1,7 +1,8 @@
 //! Repeats a run that has failed or was cancelled, as a new run that takes over its results.
 
 use kailash_core::{
-    Error, ErrorKind, Map, Result, Retry, RunId, RunStatus, Workflow, locks::MutexExt, workflow::Params,
+    Error, ErrorKind, Map, Result, Retry, RunId, RunStatus, Workflow, locks::MutexExt, node::Effect,
+    workflow::Params,
 };
 use kailash_host_base::caller_params::{self, InputRights};
 use kailash_runtime::{JournaledRun, RetryOptions};
@@ -77,6 +78,36 @@ impl Runs {
         self.submit_retry(past, &earlier, request, &RetryOptions::default(), submitter).await
     }
 
+    /// Starts a schedule's further attempt as the retry of `run`, and returns it once it is in the journal. A retry that
+    /// `run` has already is that attempt.
+    ///
+    /// # Errors
+    /// As [`Runs::retry`].
+    #[doc(hidden)]
+    pub async fn attempt_again(
+        &self,
+        run: RunId,
+        mut request: Request,
+        submitter: Submitter,
+    ) -> Result<RunId, SubmitError> {
+        let workflow = request.workflow.clone();
+        let has_journal = self.summary(run).is_ok() && self.0.store.storage_of(run).is_some();
+        let submitted = if has_journal {
+            self.retry_as(run, request, submitter).await
+        } else if workflow.nodes().iter().any(|node| node.config.effect == Effect::Effectful) {
+            Err(without_journal(run, "has no journal on this host").into())
+        } else {
+            // Every node is safe to repeat, so the attempt may start at the first one.
+            request.key = Some(retry_key(run, workflow.name()));
+            self.submit_as(request, submitter).await
+        };
+
+        match submitted {
+            Ok(submitted) => Ok(submitted.recorded().await.map(|()| submitted.run)?),
+            Err(error) => self.retry_of(run, workflow.name()).ok_or(error),
+        }
+    }
+
     /// Checks that `run` may be retried, and returns its journal.
     async fn load_for_retry(&self, run: RunId, status: RunStatus, workflow: &str) -> Result<JournaledRun> {
         if !matches!(status, RunStatus::Failed | RunStatus::Cancelled) {
@@ -122,14 +153,6 @@ impl Runs {
     pub fn retry_of(&self, run: RunId, workflow: &str) -> Option<RunId> {
         let key = retry_key(run, workflow);
         self.0.store.state.locked().table.run_for_key(key).ok().flatten()
-    }
-
-    /// Returns the key for a schedule's next attempt after `run`, if that has failed with `code`. It is the key of the
-    /// retry, so that only one of them happens.
-    #[doc(hidden)]
-    pub fn next_attempt_key(&self, run: RunId, workflow: &str, code: &str) -> Option<SubmitKey> {
-        let mut state = self.0.store.state.locked();
-        (state.table.facts_mut(run)?.error.as_deref()?.code == code).then(|| retry_key(run, workflow))
     }
 
     /// Refuses to delete the only record that a run has been retried.

@@ -90,6 +90,12 @@ impl Runs {
             .is_ok_and(|summary| matches!(summary.status, RunStatus::Failed | RunStatus::Cancelled))
     }
 
+    /// Returns the time that `run` is for, if it was given one.
+    #[doc(hidden)]
+    pub fn time_of(&self, run: RunId) -> Option<Timestamp> {
+        self.0.store.state.locked().table.facts_mut(run)?.logical_time
+    }
+
     /// Returns the latest time for which the schedule `name` has a run.
     #[doc(hidden)]
     pub fn last_scheduled_time(&self, name: &str) -> Option<Timestamp> {

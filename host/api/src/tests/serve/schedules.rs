@@ -73,6 +73,67 @@ async fn stored_schedules_stop_at_their_limits_and_survive_a_restart() {
     }
 }
 
+/// Deploys the workflow `order`, whose node `first` comes before one that always fails, and schedules three attempts.
+async fn schedule_failing_order(server: &TestServer, first: Json, delay_ms: u64) {
+    let nodes = json!({"first": first, "broken": {"type": "Broken", "after": "first"}});
+    server
+        .succeed(Method::PUT, "/workflows/order", &json!({"format": "2.0", "name": "order", "nodes": nodes}))
+        .await;
+
+    let retry = json!({"max_attempts": 3, "delay_ms": delay_ms});
+    server
+        .succeed(Method::PUT, "/schedules/order", &json!({"workflow": "order", "at": PAST, "retry": retry}))
+        .await;
+}
+
+/// Waits until the schedule `order` has given up, and returns the code of its last error and the number of its runs.
+async fn last_error_and_runs(server: &TestServer) -> (Json, usize) {
+    let mut schedule = wait_for(server, "", "/order", "/state", json!("failed")).await;
+    let runs = server.get("/runs?workflow=order").await.1;
+    (schedule["last_error"]["code"].take(), runs["runs"].as_array().unwrap().len())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn further_attempts_continue_at_the_failed_node_also_after_a_restart() {
+    let server = TestServer::new().await;
+    schedule_failing_order(&server, json!({"type": "Count", "config": {"x": 1}}), 300).await;
+    wait_for(&server, "", "/order", "/last_error/code", json!("test.broken")).await;
+    assert_eq!(server.probe.calls(), 1);
+
+    let server = server.restarted(&[]).await;
+    let (error, runs) = last_error_and_runs(&server).await;
+
+    assert_eq!(error, "test.broken");
+    assert_eq!(runs, 3);
+    assert_eq!(server.probe.calls(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn side_effect_in_doubt_is_not_attempted_again() {
+    let server = TestServer::new().await;
+    schedule_failing_order(&server, json!({"type": "Hold", "timeout_ms": 20}), 10).await;
+
+    let (error, runs) = last_error_and_runs(&server).await;
+
+    assert_eq!(error, "retry.in_doubt");
+    assert_eq!(runs, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_journal_only_a_workflow_without_side_effects_is_attempted_again() {
+    let pure = json!({"type": "Count", "config": {"x": 1}});
+    for (first, code, count) in [(pure, "test.broken", 3), (json!({"type": "Hold"}), "retry.journal", 1)] {
+        let server = TestServer::with(&["journal.enabled=false", "journal.place=host"]).await;
+        server.probe.release(3);
+        schedule_failing_order(&server, first, 10).await;
+
+        let (error, runs) = last_error_and_runs(&server).await;
+
+        assert_eq!(error, code);
+        assert_eq!(runs, count);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn config_entries_are_read_only_and_invalid_definitions_store_nothing() {
     let server = TestServer::with(&[r#"schedules.fixed={workflow = "count", cron = "0 0 1 1 *"}"#]).await;

@@ -8,7 +8,7 @@ use reqwest::Method;
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
-use crate::testing::{TestServer, listen, stop};
+use crate::testing::{TestServer, listen, start_three_with, stop};
 
 /// Number of runs to wait for.
 const RUNS: usize = 4;
@@ -125,5 +125,31 @@ async fn stored_schedule_runs_each_occurrence_once_in_the_cluster() {
     assert_eq!(runs.len(), RUNS, "{runs:?}");
     for member in members {
         stop(member.close()).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn further_attempts_repeat_no_side_effect_wherever_the_journals_are() {
+    for storage in ["journal.place=host", "journal.place=cluster"] {
+        let data = TempDir::new().unwrap();
+        let members = start_three_with(&data, &[storage]).await;
+        let log = data.path().join("booked.jsonl");
+        let order = serde_json::json!({"format": "2.0", "name": "order", "nodes": {
+            "book": {"type": "AuditLog", "config": {"file_path": log, "action": "book"}},
+            "broken": {"type": "Expression", "after": "book", "config": {"expression": "1 // ([]|length)"}},
+        }});
+        for member in &members {
+            member.succeed(Method::PUT, "/workflows/order", &order).await;
+        }
+
+        let retry = serde_json::json!({"max_attempts": 6, "delay_ms": 10});
+        let definition =
+            serde_json::json!({"workflow": "order", "at": "2026-01-01T00:00:00Z", "retry": retry});
+        members[1].succeed(Method::PUT, "/schedules/order", &definition).await;
+        let get = async || members[1].get("/schedules/order").await.1;
+        let failed = Wait::new("the last attempt").value(get, |body| body["state"] == "failed").await;
+
+        assert_eq!(failed["last_error"]["code"], "expression.eval", "{storage}");
+        assert_eq!(fs::read_to_string(log).unwrap().lines().count(), 1, "{storage}");
     }
 }
