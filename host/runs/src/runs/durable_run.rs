@@ -15,6 +15,8 @@ use super::{Request, Runs, SubmitKey};
 pub struct DurableRun {
     runs: Runs,
     run: RunId,
+    /// The workflow and the program's id, by which errors name the run.
+    subject: Text,
 }
 
 impl DurableRun {
@@ -29,7 +31,7 @@ impl DurableRun {
     /// # Errors
     /// Kind `Missing`, code `run.unknown`, if the run has been deleted.
     pub fn status(&self) -> Result<RunStatus> {
-        Ok(self.runs.summary(self.run)?.status)
+        Ok(self.runs.summary(self.run).map_err(|error| self.named(error))?.status)
     }
 
     /// Sends a signal to the node that waits for `name`, now or later. The signal is on disk when this returns.
@@ -62,7 +64,7 @@ impl DurableRun {
 
     async fn send(&self, signal: RunSignal) -> Result<()> {
         self.wait_for_quorum().await?;
-        self.runs.signal(self.run, signal).await
+        self.runs.signal(self.run, signal).await.map_err(|error| self.named(error))
     }
 
     /// Cancels the run, and waits until it has stopped. Its sagas compensate first.
@@ -71,12 +73,12 @@ impl DurableRun {
     /// As [`Runs::cancel`]; the error of a compensation that has failed, whose step therefore stays in effect.
     pub async fn cancel(&self) -> Result<()> {
         self.wait_for_quorum().await?;
-        let outcome = self.runs.cancel(self.run).await?;
+        let outcome = self.runs.cancel(self.run).await.map_err(|error| self.named(error))?;
         match (outcome.status, &outcome.error) {
-            (RunStatus::Failed, Some(error)) => Err(error.clone()),
+            (RunStatus::Failed, Some(error)) => Err(self.named(error.clone())),
             (RunStatus::Completed, _) => {
                 let message = format!("run {} has completed before its cancellation", self.run);
-                Err(Error::new(ErrorKind::Conflict, "run.ended", message))
+                Err(self.named(Error::new(ErrorKind::Conflict, "run.ended", message)))
             }
             _ => Ok(()),
         }
@@ -88,7 +90,7 @@ impl DurableRun {
     /// As [`Runs::terminate`].
     pub async fn terminate(&self) -> Result<()> {
         self.wait_for_quorum().await?;
-        self.runs.terminate(self.run).await.map(drop)
+        self.runs.terminate(self.run).await.map(drop).map_err(|error| self.named(error))
     }
 
     /// Waits until the run has ended, on whichever host, and returns its results.
@@ -96,13 +98,21 @@ impl DurableRun {
     /// # Errors
     /// [`RunError::Unfinished`] if it has failed or was cancelled; [`RunError::Suspended`] if this host stops first.
     pub async fn result(&self) -> Result<Results, RunError> {
-        Ok(self.runs.wait_for_end(self.run).await?.0)
+        match self.runs.wait_for_end(self.run).await {
+            Ok((results, _)) => Ok(results),
+            Err(RunError::Lost { run, error }) => Err(RunError::Lost { run, error: self.named(error) }),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn named(&self, error: Error) -> Error {
+        error.about(&self.subject)
     }
 
     /// Keeps a change of the cluster's leader, as at each upgrade, from failing a request.
     async fn wait_for_quorum(&self) -> Result<()> {
         match self.runs.0.store.cluster_storage() {
-            Some(cluster) => cluster.wait_for_quorum().boxed().await,
+            Some(cluster) => cluster.wait_for_quorum().boxed().await.map_err(|error| self.named(error)),
             None => Ok(()),
         }
     }
@@ -145,9 +155,14 @@ impl Runs {
                 listened: false,
                 parent: None,
             };
-            let submitted = self.submit(request).await.map_err(RunError::from)?;
-            submitted.recorded().await?;
-            Ok(DurableRun { runs: self.clone(), run: submitted.run })
+
+            let subject = subject_of(workflow, id);
+            let submitted = self
+                .submit(request)
+                .await
+                .map_err(|error| Error::from(RunError::from(error)).about(&subject))?;
+            submitted.recorded().await.map_err(|error| error.about(&subject))?;
+            Ok(DurableRun { runs: self.clone(), run: submitted.run, subject })
         })
     }
 
@@ -165,9 +180,13 @@ impl Runs {
                 let message = format!("workflow `{workflow}` has no run with the id `{id:.200}`");
                 return Err(Error::missing("run.unknown", message));
             };
-            Ok(DurableRun { runs: self.clone(), run })
+            Ok(DurableRun { runs: self.clone(), run, subject: subject_of(workflow, id) })
         })
     }
+}
+
+fn subject_of(workflow: &str, id: &str) -> Text {
+    format!("{workflow} `{id:.200}`").into()
 }
 
 fn key_of(workflow: &str, id: &str, payload: &[u8]) -> SubmitKey {

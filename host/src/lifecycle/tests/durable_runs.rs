@@ -69,6 +69,7 @@ async fn id_starts_one_run() {
     assert_eq!(again.id(), first.id());
     assert_eq!(again.result().await.unwrap().read::<u32>("charge").unwrap(), 5);
     assert_eq!(other.kind(), ErrorKind::Conflict);
+    assert!(other.message().starts_with("order `o-17`: "), "{other}");
     assert_eq!(orders.charges(), 1);
 }
 
@@ -98,6 +99,8 @@ async fn cancellation_reaches_those_who_wait() {
 
     assert_eq!(result.unwrap_err().kind(), ErrorKind::Cancelled);
     assert_eq!(run.status().unwrap(), RunStatus::Cancelled);
+    let late = run.signal("approve", ()).await.unwrap_err();
+    assert!(late.message().starts_with("order `o-17`: "), "{late}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
