@@ -1,8 +1,8 @@
 //! Hosts that the same few lines make members of one cluster.
 
-use kailash_core::{testing::reserve_address, value};
+use kailash_core::{RunStatus, testing::reserve_address, value};
 
-use super::orders::{Orders, host_in};
+use super::orders::{Orders, host_in, run_with};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_share_their_runs_and_outlive_the_founder() {
@@ -25,4 +25,21 @@ async fn members_share_their_runs_and_outlive_the_founder() {
     assert_eq!(results.read::<u32>("charge").unwrap(), 5);
     assert_eq!(orders.charges(), 1);
     assert_eq!(c.run("order", "o-19").await.unwrap_err().code(), "run.unknown");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_that_lacks_a_function_passes_a_signal_on() {
+    let folder = tempfile::tempdir().unwrap();
+    let orders = Orders::with_approval();
+    let members = ["a", "b", "c"].map(|id| (id, reserve_address()));
+    let member = |id| host_in(&folder, id).members(members);
+    let upgraded = member("c").workflow(&orders.workflow).start();
+    let (a, _b, c) = tokio::try_join!(member("a").start(), member("b").start(), upgraded).unwrap();
+    let run = c.submit("order", "o-17", value!({"charge": {"item": 5}})).await.unwrap();
+    run_with(&a, RunStatus::Suspended).await;
+
+    a.run("order", "o-17").await.unwrap().signal("approve", ()).await.unwrap();
+
+    run.result().await.unwrap();
+    assert_eq!(orders.charges(), 1);
 }

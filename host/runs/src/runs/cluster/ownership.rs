@@ -84,7 +84,7 @@ impl ClusterStorage {
 }
 
 /// Performs an operation on the owner of a run: calls `local`, or sends `request` to the owner. Returns `None` if
-/// the remote owner performed it.
+/// another host performed it. If the owner cannot build the run's document, the other members get the request in turn.
 ///
 /// # Errors
 /// The error of the operation, local or remote.
@@ -92,6 +92,30 @@ pub(in crate::runs) async fn run_on_owner<T>(
     store: &RunStore,
     run: RunId,
     request: RunRequest,
+    local: impl Fn() -> BoxFuture<'static, Result<T>>,
+) -> Result<Option<T>> {
+    let lacks_types = |error: &Error| error.code() == "run.document";
+    let refusal = match follow_owner(store, run, &request, local).await {
+        Err(error) if lacks_types(&error) => error,
+        result => return result,
+    };
+    let Some(cluster) = store.cluster_storage() else { return Err(refusal) };
+
+    // During an upgrade, only some members have the functions of a new run.
+    for member in cluster.journals.other_members() {
+        match cluster.journals.ask(member, run, request.clone()).await {
+            Err(error) if lacks_types(&error) || error.code() == TAKEN_OVER => {}
+            response => return response.map(|()| None),
+        }
+    }
+    Err(refusal)
+}
+
+/// Calls `local`, or sends `request` to the owner of the run, for as long as that changes.
+async fn follow_owner<T>(
+    store: &RunStore,
+    run: RunId,
+    request: &RunRequest,
     local: impl Fn() -> BoxFuture<'static, Result<T>>,
 ) -> Result<Option<T>> {
     let mut redirects = 0;

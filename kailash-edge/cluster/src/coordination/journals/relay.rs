@@ -13,6 +13,7 @@ use crate::coordination::{
     host_lifecycle::member_of,
     net::{PeerRequest, PeerResponse},
     owned_state::is_peer_failure,
+    raft::MemberId,
     state::{Encoded, TimerKey},
 };
 
@@ -76,15 +77,36 @@ impl Journals {
         let Some(driver) = driver.filter(|driver| *driver != coordinator.member()) else {
             return Err(not_owner_error(run));
         };
-        let peer = coordinator.0.peers.member(driver);
+        self.ask(driver, run, request).await
+    }
+
+    /// Returns the other members whose hosts are up.
+    #[must_use]
+    pub fn other_members(&self) -> Vec<MemberId> {
+        let coordinator = &self.0.coordinator;
+        let members = coordinator.status().members.into_iter().map(|member| member.id);
+        members
+            .filter(|id| *id != coordinator.member() && matches!(coordinator.lifecycle(*id), Ok(Some(_))))
+            .collect()
+    }
+
+    /// Sends a request to `member`, which takes `run` over if it is suspended.
+    ///
+    /// # Errors
+    /// As [`Journals::relay`]; code [`TAKEN_OVER`] if the run is active on another host.
+    pub async fn ask(&self, member: MemberId, run: RunId, request: RunRequest) -> Result<()> {
+        let coordinator = &self.0.coordinator;
+        let peer = coordinator.0.peers.member(member);
         let request = PeerRequest::Run { run, ask: request };
         match peer.forward(&request, coordinator.span(), coordinator.0.settings.patience).await {
             Ok(PeerResponse::Run) => Ok(()),
             Ok(_) => Err(unexpected_response()),
             Err(error) if is_peer_failure(&error) => {
-                let host = coordinator.host_of(driver);
-                let message =
-                    format!("host `{host}`, which drives run {run}, does not respond: {}", error.message());
+                let host = coordinator.host_of(member);
+                let message = format!(
+                    "host `{host}`, which was asked about run {run}, does not respond: {}",
+                    error.message()
+                );
                 Err(Error::new(ErrorKind::Unavailable, "run.unreached", message).with_retry(Retry::Now))
             }
             Err(error) => Err(error),
