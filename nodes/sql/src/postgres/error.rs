@@ -86,8 +86,8 @@ fn translate(database: &PgDatabaseError) -> Error {
         ("42P18", _) => Error::invalid("sql.parameters", message)
             .with_hint("specify the type of the parameter: `CAST(? AS integer)`"),
         ("57014", _) => Error::new(ErrorKind::Timeout, "sql.timeout", message),
-        // A table changed after the driver cached the statement.
-        ("0A000", _) if message.contains("cached plan") => stale_error(message),
+        // A table changed after the driver cached the statement. The message may be translated, but not the routine.
+        ("0A000", _) if database.routine() == Some("RevalidateCachedQuery") => stale_error(message),
         (_, "22" | "21") => Error::invalid("sql.value", message),
         ("53300", _) => Error::new(ErrorKind::Unavailable, "sql.connect", message),
         (_, "53") => Error::new(ErrorKind::Limit, "sql.limit", message),
