@@ -1,10 +1,8 @@
 //! Decodes PostgreSQL dates and times, which count from the year 2000, to RFC 3339 text.
 
-use jiff::{Timestamp, civil::Date, tz::TimeZone};
+use jiff::{SignedDuration, civil::Date};
 
 const MICROS_PER_SECOND: i64 = 1_000_000;
-/// Seconds from 1970 to 2000.
-const EPOCH_OFFSET_SECONDS: i64 = 946_684_800;
 
 /// Decodes a DATE: days since 2000-01-01.
 pub(super) fn date(bytes: [u8; 4]) -> Option<String> {
@@ -44,9 +42,10 @@ pub(super) fn timestamp(bytes: [u8; 8], with_zone: bool) -> Option<String> {
         i64::MIN => return Some("-infinity".into()),
         micros => micros,
     };
-    let instant =
-        Timestamp::from_microsecond(micros.checked_add(EPOCH_OFFSET_SECONDS * MICROS_PER_SECOND)?).ok()?;
-    Some(if with_zone { instant.to_string() } else { TimeZone::UTC.to_datetime(instant).to_string() })
+    // A civil time reaches the last day of the year 9999, which many tables use for "never". An instant does not.
+    let time =
+        Date::new(2000, 1, 1).ok()?.at(0, 0, 0, 0).checked_add(SignedDuration::from_micros(micros)).ok()?;
+    Some(if with_zone { format!("{time}Z") } else { time.to_string() })
 }
 
 #[cfg(test)]
@@ -64,6 +63,8 @@ mod tests {
             Some("2000-01-01T00:00:00.5Z")
         );
         assert_eq!(timestamp(0_i64.to_be_bytes(), false).as_deref(), Some("2000-01-01T00:00:00"));
+        let last_second = (2_921_940 * 86_400 - 1) * MICROS_PER_SECOND;
+        assert_eq!(timestamp(last_second.to_be_bytes(), true).as_deref(), Some("9999-12-31T23:59:59Z"));
         assert_eq!(timestamp((i64::MAX - 1).to_be_bytes(), true), None);
     }
 
