@@ -25,6 +25,8 @@ pub(crate) enum Operand {
     Order(String),
     /// `CAST(? AS DATETIME)`
     DateTimeCast,
+    /// A column of a result, with the type that the server has named.
+    Typed(String),
 }
 
 /// The keywords that end a list of tables.
@@ -217,6 +219,7 @@ mod tests {
             Some(Operand::Equality(column)) => format!("={column}"),
             Some(Operand::Order(column)) => format!("<{column}"),
             Some(Operand::DateTimeCast) => "cast".into(),
+            Some(Operand::Typed(name)) => name.clone(),
             None => "-".into(),
         }));
         parts.join(" ")

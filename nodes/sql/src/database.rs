@@ -171,7 +171,7 @@ impl NodeType for SqlDatabase {
         });
         if let Some(poll) = self.checked_poll.clone() {
             let columns = poll.cursor_fields().to_vec();
-            return Ok(poll.body(PolledQuery { executor, columns }));
+            return Ok(poll.body(PolledQuery::new(executor, columns)));
         }
 
         let shared = Arc::clone(&executor);

@@ -5,6 +5,7 @@ use kailash_core::{Error, ErrorKind, Map, Reservation, Result, Retry, Text, Valu
 use kailash_nodes_kit::column_names::number_repeats;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use sqlx::{Column, TypeInfo};
 
 /// The format of each row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -80,6 +81,16 @@ impl<'a> RowBatcher<'a> {
         self.batch.push(row);
         if self.batch.len() >= MAX_BATCH_ROWS || self.bytes >= MAX_BATCH_BYTES {
             self.flush().await?;
+        }
+        Ok(())
+    }
+
+    /// Adds a row with the name and the type of each of `columns`, as the result of a statement that is only described.
+    pub(crate) async fn describe(&mut self, columns: &[impl Column]) -> Result<()> {
+        self.set_columns(["name", "type"].into_iter().map(Text::from));
+        for column in columns {
+            self.push_row(vec![column.name().into(), column.type_info().name().to_lowercase().into()])
+                .await?;
         }
         Ok(())
     }

@@ -44,6 +44,8 @@ pub(crate) struct SqlStatement {
     pub(crate) is_bulk: bool,
     /// Whether the program has written it. Its values then decide the types of its parameters, and its columns are known.
     pub(crate) is_internal: bool,
+    /// Whether it is only prepared. Its result is then a row with the name and the type of each of its columns.
+    pub(crate) is_described: bool,
 }
 
 impl SqlStatement {
@@ -124,6 +126,7 @@ impl SqlStatement {
             changes_session,
             is_bulk: false,
             is_internal: false,
+            is_described: false,
         })
     }
 
@@ -142,6 +145,7 @@ impl SqlStatement {
             changes_session: false,
             is_bulk: true,
             is_internal: false,
+            is_described: false,
         }
     }
 

@@ -1,33 +1,27 @@
 //! A poll whose items have no order of their own. It follows a token in the answer, or repeats one request.
 
-use std::{collections::HashSet, sync::Arc};
+use std::sync::Arc;
 
 use kailash_core::{Error, Result, Text, Value, data_warnings, nearest, node::StageState};
 
 use super::{
-    CURSOR, Poll, Position, Step, Tracker,
+    CURSOR, Poll, Position, Step, Time, Tracker,
     config::is_blank,
-    rank::{ItemNames, SEEN_PREFIX},
+    names::{self, Identity},
+    recent::{EARLIER_ITEMS, RecentItems},
 };
 use crate::field::{ITEM, missing_step};
 
 pub(super) struct AnswerTracker {
     poll: Arc<Poll>,
     token: Value,
-    /// The items of the previous answer to the request with this token.
-    seen: HashSet<Text>,
+    recent: RecentItems,
 }
 
 impl AnswerTracker {
     pub(super) fn resume(poll: Arc<Poll>, state: &StageState) -> Self {
         let token = state.get(CURSOR).unwrap_or(&poll.start).clone();
-        let seen = state
-            .iter()
-            .map(|(name, _)| name)
-            .filter(|name| name.starts_with(SEEN_PREFIX))
-            .cloned()
-            .collect();
-        Self { poll, token, seen }
+        Self { poll, token, recent: RecentItems::resume(state) }
     }
 
     /// Returns the token in `answer` if it is a new one. The last page of many services has none.
@@ -48,14 +42,12 @@ impl AnswerTracker {
         Ok(Some(token).filter(|token| !is_blank(token) && *token != self.token))
     }
 
-    fn remember(&mut self, names: HashSet<Text>, state: &mut StageState) {
-        for gone in self.seen.difference(&names) {
-            state.remove(gone);
-        }
-        for added in names.difference(&self.seen) {
-            state.set(added.clone(), true);
-        }
-        self.seen = names;
+    /// Returns how many items of earlier answers are remembered. A reading that returns to an earlier value is new, so
+    /// there are none if the `answer` is one item, or if the id is the whole item.
+    fn earlier_items(&self, answer: &Value) -> usize {
+        let is_list = self.poll.is_query || self.poll.items.is_some() || answer.as_list().is_some();
+        let has_key = self.poll.id.as_ref().is_some_and(|id| id.source().trim() != ITEM);
+        if is_list && has_key && self.poll.next.is_none() { EARLIER_ITEMS } else { 0 }
     }
 }
 
@@ -75,40 +67,39 @@ impl Tracker for AnswerTracker {
         Position { cursor: self.token.clone(), limit: self.poll.limit() }
     }
 
-    fn take_page(&mut self, answer: &Value, items: Vec<Value>, state: &mut StageState) -> Result<Step> {
+    fn take_page(
+        &mut self,
+        answer: &Value,
+        items: Vec<Value>,
+        _: Time,
+        state: &mut StageState,
+    ) -> Result<Step> {
         if self.poll.next.is_none() && self.poll.id.is_none() {
             return Ok(Step { new_items: items, has_more: false });
         }
 
         let token = self.new_token(answer)?;
-        let is_empty = items.is_empty();
-        let mut names = ItemNames::default();
-        let mut on_page = HashSet::new();
-        let mut new_items = Vec::new();
-        for item in items {
-            let name = match &self.poll.id {
-                Some(id) => names.next(&id.eval_item(ITEM, &item)?),
-                None => names.next(&item),
-            };
-            if !self.seen.contains(&name) {
-                new_items.push(item);
+        let identity_of = |item: &Value| match &self.poll.id {
+            Some(id) => id.eval_item(ITEM, item).map(|id| Identity::new(&id)),
+            None => Ok(Identity::new(item)),
+        };
+        let entries = names::entries(&items.iter().map(identity_of).collect::<Result<Vec<_>>>()?, state);
+        let new_items: Vec<Value> =
+            items.into_iter().zip(&entries).filter(|(_, entry)| entry.is_new).map(|(item, _)| item).collect();
+
+        if token.is_some() && self.poll.id.is_none() {
+            // A service may give the same items a new token each time. Only an id shows that they are the same.
+            self.recent.note(Vec::new(), 0, state);
+        } else if !entries.is_empty() {
+            // An empty answer, as with the status 304, does not say that the items are gone.
+            for entry in &entries {
+                entry.store(&Value::Bool(true), state);
             }
-            on_page.insert(name);
+            let earlier = self.earlier_items(answer);
+            self.recent.note(entries.into_iter().map(|entry| entry.name).collect(), earlier, state);
         }
 
-        let Some(token) = token else {
-            // An empty answer, as with the status 304, does not say that the items are gone.
-            if !is_empty {
-                self.remember(on_page, state);
-            }
-            return Ok(Step { new_items, has_more: false });
-        };
-        // A service may give the same items a new token each time. Only an id shows that they are the same.
-        if self.poll.id.is_none() {
-            self.remember(HashSet::new(), state);
-        } else if !is_empty {
-            self.remember(on_page, state);
-        }
+        let Some(token) = token else { return Ok(Step { new_items, has_more: false }) };
         state.set(CURSOR, token.clone());
         self.token = token;
         Ok(Step { has_more: !new_items.is_empty(), new_items })

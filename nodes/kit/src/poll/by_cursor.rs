@@ -1,4 +1,4 @@
-//! A poll whose items carry a value that grows, such as an id or a time.
+//! A poll of a service whose items carry a number or a time that grows.
 //!
 //! ```text
 //! items      3   5   5   8   9   9   12
@@ -6,26 +6,27 @@
 //! ```
 //! Each poll reads from the *floor*, and the items from there on are remembered, so that none is emitted twice. The floor
 //! is always a value that an item has had, so the service gets it back in its own spelling.
+//!
+//! Once a page shows cursors with another order, a [`SequenceTracker`] takes over for good.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, Text, Value, comparison::display_value, data_warnings, exec::Timestamp,
-    node::StageState, value,
+    Error, Result, Text, Value, comparison::display_value, data_warnings, exec::Timestamp, node::StageState,
 };
 
 use super::{
-    CURSOR, Poll, Position, Step, Tracker,
-    rank::{ItemNames, Rank, SEEN_PREFIX, is_future, is_serial_number},
+    CURSOR, MAX_SEEN, Poll, Position, Step, Time, Tracker,
+    by_sequence::{FOLLOWS_ANSWERS, SequenceTracker},
+    names::{self, Entry},
+    rank::{Rank, is_future, is_serial_number, warn_of_future},
+    too_many_to_remember,
 };
-use crate::field::{Field, ITEM};
 
 /// The state key of the number of items in the largest page so far.
-const LARGEST_PAGE: &str = "largest_page";
-/// The most items that a poll remembers.
-const MAX_SEEN: usize = 100_000;
+pub(super) const LARGEST_PAGE: &str = "largest_page";
 /// Without `page_size`, a smaller page of equal cursors is more likely all there is than a full one.
-const MIN_SUSPECT_PAGE: usize = 10;
+pub(super) const MIN_SUSPECT_PAGE: usize = 10;
 
 /// A cursor with its place among the others.
 #[derive(Clone)]
@@ -37,8 +38,7 @@ struct Mark {
 /// An item of a page.
 struct Row {
     mark: Mark,
-    /// The name of its state entry.
-    name: Text,
+    entry: Entry,
     is_new: bool,
     item: Value,
 }
@@ -61,14 +61,13 @@ enum Continuation {
 
 pub(super) struct CursorTracker {
     poll: Arc<Poll>,
-    fields: Vec<Field>,
     /// `None` until the items have come further than the overlap.
     floor: Option<Mark>,
     /// Where the next request reads, while one full page follows another.
     resume_at: Option<Mark>,
     seen: BTreeMap<Rank, SeenItems>,
     largest_page: usize,
-    now: Timestamp,
+    successor: Option<SequenceTracker>,
 }
 
 impl CursorTracker {
@@ -77,16 +76,19 @@ impl CursorTracker {
         let largest_page =
             state.get(LARGEST_PAGE).and_then(Value::as_u64).and_then(|count| count.try_into().ok());
         let mut tracker = Self {
-            fields: poll.cursor.iter().map(|field| Field::new(field)).collect(),
             floor: state.get(CURSOR).and_then(mark),
             resume_at: None,
             seen: BTreeMap::new(),
             largest_page: largest_page.unwrap_or(0),
-            now: Timestamp::from_unix_millis(0),
+            successor: None,
             poll: Arc::clone(poll),
         };
 
-        for (name, value) in state.iter().filter(|(name, _)| name.starts_with(SEEN_PREFIX)) {
+        if state.get(FOLLOWS_ANSWERS).is_some() && poll.overlap.amount == 0 {
+            tracker.successor = Some(SequenceTracker::resume(poll, state));
+            return tracker;
+        }
+        for (name, value) in names::stored(state) {
             if let Some(mark) = mark(value) {
                 tracker.add_seen(mark, name.clone());
             }
@@ -106,47 +108,45 @@ impl CursorTracker {
     }
 
     fn mark_of(&self, item: &Value) -> Result<Mark> {
-        let mut values: Vec<Value> =
-            self.fields.iter().map(|field| field.get(item).unwrap_or_default()).collect();
-        let value = if values.len() == 1 { values.remove(0) } else { Value::list(values) };
-        let fields = self.poll.cursor.join("`, `");
+        let value = self.poll.cursor_of(item)?;
         let Some(rank) = Rank::of(&value, self.poll.overlap) else {
-            let message = format!("an item has no number, time or text in `{fields}`");
-            let hint =
-                "set `poll.cursor` to a field that each item has, and `poll.items` to the list in the answer";
-            return Err(Error::invalid("poll.cursor", message).with_hint(hint).with_item(item));
+            return Err(self.poll.unusable_cursor(item));
         };
-
         if rank.less(self.poll.overlap).is_none() {
-            let message =
-                format!("`overlap` needs a number or a time, and `{fields}` is {}", display_value(&value));
-            return Err(Error::invalid("poll.cursor", message));
+            return Err(self.poll.unmeasurable(&value));
         }
         Ok(Mark { rank, value })
     }
 
+    /// Returns whether the service may order the cursors of a page otherwise than as numbers and times.
+    fn has_own_order(marks: &[Mark]) -> bool {
+        if marks.iter().any(|mark| mark.rank.has_text()) {
+            return true;
+        }
+
+        let texts: Option<Vec<&str>> = marks.iter().map(|mark| mark.value.as_str()).collect();
+        !marks.is_sorted_by_key(|mark| &mark.rank) && texts.is_some_and(|texts| texts.is_sorted())
+    }
+
     /// Returns the items of a page with their cursors, in the order in which they came.
-    fn rows_of(&self, items: Vec<Value>, state: &StageState) -> Result<Vec<Row>> {
-        let marks = items.iter().map(|item| self.mark_of(item)).collect::<Result<Vec<_>>>()?;
+    fn rows_of(&self, items: Vec<Value>, marks: Vec<Mark>, state: &StageState) -> Result<Vec<Row>> {
         let mut counts: BTreeMap<Rank, usize> = BTreeMap::new();
         for mark in &marks {
             *counts.entry(mark.rank.clone()).or_default() += 1;
         }
 
-        let mut names = ItemNames::default();
+        let identities =
+            items.iter().zip(&marks).map(|(item, mark)| self.poll.identity_of(item, &mark.value));
+        let entries = names::entries(&identities.collect::<Result<Vec<_>>>()?, state);
         let mut rows = Vec::with_capacity(items.len());
-        for (mark, item) in marks.into_iter().zip(items) {
-            let id = match &self.poll.id {
-                Some(id) => Some(id.eval_item(ITEM, &item)?),
-                None => item.get("id").cloned(),
-            };
+        for ((mark, entry), item) in marks.into_iter().zip(entries).zip(items) {
             // A serial number that only one item has identifies it, also after its other fields have changed.
-            let is_own_id = id.is_none() && is_serial_number(&mark.value) && counts[&mark.rank] == 1;
-            let name = names.next(&value!([(mark.value.clone()), (id.unwrap_or_else(|| item.clone()))]));
+            let is_own_id =
+                entry.is_named_by_content() && is_serial_number(&mark.value) && counts[&mark.rank] == 1;
 
             let is_old = self.floor.as_ref().is_some_and(|floor| mark.rank < floor.rank);
-            let is_seen = state.get(&name).is_some() || is_own_id && self.seen.contains_key(&mark.rank);
-            rows.push(Row { mark, name, is_new: !is_old && !is_seen, item });
+            let is_seen = !entry.is_new || is_own_id && self.seen.contains_key(&mark.rank);
+            rows.push(Row { mark, entry, is_new: !is_old && !is_seen, item });
         }
         Ok(rows)
     }
@@ -154,31 +154,9 @@ impl CursorTracker {
     fn is_full(&self, count: usize) -> bool {
         match self.poll.page_size {
             // The limit grows with the items that are read again, but a service may ignore it.
-            Some(size) => count >= self.position().limit || count == size && !self.poll.is_exact,
+            Some(size) => count >= self.position().limit || count == size,
             None => count > 0 && count >= self.largest_page,
         }
-    }
-
-    /// Checks that a page which is not in the order of its cursors cannot have left out earlier items.
-    fn check_order(&self, rows: &[Row], is_full: bool) -> Result<()> {
-        if rows.is_sorted_by_key(|row| &row.mark.rank) {
-            return Ok(());
-        }
-
-        let message = format!("the items do not come in the order of `{}`", self.poll.cursor.join("`, `"));
-        let error = Error::invalid("poll.order", message);
-        if self.poll.is_exact {
-            return Err(error.with_hint("choose a column of numbers or times as `poll.cursor`"));
-        }
-        if self.poll.page_size.is_none() {
-            let hint = "if an answer can leave items out, ask for the oldest first; set `poll.page_size` to have that checked";
-            data_warnings::record("poll.order", || error.with_hint(hint));
-        } else if is_full {
-            return Err(
-                error.with_hint("ask for the oldest first, because this page is full and may lack some")
-            );
-        }
-        Ok(())
     }
 
     /// Returns where to read after a full page of sorted `rows`.
@@ -187,9 +165,6 @@ impl CursorTracker {
         let origin = self.origin();
         let is_ahead = |mark: &Mark| origin.is_none_or(|origin| mark.rank > origin.rank);
         let has_new = rows.iter().any(|row| row.is_new);
-        if self.poll.is_exact {
-            return Ok(Continuation::From(last.clone()));
-        }
 
         // The page may end among items with one cursor, and a service may answer only with those after the cursor.
         let before_last = rows.iter().rev().map(|row| &row.mark).find(|mark| mark.rank < last.rank);
@@ -202,10 +177,10 @@ impl CursorTracker {
 
         if rows.len() > 1 && before_last.is_none() {
             if self.poll.page_size.is_some() {
-                return Err(self.stuck(last, rows.len()));
+                return Err(stuck(&last.value, rows.len()));
             }
             if rows.len() >= MIN_SUSPECT_PAGE {
-                data_warnings::record("poll.stuck", || self.stuck(last, rows.len()));
+                data_warnings::record("poll.stuck", || stuck(&last.value, rows.len()));
             }
         }
         if is_ahead(last) {
@@ -224,70 +199,26 @@ impl CursorTracker {
         Ok(Continuation::End)
     }
 
-    /// Warns of a new item whose cursor does not fit the order in which further ones will come.
-    fn warn_of_odd_cursor(&self, cursor: &Value) {
-        /// A database may send a larger number as a text.
-        const MAX_DIGITS: usize = 15;
-
-        if is_future(cursor, self.poll.overlap, self.now) {
-            data_warnings::record("poll.future", || {
-                let message =
-                    format!("an item has the time {}, so the cursor stays before it", display_value(cursor));
-                Error::invalid("poll.future", message).with_hint("check the clocks, or correct the item")
-            });
-        }
-
-        let is_unpadded_number = |text: &str| {
-            text.len() <= MAX_DIGITS
-                && !text.starts_with('0')
-                && text.bytes().all(|byte| byte.is_ascii_digit())
-        };
-        if self.poll.is_exact && cursor.as_str().is_some_and(is_unpadded_number) {
-            data_warnings::record("poll.order", || {
-                Error::invalid(
-                    "poll.order",
-                    "the cursor is a number in a text, and a database puts '10' before '9'",
-                )
-                .with_hint("convert it in the query, as in `cast(id as integer) as id`")
-            });
-        }
-    }
-
-    fn stuck(&self, mark: &Mark, count: usize) -> Error {
-        let cursor = display_value(&mark.value);
-        let message = format!(
-            "a whole page of {count} items has the cursor {cursor}, so further ones with it are out of reach"
-        );
-        Error::invalid("poll.stuck", message)
-            .with_hint("ask for `{{ limit }}` items, raise the size of a page, or add a field such as `id` to `poll.cursor`")
-    }
-
     fn check_room(&self, added: usize) -> Result<()> {
         let seen: usize = self.seen.values().map(|seen| seen.names.len()).sum();
         if added == 0 || seen <= MAX_SEEN {
             return Ok(());
         }
-        let message =
-            format!("the poll would have to remember more than {MAX_SEEN} items to drop their repeats");
-        Err(Error::new(ErrorKind::Limit, "poll.limit", message)
-            .with_retry(Retry::Never)
-            .with_fixed_limit("shorten `poll.overlap`, or add a field such as `id` to `poll.cursor`"))
+        Err(too_many_to_remember())
     }
 
     /// Raises the floor as far as the overlap and `ceiling` allow, and forgets the items before it.
-    fn raise_floor(&mut self, ceiling: Option<Rank>, state: &mut StageState) {
+    fn raise_floor(&mut self, ceiling: Option<Rank>, now: Timestamp, state: &mut StageState) {
         // A wrong time must not make the items up to it seem old.
         let mut from_top = self.seen.iter().rev();
-        let Some((top, at_top)) =
-            from_top.find(|(_, seen)| !is_future(&seen.value, self.poll.overlap, self.now))
+        let Some((top, at_top)) = from_top.find(|(_, seen)| !is_future(&seen.value, self.poll.overlap, now))
         else {
             return;
         };
         let Some(before_overlap) = top.less(self.poll.overlap) else { return };
 
         // A further item may get the newest time, and a service may answer only with those after the cursor.
-        let stays_below_top =
-            !self.poll.is_exact && self.fields.len() == 1 && !is_serial_number(&at_top.value);
+        let stays_below_top = self.poll.cursor.len() == 1 && !is_serial_number(&at_top.value);
         let highest = ceiling.into_iter().fold(before_overlap, Ord::min);
         let Some((rank, seen)) =
             self.seen.range(..=highest).rfind(|(rank, _)| !stays_below_top || *rank < top)
@@ -301,15 +232,42 @@ impl CursorTracker {
         let floor = Mark { rank: rank.clone(), value: seen.value.clone() };
         let kept = self.seen.split_off(&floor.rank);
         for name in std::mem::replace(&mut self.seen, kept).into_values().flat_map(|seen| seen.names) {
-            state.remove(&name);
+            names::forget(&name, state);
         }
         state.set(CURSOR, floor.value.clone());
         self.floor = Some(floor);
     }
 }
 
+/// Checks that a page which is not in the order of its cursors cannot have left out earlier items.
+pub(super) fn check_unordered_page(poll: &Poll, is_full: bool) -> Result<()> {
+    let message = format!("the items do not come in the order of `{}`", poll.cursor.join("`, `"));
+    let error = Error::invalid("poll.order", message);
+    if poll.page_size.is_none() {
+        let hint = "if an answer can leave items out, ask for the oldest first; set `poll.page_size` to have that checked";
+        data_warnings::record("poll.order", || error.with_hint(hint));
+    } else if is_full {
+        return Err(error.with_hint("ask for the oldest first, because this page is full and may lack some"));
+    }
+    Ok(())
+}
+
+pub(super) fn stuck(cursor: &Value, count: usize) -> Error {
+    let cursor = display_value(cursor);
+    let message = format!(
+        "a whole page of {count} items has the cursor {cursor}, so further ones with it are out of reach"
+    );
+    Error::invalid("poll.stuck", message).with_hint(
+        "ask for `{{ limit }}` items, raise the size of a page, or add a field such as `id` to `poll.cursor`",
+    )
+}
+
 impl Tracker for CursorTracker {
     fn position(&self) -> Position {
+        if let Some(successor) = &self.successor {
+            return successor.position();
+        }
+
         // The items at the cursor and at the next value may come again, and must leave room for new ones.
         let ahead = match self.origin() {
             Some(origin) => self.seen.range(&origin.rank..),
@@ -317,23 +275,34 @@ impl Tracker for CursorTracker {
         };
         let limit = self.poll.limit() + ahead.take(2).map(|(_, seen)| seen.names.len()).sum::<usize>();
 
-        let cursor = match (self.origin(), self.fields.len()) {
-            (Some(origin), _) => origin.value.clone(),
-            _ if self.poll.is_exact || !self.poll.start.is_null() => self.poll.start.clone(),
-            (None, 1) => value!(0),
-            (None, count) => Value::list(vec![value!(0); count]),
-        };
+        let cursor = self.origin().map_or_else(|| self.poll.first_cursor(), |origin| origin.value.clone());
         Position { cursor, limit }
     }
 
-    fn set_time(&mut self, now: Timestamp) {
-        self.now = now;
-    }
+    fn take_page(
+        &mut self,
+        answer: &Value,
+        items: Vec<Value>,
+        time: Time,
+        state: &mut StageState,
+    ) -> Result<Step> {
+        if let Some(successor) = &mut self.successor {
+            return successor.take_page(answer, items, time, state);
+        }
+        let marks = items.iter().map(|item| self.mark_of(item)).collect::<Result<Vec<_>>>()?;
+        // An overlap is measured in numbers or times, so it states that they decide the order.
+        if self.poll.overlap.amount == 0 && Self::has_own_order(&marks) {
+            let mut successor = SequenceTracker::resume(&self.poll, state);
+            let step = successor.take_page(answer, items, time, state)?;
+            self.successor = Some(successor);
+            return Ok(step);
+        }
 
-    fn take_page(&mut self, _: &Value, items: Vec<Value>, state: &mut StageState) -> Result<Step> {
-        let mut rows = self.rows_of(items, state)?;
+        let mut rows = self.rows_of(items, marks, state)?;
         let is_full = self.is_full(rows.len());
-        self.check_order(&rows, is_full)?;
+        if !rows.is_sorted_by_key(|row| &row.mark.rank) {
+            check_unordered_page(&self.poll, is_full)?;
+        }
         self.check_room(rows.iter().filter(|row| row.is_new).count())?;
         rows.sort_by(|one, other| one.mark.rank.cmp(&other.mark.rank));
         let continuation = if is_full { self.continuation(&rows)? } else { Continuation::End };
@@ -343,22 +312,26 @@ impl Tracker for CursorTracker {
             state.set(LARGEST_PAGE, rows.len());
         }
         let mut new_items = Vec::new();
-        for row in rows.into_iter().filter(|row| row.is_new) {
-            self.warn_of_odd_cursor(&row.mark.value);
-            state.set(row.name.clone(), row.mark.value.clone());
-            self.add_seen(row.mark, row.name);
-            new_items.push(row.item);
+        for row in rows {
+            if row.is_new || !row.entry.is_new {
+                row.entry.store(&row.mark.value, state);
+            }
+            if row.is_new {
+                warn_of_future(&row.mark.value, self.poll.overlap, time.wall);
+                self.add_seen(row.mark, row.entry.name);
+                new_items.push(row.item);
+            }
         }
 
         let has_more = !matches!(continuation, Continuation::End);
         match continuation {
             Continuation::From(mark) => {
-                self.raise_floor(Some(mark.rank.clone()), state);
+                self.raise_floor(Some(mark.rank.clone()), time.wall, state);
                 self.resume_at = Some(mark);
             }
             Continuation::Again => {}
             Continuation::End => {
-                self.raise_floor(None, state);
+                self.raise_floor(None, time.wall, state);
                 self.resume_at = None;
             }
         }

@@ -8,11 +8,12 @@ use kailash_core::{
     expr::{Expr, PartialExpr},
     node::{Output, Role, Setup},
     validate::Issue,
+    value,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::rank::Overlap;
+use super::{by_query::ROWS, rank::Overlap};
 use crate::{field::ITEM, seconds::Seconds};
 
 /// The page size of a query, and the `limit` of a request whose poll states none.
@@ -46,12 +47,13 @@ pub struct PollConfig {
     #[schemars(transform = Role::Data)]
     start: Value,
     /// How far before its cursor each poll reads again, for items that appear late: a number of ids, or a time such as `5m`.
+    /// A query also reads the rows of the last five minutes again, unless this is 0.
     #[serde(default)]
     #[schemars(with = "serde_json::Value")]
     #[schemars(transform = Role::Data)]
     overlap: Value,
     /// An expression that identifies an item when it is read again. With `cursor`, it defaults to the field `id`, or else
-    /// to the whole item. Without `cursor` and `next`, it drops the items that the previous answer had.
+    /// to the whole item. Without `cursor` and `next`, it drops the items that earlier answers had.
     #[serde(default)]
     #[schemars(transform = Role::Expression)]
     id: Option<String>,
@@ -82,7 +84,7 @@ pub struct Poll {
     pub(super) id: Option<Arc<Expr>>,
     pub(super) page_size: Option<usize>,
     /// Whether the node itself asks for the items from the cursor on, in their order and up to the limit.
-    pub(super) is_exact: bool,
+    pub(super) is_query: bool,
 }
 
 impl PollConfig {
@@ -160,7 +162,7 @@ impl PollConfig {
             overlap,
             id: compile("id", &self.id)?,
             page_size: self.page_size,
-            is_exact: false,
+            is_query: false,
         })
     }
 }
@@ -179,7 +181,7 @@ impl Poll {
             );
             return Err(error.at("poll").with_hint("name a column in `cursor`"));
         }
-        Ok(Self { is_exact: true, page_size: Some(self.limit()), ..self })
+        Ok(Self { is_query: true, page_size: Some(self.limit()), ..self })
     }
 
     /// Returns the fields of the cursor. Without any, each request reads all items.
@@ -192,6 +194,23 @@ impl Poll {
         self.page_size.unwrap_or(DEFAULT_PAGE_SIZE)
     }
 
+    /// Returns the cursor of the first request to a service.
+    pub(super) fn first_cursor(&self) -> Value {
+        match self.cursor.len() {
+            _ if !self.start.is_null() => self.start.clone(),
+            1 => value!(0),
+            count => Value::list(vec![value!(0); count]),
+        }
+    }
+
+    /// Returns the error for a `cursor` from which `overlap` cannot be measured.
+    pub(super) fn unmeasurable(&self, cursor: &Value) -> Error {
+        let fields = self.cursor.join("`, `");
+        let message =
+            format!("`overlap` needs a number or a time, and `{fields}` is {}", display_value(cursor));
+        Error::invalid("poll.cursor", message)
+    }
+
     /// Returns what a stored position depends on.
     pub(super) fn shape(&self) -> Value {
         match &self.next {
@@ -202,6 +221,7 @@ impl Poll {
 
     /// Returns the items in the `answer` to a request.
     pub(super) fn items_of(&self, answer: &Value) -> Result<Vec<Value>> {
+        let answer = if self.is_query { answer.get(ROWS).unwrap_or(answer) } else { answer };
         // A service may answer with 204 or an empty text if nothing is new.
         if is_blank(answer) {
             return Ok(Vec::new());

@@ -1,18 +1,16 @@
-//! The order of cursors, and the names by which the items that were emitted are recognised.
-
-use std::collections::HashMap;
+//! Reads cursors as numbers and times.
 
 use jiff::tz::TimeZone;
-use kailash_core::{Text, Value, exec::Timestamp, json::Lenient};
+use kailash_core::{Error, Text, Value, comparison::display_value, data_warnings, exec::Timestamp};
 
 use crate::{
     item_time::read_stated_time,
-    seconds::{SECOND, Seconds},
+    seconds::{Micros, SECOND, Seconds},
     timetable::is_set,
 };
 
-/// The prefix of the state entries for the items that were emitted, and may be read again.
-pub(super) const SEEN_PREFIX: &str = "seen/";
+/// The year 2001, in seconds. Smaller numbers are no times.
+const EARLIEST_TIME: i64 = 1_000_000_000;
 
 /// A time without a zone counts as UTC, so it can seem to be 14 hours ahead.
 const MAX_LEAD: i64 = 15 * 3600 * SECOND;
@@ -24,18 +22,19 @@ pub(super) struct Overlap {
     pub(super) amount: i128,
     /// Whether it is a time, so that a number counts as a time in the unit that its size suggests.
     is_time: bool,
+    /// Whether it was set to 0, so that a query has no default overlap either.
+    pub(super) is_off: bool,
 }
 
 impl Overlap {
     /// Returns `None` for a value that is no overlap.
     pub(super) fn parse(value: &Value) -> Option<Self> {
-        match value {
-            Value::Null => Some(Self::default()),
-            Value::Str(_) => Some(Self { amount: Seconds::parse(value)?.0.into(), is_time: true }),
-            number => {
-                Some(Self { amount: millionths(number).filter(|amount| *amount >= 0)?, is_time: false })
-            }
-        }
+        let (amount, is_time) = match value {
+            Value::Null => return Some(Self::default()),
+            Value::Str(_) => (Seconds::parse(value)?.0.into(), true),
+            number => (millionths(number).filter(|amount| *amount >= 0)?, false),
+        };
+        Some(Self { amount, is_time, is_off: amount == 0 })
     }
 }
 
@@ -59,6 +58,11 @@ impl Rank {
         parts.collect::<Option<_>>().map(Self)
     }
 
+    /// Returns whether a part is neither a number nor a time, so that only its source knows its order.
+    pub(super) fn has_text(&self) -> bool {
+        self.0.iter().any(|part| matches!(part, RankPart::Text(_)))
+    }
+
     /// Returns the lowest rank that is `overlap` before this one, unless this one is a text, which has no distances.
     pub(super) fn less(&self, overlap: Overlap) -> Option<Self> {
         match self.0.first()? {
@@ -71,9 +75,40 @@ impl Rank {
     }
 }
 
-/// Returns whether `cursor` is a time far after `now`.
+pub(super) fn first_field(cursor: &Value) -> &Value {
+    cursor.as_list().and_then(<[Value]>::first).unwrap_or(cursor)
+}
+
+/// Returns the time in a text that is no number. Without a zone, it counts as UTC.
+pub(super) fn text_as_time(value: &Value) -> Option<Micros> {
+    if value.as_str().is_none() || millionths(value).is_some() {
+        return None;
+    }
+    read_stated_time(value, &TimeZone::UTC).ok().map(|time| time.first)
+}
+
+/// Returns the time that a number would be, if it is large enough for one.
+pub(super) fn number_as_time(value: &Value) -> Option<Micros> {
+    if millionths(value)? < i128::from(EARLIEST_TIME * SECOND) {
+        return None;
+    }
+    read_stated_time(value, &TimeZone::UTC).ok().map(|time| time.first)
+}
+
+/// Returns whether `cursor` is a time far after `now`, or a value that databases sort after all others.
 pub(super) fn is_future(cursor: &Value, overlap: Overlap, now: Timestamp) -> bool {
-    let first = cursor.as_list().and_then(<[Value]>::first).unwrap_or(cursor);
+    let first = first_field(cursor);
+    let is_last_value = match first {
+        Value::Str(text) => {
+            matches!(text.as_str(), "infinity" | "Infinity" | "NaN") || text.starts_with("9999-12-3")
+        }
+        Value::Float(number) => number.is_nan() || *number == f64::INFINITY,
+        _ => false,
+    };
+    if is_last_value {
+        return true;
+    }
+
     let may_be_id = millionths(first).is_some() && !overlap.is_time;
     if may_be_id || !is_set(now) {
         return false;
@@ -81,11 +116,19 @@ pub(super) fn is_future(cursor: &Value, overlap: Overlap, now: Timestamp) -> boo
     read_stated_time(first, &TimeZone::UTC).is_ok_and(|time| time.first - now.unix_micros() > MAX_LEAD)
 }
 
+/// Warns if the `cursor` of a new item is in the future.
+pub(super) fn warn_of_future(cursor: &Value, overlap: Overlap, now: Timestamp) {
+    if is_future(cursor, overlap, now) {
+        data_warnings::record("poll.future", || {
+            let message =
+                format!("an item has the time {}, so the cursor stays before it", display_value(cursor));
+            Error::invalid("poll.future", message).with_hint("check the clocks, or correct the item")
+        });
+    }
+}
+
 /// Returns whether `cursor` is a whole number that is too small for a time. Two items rarely share such a cursor.
 pub(super) fn is_serial_number(cursor: &Value) -> bool {
-    /// The year 2001, in seconds.
-    const EARLIEST_TIME: i64 = 1_000_000_000;
-
     cursor.as_i64().is_some_and(|number| number < EARLIEST_TIME)
 }
 
@@ -114,23 +157,4 @@ fn millionths(value: &Value) -> Option<i128> {
 
     let number = value.as_f64().or_else(|| value.as_str()?.parse().ok())?;
     number.is_finite().then(|| (number * 1e6).round() as i128)
-}
-
-/// Names the items of one page, in their order.
-#[derive(Default)]
-pub(super) struct ItemNames(HashMap<String, usize>);
-
-impl ItemNames {
-    /// Returns the name of the state entry for the next item with this `identity`. Items that are equal are numbered, so
-    /// that each of them is emitted.
-    pub(super) fn next(&mut self, identity: &Value) -> Text {
-        let mut json = serde_json::to_value(Lenient(identity, &0.into())).unwrap_or_default();
-        // A service may list the fields of an item in another order each time.
-        json.sort_all_objects();
-        let hash = blake3::hash(json.to_string().as_bytes()).to_hex()[..32].to_owned();
-
-        let count = self.0.entry(hash.clone()).or_default();
-        *count += 1;
-        format!("{SEEN_PREFIX}{hash}.{count}").into()
-    }
 }

@@ -15,7 +15,7 @@ use kailash_core::{
 };
 use tokio::time::{Instant, sleep_until};
 
-use super::{Fetch, Poll, Position, Tracker, by_answer::AnswerTracker, by_cursor::CursorTracker};
+use super::{Fetch, Poll, Position, Time, Tracker, names, resume_tracker};
 use crate::pull::within_pull;
 
 /// The state key of what the stored position depends on.
@@ -77,7 +77,7 @@ struct PollSource {
 
 impl PollSource {
     fn has_position(&self) -> bool {
-        self.state.iter().any(|(name, _)| name == super::CURSOR || name.starts_with(super::rank::SEEN_PREFIX))
+        self.state.get(super::CURSOR).is_some() || names::stored(&self.state).next().is_some()
     }
 
     /// Returns the tracker, which continues from the stored position.
@@ -94,11 +94,7 @@ impl PollSource {
             self.state.set(SHAPE, shape);
         }
 
-        let poll = Arc::clone(&self.poll);
-        if poll.cursor.is_empty() {
-            return Ok(Box::new(AnswerTracker::resume(poll, &self.state)));
-        }
-        Ok(Box::new(CursorTracker::resume(&poll, &self.state)))
+        Ok(resume_tracker(&self.poll, &self.state))
     }
 
     fn start_request(&self, position: Position, cx: &Context) -> BoxFuture<'static, Result<Value>> {
@@ -120,9 +116,10 @@ impl PollSource {
         // A poll that has read items before has fitting settings, so a strange answer is a fault of the service.
         self.has_succeeded = self.has_succeeded || self.has_position();
 
-        tracker.set_time(cx.clock().now());
-        let step =
-            reporting(cx, || tracker.take_page(&answer, self.poll.items_of(&answer)?, &mut self.state))?;
+        let time = Time { started: self.started_at, wall: cx.clock().now() };
+        let step = reporting(cx, || {
+            tracker.take_page(&answer, self.poll.items_of(&answer)?, time, &mut self.state)
+        })?;
 
         self.has_backlog = step.has_more;
         self.due = if step.has_more { Instant::now() } else { self.started_at + self.poll.every };
@@ -163,7 +160,7 @@ impl PollSource {
 
         match self.take_answer(tracker, answer, cx) {
             Ok(items) => {
-                cx.report_connection(Ok(()));
+                cx.report_connection(tracker.trouble().map_or(Ok(()), Err));
                 out.emit(MAIN_PORT, Item::all(items)).await
             }
             Err(error) => self.take_failure(error, cx),

@@ -123,6 +123,7 @@ impl MySqlSession {
                 // Text that holds numbers must still be ordered by their values.
                 Some(Operand::Order(column)) => kind_of(column).filter(|kind| *kind != ColumnKind::Text),
                 Some(Operand::DateTimeCast) => Some(ColumnKind::DateTime),
+                Some(Operand::Typed(name)) => Some(ColumnKind::parse(name)),
                 None => None,
             };
             uses.extend(kind.map(|kind| (placeholder, ValueUse::Compared(kind))));

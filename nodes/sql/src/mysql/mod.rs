@@ -37,6 +37,11 @@ const SESSION_SETTINGS: &str = "SET SESSION autocommit = 1, completion_type = 0,
                                 sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES' \
                                 /*!80000 , 'TIME_TRUNCATE_FRACTIONAL' */)";
 
+/// Returns a row if the session would read rows that are not committed. MySQL and MariaDB name the setting differently.
+/// Other levels stay, because they decide which locks a write takes, and whether the binary log accepts it.
+const FIND_DIRTY_READS: &str = "SHOW SESSION VARIABLES WHERE Value = 'READ-UNCOMMITTED' \
+                                AND Variable_name IN ('transaction_isolation', 'tx_isolation')";
+
 /// The first words of statements after which the cached descriptions of tables and results may be wrong.
 const SCHEMA_VERBS: [&str; 4] = ["create", "alter", "drop", "rename"];
 
@@ -65,6 +70,11 @@ impl MySqlSession {
         let mut connection = login.map_err(|_| error::foreign_protocol())?.map_err(error::from_login)?;
 
         connection.execute(SESSION_SETTINGS).await.map_err(error::from_login)?;
+        if !connection.fetch_all(FIND_DIRTY_READS).await.map_err(error::from_login)?.is_empty() {
+            let isolation = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
+            connection.execute(isolation).await.map_err(error::from_login)?;
+        }
+
         let row =
             connection.fetch_one("SELECT @@max_allowed_packet, UUID()").await.map_err(error::from_login)?;
         let max_packet_bytes: u64 = row.try_get_unchecked(0).map_err(error::from_login)?;
@@ -161,6 +171,13 @@ impl MySqlSession {
         let (rendered, values) = self.bind(statement).await?;
         let failed = |error: sqlx::Error| error::located_failure(&error, statement, &rendered);
         let sql = AssertSqlSafe(rendered.sql.clone()).into_sql_str();
+        if statement.is_described {
+            self.driver()?.clear_cached_statements().await.map_err(failed)?;
+            let prepared = self.driver()?.prepare(sql).await.map_err(failed)?;
+            batcher.describe(prepared.columns()).await?;
+            return Ok(0);
+        }
+
         let prepared = match self.driver()?.prepare(sql.clone()).await {
             Ok(prepared) => Some(prepared),
             // The server has parsed it as one statement, so it is safe to send as text.

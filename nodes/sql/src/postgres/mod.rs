@@ -201,10 +201,18 @@ impl PostgresConnection {
         }
 
         let (rendered, arguments) = self.prepare(statement).await?;
+        let failed = |error: sqlx::Error| to_failure(&error, Some((statement, &rendered)));
+        if statement.is_described {
+            self.connection.clear_cached_statements().await.map_err(failed)?;
+            let sql = AssertSqlSafe(rendered.sql.clone()).into_sql_str();
+            let prepared = self.connection.prepare(sql).await.map_err(failed)?;
+            batcher.describe(prepared.columns()).await?;
+            return Ok(0);
+        }
+
         let query = sqlx::query_with(AssertSqlSafe(rendered.sql.clone()), arguments);
         let mut changed = 0;
         let mut events = self.connection.fetch_many(query);
-        let failed = |error: sqlx::Error| to_failure(&error, Some((statement, &rendered)));
         while let Some(event) = events.try_next().await.map_err(failed)? {
             match event {
                 Either::Left(result) if statement.changes_rows => changed += result.rows_affected(),

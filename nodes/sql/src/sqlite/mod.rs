@@ -72,6 +72,14 @@ impl InterruptibleSqlite {
                 sqlstate: None,
             })?;
         }
+        if statement.is_described {
+            let failed = |error| to_failure(&error, Some(statement));
+            self.driver()?.clear_cached_statements().await.map_err(failed)?;
+            let prepared = self.driver()?.prepare(AssertSqlSafe(sql).into_sql_str()).await.map_err(failed)?;
+            batcher.describe(prepared.columns()).await?;
+            return Ok(0);
+        }
+
         let arguments = value::arguments(&statement.values)?;
         let query = sqlx::query_with(AssertSqlSafe(sql.clone()), arguments).persistent(!statement.is_bulk);
         let mut changed = 0;

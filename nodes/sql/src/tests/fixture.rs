@@ -1,6 +1,9 @@
 //! A private database for one test, and helpers that build nodes for it.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{
+    sync::atomic::{AtomicUsize, Ordering},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use kailash_core::{
@@ -9,13 +12,13 @@ use kailash_core::{
     testing::NodeTest,
     value,
 };
-use kailash_nodes_kit::{files::WorkDir, testing};
+use kailash_nodes_kit::{files::WorkDir, policy::FileAccess, testing};
 use kailash_test_support::{
     mariadb::{self, MariaDbServer},
     postgres::TestServer,
 };
 
-use crate::{SqlBulkUpsert, SqlDatabase, SqlPools, tokens::Dialect};
+use crate::{SqlBulkUpsert, SqlDatabase, SqlLease, SqlPools, pool_registry::PoolConfig, tokens::Dialect};
 
 /// A database that only one test uses.
 pub(super) struct TestDatabase {
@@ -34,6 +37,13 @@ impl TestDatabase {
     /// Creates a database on the shared server.
     pub(super) async fn postgres() -> Self {
         Self::on_server(TestServer::shared()).await
+    }
+
+    /// Like [`Self::postgres`], with `options` at the end of the address.
+    pub(super) async fn postgres_with(options: &str) -> Self {
+        let server = TestServer::shared();
+        let name = Self::with_secret(&server.address("postgres")).create_database().await;
+        Self::with_secret(&format!("{}{options}", server.address(&name)))
     }
 
     /// Creates a database on `server`. Its address contains a password, so it is passed as a secret reference.
@@ -142,6 +152,16 @@ impl TestDatabase {
         let node = self.node(value!({"result_format": "list"}));
         let outputs = node.run(value!({"query": query, "parameters": parameters})).await.unwrap();
         outputs.get("data").cloned().unwrap()
+    }
+
+    /// Begins a transaction on a connection of its own.
+    pub(super) async fn begin(&self) -> SqlLease {
+        let address = from_value(&self.address.as_str().into()).unwrap();
+        let config = PoolConfig { address, files: FileAccess::default(), size: 1, read_only: false };
+        let pool = SqlPools::default().get(&config, &context()).await.unwrap();
+
+        let limit = Duration::from_secs(30);
+        SqlLease::new(pool.acquire(limit).await.unwrap(), limit).begin(true).await.unwrap()
     }
 
     /// Runs statements without parameters in order.

@@ -1,5 +1,7 @@
 //! Tests of queries that poll.
 
+mod random;
+
 use kailash_core::{
     Value,
     node::{Source, StageState},
@@ -57,6 +59,27 @@ async fn rows_with_one_time_arrive_once(db: &TestDatabase) {
     }
 }
 
+async fn second_column_of_one_name_is_numbered(db: &TestDatabase) {
+    db.execute_all([
+        "CREATE TABLE orders (id INTEGER, buyer INTEGER)",
+        "CREATE TABLE buyers (id INTEGER)",
+        "INSERT INTO orders VALUES (1, 8), (2, 7)",
+        "INSERT INTO buyers VALUES (7), (8)",
+    ])
+    .await;
+
+    let query = "SELECT * FROM orders JOIN buyers ON buyers.id = orders.buyer WHERE buyer > ?";
+    for (cursor, expected) in [("id", [1, 2]), ("id_2", [2, 1])] {
+        let config = value!({"query": query, "parameters": [0], "poll": {"every": 60, "cursor": cursor, "page_size": 1}});
+        assert_eq!(new_ids(db, &config, &mut StageState::default()).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn poll_of_sqlite_numbers_a_second_column_of_one_name() {
+    second_column_of_one_name_is_numbered(&TestDatabase::sqlite()).await;
+}
+
 #[tokio::test]
 async fn poll_of_sqlite_continues_at_its_cursor() {
     rows_with_one_time_arrive_once(&TestDatabase::sqlite()).await;
@@ -84,12 +107,67 @@ async fn mistakes_fail_the_first_request() {
 }
 
 mod needs_database_servers {
+    use kailash_test_support::mariadb::{DATABASE, MariaDbServer};
+
     use super::*;
 
     #[tokio::test]
     async fn poll_continues_at_its_cursor() {
         for db in all_databases().await {
             rows_with_one_time_arrive_once(&db).await;
+            second_column_of_one_name_is_numbered(&db).await;
         }
+    }
+
+    #[tokio::test]
+    async fn cursor_goes_back_with_the_type_of_its_column() {
+        let postgres = TestDatabase::postgres().await;
+        let mariadb = TestDatabase::mariadb_with("?timezone=-05:00").await;
+        let long_numbers = ["10000000000000000.1", "10000000000000000.2", "10000000000000000.3"];
+        for (db, column, values) in [
+            (&postgres, "REAL", ["0.1", "0.3", "0.7"]),
+            (&postgres, "NUMERIC", long_numbers),
+            (&postgres, "TIMESTAMPTZ", ["-infinity", "9999-12-31 23:59:59Z", "infinity"]),
+            (&postgres, "BYTEA", ["a", "b", "c"]),
+            (&mariadb, "FLOAT", ["0.1", "0.7", "0.9"]),
+            (&mariadb, "DECIMAL(30, 1)", long_numbers),
+            (
+                &mariadb,
+                "TIMESTAMP NULL",
+                ["2026-03-02 08:00:00", "2026-03-02 08:10:00", "2026-03-02 08:20:00"],
+            ),
+            (&mariadb, "ENUM('z', 'b', 'a')", ["a", "b", "z"]),
+            (&mariadb, "BINARY(2)", ["a", "b", "c"]),
+        ] {
+            db.execute_all(["DROP TABLE IF EXISTS t", &format!("CREATE TABLE t (id INTEGER, c {column})")])
+                .await;
+            let poll = value!({"every": 60, "cursor": "renamed", "page_size": 1, "overlap": 0});
+            let config = value!({"query": "SELECT id, c AS renamed FROM t", "poll": poll});
+            let mut state = StageState::default();
+
+            for (id, value) in (1..).zip(values) {
+                db.execute_all([&format!("INSERT INTO t VALUES ({id}, '{value}'), (-{id}, '{value}')")])
+                    .await;
+                let mut ids = new_ids(db, &config, &mut state).await;
+                ids.sort_unstable();
+                assert_eq!(ids, [-id, id], "{column}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn zero_date_and_uncommitted_row_are_not_read() {
+        let server = MariaDbServer::with_options(&["--transaction-isolation=READ-UNCOMMITTED"]);
+        let db = TestDatabase::with_secret(&server.address(DATABASE));
+        db.execute_all([
+            "CREATE TABLE t (id INT, at DATETIME)",
+            "INSERT INTO t VALUES (1, '0000-00-00'), (2, '2026-03-02')",
+        ])
+        .await;
+        let mut writer = db.begin().await;
+        writer.query("INSERT INTO t VALUES (3, '2026-03-03')", Vec::new()).await.unwrap();
+
+        let config = value!({"query": "SELECT * FROM t", "poll": {"every": 60, "cursor": "at"}});
+        assert_eq!(new_ids(&db, &config, &mut StageState::default()).await, [2]);
     }
 }

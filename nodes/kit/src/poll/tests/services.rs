@@ -1,90 +1,6 @@
-//! Tests of the positions of polls, against models of services and with a crash after any page.
+//! Polls of web services.
 
-use std::sync::Arc;
-
-use kailash_core::{
-    Result, Value, data_warnings::DataWarnings, exec::Timestamp, from_value, node::StageState, value,
-};
-
-use super::{Poll, PollConfig, Position, Tracker, by_answer::AnswerTracker, by_cursor::CursorTracker};
-
-fn poll(settings: Value) -> Poll {
-    let mut config = settings.into_map().unwrap();
-    config.insert("every", 1);
-    from_value::<PollConfig>(&config.into()).unwrap().compile().unwrap()
-}
-
-/// A poll with its stored state.
-struct Reader {
-    poll: Arc<Poll>,
-    state: StageState,
-    tracker: Box<dyn Tracker>,
-    crashes: bool,
-    emitted: Vec<Value>,
-    /// The number of items in all answers.
-    sent: usize,
-}
-
-fn tracker(poll: &Arc<Poll>, state: &StageState) -> Box<dyn Tracker> {
-    if poll.cursor.is_empty() {
-        return Box::new(AnswerTracker::resume(Arc::clone(poll), state));
-    }
-    Box::new(CursorTracker::resume(poll, state))
-}
-
-impl Reader {
-    fn new(poll: Poll) -> Self {
-        let poll = Arc::new(poll);
-        let state = StageState::default();
-        Self { tracker: tracker(&poll, &state), poll, state, crashes: false, emitted: Vec::new(), sent: 0 }
-    }
-
-    /// Makes requests until the poll would pause. If it `crashes`, it does so after each page with a new item.
-    fn catch_up(&mut self, service: impl Fn(&Position) -> Value) -> Result<()> {
-        for _ in 0..1000 {
-            let answer = service(&self.tracker.position());
-            let items = self.poll.items_of(&answer)?;
-            self.sent += items.len();
-            let step = self.tracker.take_page(&answer, items, &mut self.state)?;
-
-            if self.crashes && !step.new_items.is_empty() {
-                self.tracker = tracker(&self.poll, &self.state);
-            }
-            self.emitted.extend(step.new_items);
-            if !step.has_more {
-                return Ok(());
-            }
-        }
-        panic!("the poll never pauses");
-    }
-
-    fn ids(&self) -> Vec<i64> {
-        self.emitted.iter().map(|item| number(item, "id")).collect()
-    }
-}
-
-fn number(item: &Value, field: &str) -> i64 {
-    item.get(field).and_then(Value::as_i64).unwrap()
-}
-
-/// Returns rows whose ids count from 0, with these times.
-fn rows(times: impl IntoIterator<Item = i64>) -> Vec<Value> {
-    times.into_iter().enumerate().map(|(id, at)| value!({"id": id, "at": at})).collect()
-}
-
-/// Returns up to `limit` of `rows` in the order of `field`, after the cursor or from it on.
-fn page(rows: &[Value], field: &str, position: &Position, is_inclusive: bool, limit: usize) -> Value {
-    let first = position.cursor.as_i64().map_or(i64::MIN, |cursor| cursor + i64::from(!is_inclusive));
-    let mut rows: Vec<Value> = rows.iter().filter(|row| number(row, field) >= first).cloned().collect();
-    rows.sort_by_key(|row| number(row, field));
-    rows.into_iter().take(limit).collect()
-}
-
-/// Returns times of which up to `most` are equal, in an irregular pattern.
-fn times_with_ties(seed: i64, most: i64) -> Vec<i64> {
-    let count_of = |time: i64| usize::try_from(1 + (time * seed + time * time) % most).unwrap();
-    (1..30).flat_map(|time| vec![time; count_of(time)]).collect()
-}
+use super::*;
 
 #[test]
 fn items_with_one_time_at_the_border_of_a_page_arrive_once() {
@@ -144,23 +60,6 @@ fn quiet_service_is_not_asked_for_old_items() {
 }
 
 #[test]
-fn overlap_finds_a_row_that_is_committed_late() {
-    let all = rows(0..40);
-    let without_one: Vec<Value> = all.iter().filter(|row| number(row, "id") != 33).cloned().collect();
-    let mut reader =
-        Reader::new(poll(value!({"cursor": "id", "overlap": 10, "page_size": 4})).of_query().unwrap());
-    reader.crashes = true;
-
-    for table in [&without_one, &all, &all] {
-        reader.catch_up(|position| page(table, "id", position, true, position.limit)).unwrap();
-    }
-
-    assert_eq!(reader.ids()[38..], [39, 33]);
-    assert_eq!(reader.state.get("cursor"), Some(&value!(29)));
-    assert_eq!(reader.state.len(), 12, "it forgets the rows before the overlap");
-}
-
-#[test]
 fn overlap_in_time_fits_every_spelling_of_a_time() {
     for times in [
         value!(["2026-03-02T08:00:00Z", "2026-03-02T09:04:00+01:00", "2026-03-02T08:10:00Z"]),
@@ -173,17 +72,6 @@ fn overlap_in_time_fits_every_spelling_of_a_time() {
         reader.catch_up(|_| times.iter().map(|at| value!({"at": (at.clone())})).collect()).unwrap();
         assert_eq!(reader.tracker.position().cursor, times[1]);
     }
-}
-
-#[test]
-fn last_row_is_not_repeated_when_it_changes() {
-    let mut reader = Reader::new(poll(value!({"cursor": "number"})).of_query().unwrap());
-
-    for status in ["open", "paid"] {
-        reader.catch_up(|_| value!([{"number": 7, "status": status}])).unwrap();
-    }
-
-    assert_eq!(reader.emitted.len(), 1);
 }
 
 #[test]
@@ -247,29 +135,6 @@ fn misspelt_name_of_the_token_is_reported() {
     assert_eq!(warnings.find("poll.next").unwrap().hint(), Some("did you mean `nextToken`?"));
 }
 
-/// 2026-03-02T08:00:00Z.
-const MORNING: i64 = 1_772_438_400;
-
-/// Polls `service` until it would pause, and returns the codes of the warnings.
-fn warnings_of(reader: &mut Reader, service: impl Fn(&Position) -> Value) -> Vec<String> {
-    let mut warnings = DataWarnings::default();
-    warnings.collect(|| reader.catch_up(service)).unwrap();
-    warnings.examples().map(|example| example.code().to_owned()).collect()
-}
-
-#[test]
-fn row_in_the_future_hides_no_other() {
-    let table = rows([MORNING, 2 * MORNING, 2 * MORNING + 900, MORNING + 60, MORNING + 30]);
-    let mut reader = Reader::new(poll(value!({"cursor": "at", "overlap": "5m"})).of_query().unwrap());
-    reader.tracker.set_time(Timestamp::from_unix_millis(MORNING * 1000));
-
-    let warnings = warnings_of(&mut reader, |position| page(&table[..4], "at", position, true, 9));
-    reader.catch_up(|position| page(&table, "at", position, true, 9)).unwrap();
-
-    assert_eq!(warnings, ["poll.future"]);
-    assert_eq!(reader.ids(), [0, 3, 1, 2, 4]);
-}
-
 #[test]
 fn further_item_with_the_newest_time_arrives_from_a_service_that_sends_only_later_ones() {
     let table = rows([MORNING, MORNING + 1, MORNING + 1, MORNING + 2]);
@@ -283,29 +148,10 @@ fn further_item_with_the_newest_time_arrives_from_a_service_that_sends_only_late
 }
 
 #[test]
-fn row_that_takes_the_time_of_another_is_not_mistaken_for_it() {
-    let mut reader = Reader::new(poll(value!({"cursor": "at"})).of_query().unwrap());
-
-    reader.catch_up(|_| value!([{"sku": "a", "at": MORNING}])).unwrap();
-    reader.catch_up(|_| value!([{"sku": "b", "at": MORNING}, {"sku": "a", "at": (MORNING + 1)}])).unwrap();
-
-    assert_eq!(reader.emitted.len(), 3);
-}
-
-#[test]
 fn service_that_ignores_the_cursor_is_reported() {
     let mut reader = Reader::new(poll(value!({"cursor": "id", "page_size": 5})));
 
     assert_eq!(warnings_of(&mut reader, |_| Value::list(rows(0..5))), ["poll.stuck"]);
-}
-
-#[test]
-fn number_in_a_column_of_texts_is_reported() {
-    for (id, expected) in [("9", 1), ("009", 0)] {
-        let mut reader = Reader::new(poll(value!({"cursor": "id"})).of_query().unwrap());
-
-        assert_eq!(warnings_of(&mut reader, |_| value!([{"id": id}])).len(), expected, "{id}");
-    }
 }
 
 #[test]
@@ -327,4 +173,83 @@ fn same_item_under_ever_new_tokens_arrives_once() {
     reader.catch_up(service).unwrap();
 
     assert_eq!(reader.ids(), [1]);
+}
+
+/// Returns up to `limit` of `items` after the one whose `key` is the cursor, or from that one on.
+fn page_after(items: &[Value], position: &Position, is_inclusive: bool, limit: usize) -> Value {
+    let found = items.iter().position(|item| item.get("key") == Some(&position.cursor));
+    let first = found.map_or(0, |index| index + usize::from(!is_inclusive));
+    items[first..].iter().take(limit).cloned().collect()
+}
+
+fn with_keys(keys: &[&str]) -> Vec<Value> {
+    keys.iter().map(|key| value!({"key": (*key)})).collect()
+}
+
+#[test]
+fn times_that_the_service_orders_as_texts_all_come() {
+    let items = with_keys(&[
+        "2026-03-02 09:00:00Z",
+        "2026-03-02T08:00:00.5Z",
+        "2026-03-02T08:00:01Z",
+        "2026-03-02T08:00:02Z",
+    ]);
+    let mut reader = Reader::new(poll(value!({"cursor": "key", "page_size": 3})));
+
+    reader.catch_up(|position| page_after(&items, position, false, 3)).unwrap();
+
+    assert_eq!(reader.emitted, items);
+}
+
+#[test]
+fn service_that_ignores_a_cursor_of_texts_repeats_nothing() {
+    let items = with_keys(&["a", "b", "c", "D"]);
+    // A poll that ordered texts by their bytes has stored this, and has forgotten the item before its cursor.
+    let mut state = StageState::default();
+    state.set("cursor", "b");
+    state.set(name_in_state(&value!(["b", {"key": "b"}])), "b");
+    let mut reader = Reader::resume(poll(value!({"cursor": "key"})), state);
+
+    for _ in 0..3 {
+        reader.catch_up(|_| Value::list(items.clone())).unwrap();
+    }
+
+    assert_eq!(reader.emitted, items[2..]);
+}
+
+#[test]
+fn items_that_share_their_time_and_id_are_told_apart() {
+    let reading = |tag: &str| value!({"at": MORNING, "id": 7, "tag": tag});
+    let mut reader = Reader::new(poll(value!({"cursor": "at", "page_size": 9})));
+
+    reader.catch_up(|_| value!([(reading("speed"))])).unwrap();
+    reader.catch_up(|_| value!([(reading("pressure")), (reading("speed"))])).unwrap();
+
+    assert_eq!(reader.emitted, [reading("speed"), reading("pressure")]);
+}
+
+#[test]
+fn older_answer_from_a_cache_repeats_no_item() {
+    let mut reader = Reader::new(poll(value!({"id": "id"})));
+    reader.crashes = true;
+
+    for ids in [[1, 2], [3, 4], [1, 2], [4, 5]] {
+        reader.catch_up(|_| ids.iter().map(|id| value!({"id": (*id)})).collect()).unwrap();
+    }
+
+    assert_eq!(reader.ids(), [1, 2, 3, 4, 5]);
+}
+
+#[test]
+fn reading_that_returns_to_an_earlier_value_comes_again() {
+    for (id, is_list) in [("id", false), ("item", true)] {
+        let mut reader = Reader::new(poll(value!({"id": id})));
+
+        for state in [1, 1, 2, 1] {
+            reader
+                .catch_up(|_| if is_list { value!([{"id": state}]) } else { value!({"id": state}) })
+                .unwrap();
+        }
+        assert_eq!(reader.ids(), [1, 2, 1], "{id}");
+    }
 }
