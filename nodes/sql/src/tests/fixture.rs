@@ -158,7 +158,7 @@ impl TestDatabase {
     pub(super) async fn begin(&self) -> SqlLease {
         let address = from_value(&self.address.as_str().into()).unwrap();
         let config = PoolConfig { address, files: FileAccess::default(), size: 1, read_only: false };
-        let pool = SqlPools::default().get(&config, &context()).await.unwrap();
+        let pool = self.services.get::<SqlPools>().unwrap().get(&config, &context()).await.unwrap();
 
         let limit = Duration::from_secs(30);
         SqlLease::new(pool.acquire(limit).await.unwrap(), limit).begin(true).await.unwrap()

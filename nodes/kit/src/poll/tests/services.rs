@@ -187,6 +187,25 @@ fn with_keys(keys: &[&str]) -> Vec<Value> {
 }
 
 #[test]
+fn texts_come_in_the_order_of_the_service() {
+    let items = with_keys(&["9041", "hook", "Valve", "wire", "12e4", "77", "Zinc", "anchor", "0a", "5"]);
+    for page_size in [None, Some(2), Some(4)] {
+        for (is_inclusive, step) in [(false, 1), (false, 5), (true, 1), (true, 5)] {
+            let mut reader = Reader::new(poll(value!({"cursor": "key", "page_size": page_size})));
+            reader.crashes = step == 1;
+            let size = page_size.unwrap_or(3);
+
+            for known in (step..=items.len()).step_by(step).chain([items.len()]) {
+                reader
+                    .catch_up(|position| page_after(&items[..known], position, is_inclusive, size))
+                    .unwrap();
+            }
+            assert_eq!(reader.emitted, items, "{page_size:?} {is_inclusive} {step}");
+        }
+    }
+}
+
+#[test]
 fn times_that_the_service_orders_as_texts_all_come() {
     let items = with_keys(&[
         "2026-03-02 09:00:00Z",
