@@ -13,6 +13,21 @@ const BLOCK_TIME: Duration = Duration::from_millis(500);
 /// The longest wait of an idle consumer. The empty answer after it shows that the server is still there.
 const SLEEP_TIME: Duration = Duration::from_secs(5);
 
+/// Moves up to `ARGV[1]` elements from the list `KEYS[1]` to the list `KEYS[2]`, and returns them.
+///
+/// Above `maxmemory`, Redis refuses `LMOVE` unless a script has written before, and only a reader can free that memory.
+/// The `LTRIM` changes nothing, but counts as such a write.
+const TAKE_ELEMENTS: &str = r"
+redis.call('LTRIM', KEYS[2], 0, -1)
+local taken = {}
+while #taken < tonumber(ARGV[1]) do
+  local element = redis.call('LMOVE', KEYS[1], KEYS[2], 'LEFT', 'RIGHT')
+  if not element then break end
+  taken[#taken + 1] = element
+end
+return taken
+";
+
 /// The names and values of a stream entry, in turn; `None` if the entry was trimmed after its delivery.
 pub(super) type EntryFields = Option<Vec<Vec<u8>>>;
 type StreamReply = Option<Vec<(String, Vec<(String, EntryFields)>)>>;
@@ -43,7 +58,7 @@ impl QueueEntry {
 pub(super) enum SleepEnd {
     /// It has taken these entries, or none if its time is over.
     Entries(Vec<QueueEntry>),
-    /// A list has an element, which is not taken yet.
+    /// A list may have an element, which is not taken yet.
     ElementWaits,
 }
 
@@ -98,15 +113,31 @@ impl QueueConsumer {
             return Box::pin(async move { Ok(SleepEnd::Entries(entries_of(reply.await?))) });
         }
 
+        self.wait_for_element(redis, SLEEP_TIME)
+    }
+
+    /// Waits up to `wait` until a list has an element.
+    fn wait_for_element(
+        &self,
+        redis: &RedisConnection,
+        wait: Duration,
+    ) -> BoxFuture<'static, Result<SleepEnd>> {
         // Moving the first element to its own place waits for one without taking it. An element that Redis took for a
         // consumer which has left would be acknowledged by the next one, because lists have no ids.
         let mut peek = pipe();
-        peek.cmd("BLMOVE").arg(&[&*self.key, &self.key, "LEFT", "LEFT"]).arg(SLEEP_TIME.as_secs_f64());
+        peek.cmd("BLMOVE").arg(&[&*self.key, &self.key, "LEFT", "LEFT"]).arg(wait.as_secs_f64());
         let reply = redis.start_query::<(Option<Vec<u8>>,)>(peek);
+
         Box::pin(async move {
-            match reply.await? {
-                (Some(_),) => Ok(SleepEnd::ElementWaits),
-                (None,) => Ok(SleepEnd::Entries(Vec::new())),
+            match reply.await {
+                Ok((Some(_),)) => Ok(SleepEnd::ElementWaits),
+                Ok((None,)) => Ok(SleepEnd::Entries(Vec::new())),
+                // A full server refuses to wait, so the consumer has to look for itself.
+                Err(error) if error.message().contains("maxmemory") => {
+                    tokio::time::sleep(BLOCK_TIME).await;
+                    Ok(SleepEnd::ElementWaits)
+                }
+                Err(error) => Err(error),
             }
         })
     }
@@ -164,25 +195,22 @@ impl QueueConsumer {
 
     async fn take_elements(&mut self, redis: &mut RedisConnection, limit: usize) -> Result<Vec<Vec<u8>>> {
         let taken_key = self.taken_key();
-        let keys = [&*self.key, &taken_key, "LEFT", "RIGHT"];
         if self.has_backlog {
             let (elements,): (Vec<_>,) =
                 redis.query(pipe().lrange(&taken_key, 0, limit.cast_signed() - 1)).await?;
             self.has_backlog = !elements.is_empty();
             return Ok(elements);
         }
-        let mut wait = pipe();
-        wait.cmd("BLMOVE").arg(&keys).arg(BLOCK_TIME.as_secs_f64()).llen(&self.key);
-        let (Some(first), waiting): (Option<Vec<u8>>, usize) = redis.query(&wait).await? else {
-            return Ok(Vec::new());
-        };
-        let mut moves = pipe();
-        for _ in 0..waiting.min(limit - 1) {
-            moves.cmd("LMOVE").arg(&keys);
+
+        let mut take = pipe();
+        take.cmd("EVAL").arg(TAKE_ELEMENTS).arg(2).arg(&[&self.key, &taken_key]).arg(limit);
+        let (mut elements,): (Vec<Vec<u8>>,) = redis.query(&take).await?;
+        if elements.is_empty()
+            && let SleepEnd::ElementWaits = self.wait_for_element(redis, BLOCK_TIME).await?
+        {
+            (elements,) = redis.query(&take).await?;
         }
-        let others: Vec<Option<Vec<u8>>> =
-            if moves.is_empty() { Vec::new() } else { redis.query(&moves).await? };
-        Ok(std::iter::once(first).chain(others.into_iter().flatten()).collect())
+        Ok(elements)
     }
 
     /// Returns the command that acknowledges the entries `ids` of a stream, or the first `count` taken from a list.

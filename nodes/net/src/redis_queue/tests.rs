@@ -112,6 +112,24 @@ mod needs_redis {
     }
 
     #[tokio::test]
+    async fn list_is_emptied_although_the_server_is_full() {
+        let redis = RedisServer::on_tcp("");
+        let mut source =
+            open(&node("RedisReader", &redis, &value!({"kind": "list"})), &StageState::default());
+        let mut idle = IdleOutput { out: FlowOutput::default(), is_interrupted: false };
+        source.pull(&flow_context(), &mut idle).await.unwrap();
+
+        redis.query::<u64>("RPUSH camera a b c");
+        redis.query::<()>("CONFIG SET maxmemory 1");
+        for _ in 0..2 {
+            source.pull(&flow_context(), &mut idle).await.unwrap();
+        }
+
+        assert_eq!(payloads(&idle.out), value!(["a", "b", "c"]));
+        assert_eq!(redis.query::<u64>("DBSIZE"), 0);
+    }
+
+    #[tokio::test]
     async fn only_new_skips_nothing_after_the_stream_was_lost() {
         let config = value!({"only_new": true});
         for is_durable in [true, false] {
