@@ -99,7 +99,11 @@ impl NodeTask {
                     }
                     return catch_panic(source.finish(&self.cx)).await.map(NodeExit::Finished);
                 }
-                PullExit::Stopped => return catch_panic(source.finish(&self.cx)).await.map(NodeExit::Paused),
+                PullExit::Stopped => {
+                    // The source may acknowledge its last items to its peer.
+                    self.flush().await?;
+                    return catch_panic(source.finish(&self.cx)).await.map(NodeExit::Paused);
+                }
                 PullExit::Failed(error) => error,
             };
             self.errors.counters.record_pull(Err(&error));

@@ -1,7 +1,7 @@
 //! `RedisReader`: a source of the entries of a stream or a list.
 //!
 //! Each pull first acknowledges the entries of the one before, once they are on disk. Their ids are part of the same
-//! checkpoint, so a restart acknowledges them instead of emitting them again.
+//! checkpoint, so a restart acknowledges them instead of emitting them again. A stop acknowledges the last pull.
 
 use std::sync::{
     Arc,
@@ -13,8 +13,8 @@ use bytes::Bytes;
 use kailash_core::{
     Error, Kind, Map, Result, Value,
     node::{
-        Backpressure, Body, BoxFuture, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Progress,
-        Role, Setup, Source, Spec, StageState,
+        Backpressure, Body, BoxFuture, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Outputs,
+        Progress, Role, Setup, Source, Spec, StageState,
     },
     ports, value,
 };
@@ -23,7 +23,7 @@ use kailash_nodes_kit::{
     pull::within_pull,
     seconds::{SECOND, Seconds},
 };
-use redis::pipe;
+use redis::{Pipeline, pipe};
 
 use super::{
     DATA_FIELD, FRAME_ID_FIELD, QueueKind,
@@ -174,6 +174,21 @@ impl QueueSource {
         Ok(connections)
     }
 
+    /// Returns the command that acknowledges the last pull, unless that had no entries.
+    fn take_acknowledgement(&mut self) -> Option<Pipeline> {
+        let stored = self.state.remove(&self.unacknowledged_key()).unwrap_or_default();
+        let ids: Vec<&str> = stored.as_list().into_iter().flatten().filter_map(Value::as_str).collect();
+        let count = std::mem::take(&mut self.unacknowledged);
+        if ids.is_empty() && count == 0 {
+            return None;
+        }
+        Some(self.consumer.acknowledgement(&ids, count))
+    }
+
+    fn unacknowledged_key(&self) -> String {
+        format!("unacknowledged:{}:{}", self.consumer.key, self.consumer.group)
+    }
+
     fn bookmark_key(&self) -> String {
         format!("bookmark:{}:{}", self.consumer.key, self.consumer.group)
     }
@@ -182,22 +197,16 @@ impl QueueSource {
 #[async_trait]
 impl Source for QueueSource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
-        let connections = match self.connections.take() {
+        let mut redis = match self.connections.take() {
             Some(connections) => connections,
             None => self.connect(cx).await?,
         };
-        let redis = self.connections.insert(connections);
-
-        let state_key = format!("unacknowledged:{}:{}", self.consumer.key, self.consumer.group);
-        let stored = self.state.remove(&state_key).unwrap_or_default();
-        let ids: Vec<&str> = stored.as_list().into_iter().flatten().filter_map(Value::as_str).collect();
-        if !ids.is_empty() || self.unacknowledged > 0 {
+        if let Some(acknowledgement) = self.take_acknowledgement() {
             out.flush().await?;
-            redis
-                .queue
-                .query::<()>(&self.consumer.acknowledgement(&ids, std::mem::take(&mut self.unacknowledged)))
-                .await?;
+            redis.queue.query::<()>(&acknowledgement).await?;
         }
+        let redis = self.connections.insert(redis);
+
         if self.remaining == 0 {
             return Ok(Progress::End);
         }
@@ -235,7 +244,7 @@ impl Source for QueueSource {
         self.remaining = self.remaining.saturating_sub(entries.len() as u64);
         if self.consumer.kind == QueueKind::Stream && !entries.is_empty() {
             self.state.set(
-                state_key,
+                self.unacknowledged_key(),
                 entries.iter().filter_map(QueueEntry::id).map(Value::from).collect::<Value>(),
             );
         }
@@ -245,6 +254,18 @@ impl Source for QueueSource {
             self.state.set(self.bookmark_key(), group::bookmark(last));
         }
         Ok(Progress::More)
+    }
+
+    async fn finish(&mut self, cx: &Context) -> Result<Outputs> {
+        // A flow that is cancelled drops the items in its memory, so Redis must keep them.
+        if cx.check().is_ok()
+            && let Some(acknowledgement) = self.take_acknowledgement()
+            && let Some(redis) = &mut self.connections
+            && let Err(error) = redis.queue.query::<()>(&acknowledgement).await
+        {
+            tracing::warn!(%error, "cannot acknowledge the last entries of Redis; they may come again");
+        }
+        Ok(Outputs::default())
     }
 
     /// Lets a flow without durable links reopen the source, which then repeats at most one pull.

@@ -112,6 +112,24 @@ mod needs_redis {
     }
 
     #[tokio::test]
+    async fn nothing_comes_again_after_a_stop() {
+        for kind in ["stream", "list"] {
+            let redis = RedisServer::on_tcp("");
+            let config = value!({"kind": kind});
+            node("RedisWriter", &redis, &config).run(value!({"data": ["a", "b"]})).await.unwrap();
+            let reader = node("RedisReader", &redis, &config);
+            let mut source = open(&reader, &StageState::default());
+            assert_eq!(pull(&mut *source, 2).await.items.len(), 2, "{kind}");
+
+            source.finish(&flow_context()).await.unwrap();
+
+            node("RedisWriter", &redis, &config).run(value!({"data": ["c"]})).await.unwrap();
+            let out = pull(&mut *open(&reader, &StageState::default()), 1).await;
+            assert_eq!(out.items.len(), 1, "{kind}");
+        }
+    }
+
+    #[tokio::test]
     async fn list_is_emptied_although_the_server_is_full() {
         let redis = RedisServer::on_tcp("");
         let mut source =
