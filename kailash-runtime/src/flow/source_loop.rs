@@ -327,6 +327,10 @@ impl Emit for SourceEmitter<'_> {
         self.checkpoints.as_ref().map_or(usize::MAX, |checkpoints| checkpoints.free_capacity())
     }
 
+    fn is_before_first_checkpoint(&self) -> bool {
+        self.checkpoints.as_ref().is_some_and(|checkpoints| checkpoints.next_record() == 0)
+    }
+
     async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
         self.outbox.leave_out(item, error).await
     }

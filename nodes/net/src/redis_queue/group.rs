@@ -74,7 +74,7 @@ pub(super) async fn join(
 }
 
 /// Asks with a read that finds nothing, because a reader may have no right to other commands.
-async fn has_group(consumer: &QueueConsumer, redis: &mut RedisConnection) -> Result<bool> {
+pub(super) async fn has_group(consumer: &QueueConsumer, redis: &mut RedisConnection) -> Result<bool> {
     let mut read = pipe();
     read.cmd("XREADGROUP").arg(&[
         "GROUP",
@@ -106,6 +106,6 @@ async fn last_entry(key: &str, id: &str, redis: &mut RedisConnection) -> Result<
     Ok(bookmark(&QueueEntry::Stream { id, fields }))
 }
 
-fn is_forbidden(error: &Error) -> bool {
+pub(super) fn is_forbidden(error: &Error) -> bool {
     error.message().to_uppercase().contains("NOPERM")
 }

@@ -4,6 +4,7 @@
 //! there, and the frame itself under `KEY:data:ID` on a second server.
 
 mod connection;
+mod default_group;
 mod group;
 mod limited_replies;
 mod queue;

@@ -77,8 +77,18 @@ pub(super) struct QueueConsumer {
 
 impl QueueConsumer {
     /// The list that holds the taken elements of a list.
-    fn taken_key(&self) -> String {
+    pub(super) fn taken_key(&self) -> String {
         format!("{}:taken:{}:{}", self.key, self.group, self.name)
+    }
+
+    /// The entry of the node's state with the ids of the last pull.
+    pub(super) fn unacknowledged_key(&self) -> String {
+        format!("unacknowledged:{}:{}", self.key, self.group)
+    }
+
+    /// The entry of the node's state with the bookmark of `only_new`.
+    pub(super) fn bookmark_key(&self) -> String {
+        format!("bookmark:{}:{}", self.key, self.group)
     }
 
     /// Takes up to `limit` entries. Those before them must be acknowledged.

@@ -28,7 +28,7 @@ use redis::{Pipeline, pipe};
 use super::{
     DATA_FIELD, FRAME_ID_FIELD, QueueKind,
     connection::{RedisConnections, RedisServers},
-    frame_key,
+    default_group, frame_key,
     group::{self, GroupStart},
     queue::{QueueConsumer, QueueEntry, SleepEnd},
     redis_config,
@@ -46,7 +46,8 @@ const MAX_FRAMES: usize = 16;
 redis_config! {
     /// Receives the entries of a Redis stream as a member of a consumer group, or the elements of a list. Needs Redis 6.2.
     pub(super) struct RedisReader {
-        /// The consumer group, which is created if it is missing. Its members share the entries [default: kailash].
+        /// The consumer group, which is created if it is missing. Readers that name the same group share the entries of a
+        /// stream [default: `FLOW/NODE`, from the names at the first start].
         #[schemars(transform = Role::Data)]
         group: Option<String>,
         /// The name of this member. It must stay the same across restarts, and differ from the others [default: the id of
@@ -96,15 +97,8 @@ impl NodeType for RedisReader {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let servers = self.servers(&FileAccess::of(cx))?;
-        let consumer = QueueConsumer {
-            kind: self.kind,
-            key: self.key.clone(),
-            group: self.group.clone().unwrap_or_else(|| "kailash".to_owned()),
-            name: self.consumer.clone().unwrap_or_else(|| cx.node.to_string()),
-            claim_after: self.claim_after.unwrap_or(Seconds(300 * SECOND)).duration(),
-            has_backlog: true,
-            claimed_at: None,
-        };
+        let config = self.clone();
+        let node = cx.node.to_string();
         let format = (!self.edgeflow).then_some(self.format);
         let remaining = self.max_messages.unwrap_or(u64::MAX);
         let only_new = self.only_new && self.kind == QueueKind::Stream;
@@ -116,10 +110,21 @@ impl NodeType for RedisReader {
                 let error = Error::invalid("redis.flow", "the node must be a source of a flow");
                 return Err(error.with_hint("use `kailash flow run`"));
             }
+
+            let consumer = QueueConsumer {
+                kind: config.kind,
+                key: config.key.clone(),
+                group: config.group.clone().unwrap_or_else(|| default_group::own_group(&node, cx)),
+                name: config.consumer.clone().unwrap_or_else(|| node.clone()),
+                claim_after: config.claim_after.unwrap_or(Seconds(300 * SECOND)).duration(),
+                has_backlog: true,
+                claimed_at: None,
+            };
             Ok(Box::new(QueueSource {
                 servers: servers.clone(),
                 connections: None,
-                consumer: consumer.clone(),
+                consumer,
+                has_default_group: config.group.is_none(),
                 only_new,
                 has_joined: Arc::clone(&has_joined),
                 sleep: None,
@@ -136,6 +141,7 @@ struct QueueSource {
     servers: RedisServers,
     connections: Option<RedisConnections>,
     consumer: QueueConsumer,
+    has_default_group: bool,
     only_new: bool,
     /// Whether the node has joined its group before. A flow without durable links reopens a failed source without its state.
     has_joined: Arc<AtomicBool>,
@@ -147,18 +153,22 @@ struct QueueSource {
     /// The number of entries in the last pull.
     unacknowledged: usize,
     /// The ids of those of a stream, under the name of their key and group. With `only_new`, also the bookmark of the last
-    /// entry, which is empty until there is one.
+    /// entry, which is empty until there is one. Also the default group.
     state: StageState,
 }
 
 impl QueueSource {
-    async fn connect(&mut self, cx: &Context) -> Result<RedisConnections> {
+    async fn connect(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<RedisConnections> {
         let mut connections = self.servers.connect(cx).await?;
+        if self.has_default_group {
+            self.consumer.group =
+                default_group::choose(&self.consumer, &mut self.state, out, &mut connections.queue).await?;
+        }
         if self.consumer.kind == QueueKind::List {
             return Ok(connections);
         }
 
-        let bookmark = self.state.get(&self.bookmark_key()).cloned();
+        let bookmark = self.state.get(&self.consumer.bookmark_key()).cloned();
         let is_stored = bookmark.is_some();
         let start = match bookmark {
             Some(bookmark) if self.only_new => GroupStart::After(bookmark),
@@ -169,28 +179,20 @@ impl QueueSource {
 
         self.has_joined.store(true, Relaxed);
         if self.only_new && !is_stored {
-            self.state.set(self.bookmark_key(), skipped);
+            self.state.set(self.consumer.bookmark_key(), skipped);
         }
         Ok(connections)
     }
 
     /// Returns the command that acknowledges the last pull, unless that had no entries.
     fn take_acknowledgement(&mut self) -> Option<Pipeline> {
-        let stored = self.state.remove(&self.unacknowledged_key()).unwrap_or_default();
+        let stored = self.state.remove(&self.consumer.unacknowledged_key()).unwrap_or_default();
         let ids: Vec<&str> = stored.as_list().into_iter().flatten().filter_map(Value::as_str).collect();
         let count = std::mem::take(&mut self.unacknowledged);
         if ids.is_empty() && count == 0 {
             return None;
         }
         Some(self.consumer.acknowledgement(&ids, count))
-    }
-
-    fn unacknowledged_key(&self) -> String {
-        format!("unacknowledged:{}:{}", self.consumer.key, self.consumer.group)
-    }
-
-    fn bookmark_key(&self) -> String {
-        format!("bookmark:{}:{}", self.consumer.key, self.consumer.group)
     }
 }
 
@@ -199,7 +201,7 @@ impl Source for QueueSource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
         let mut redis = match self.connections.take() {
             Some(connections) => connections,
-            None => self.connect(cx).await?,
+            None => self.connect(cx, out).await?,
         };
         if let Some(acknowledgement) = self.take_acknowledgement() {
             out.flush().await?;
@@ -244,14 +246,14 @@ impl Source for QueueSource {
         self.remaining = self.remaining.saturating_sub(entries.len() as u64);
         if self.consumer.kind == QueueKind::Stream && !entries.is_empty() {
             self.state.set(
-                self.unacknowledged_key(),
+                self.consumer.unacknowledged_key(),
                 entries.iter().filter_map(QueueEntry::id).map(Value::from).collect::<Value>(),
             );
         }
         if self.only_new
             && let Some(last) = entries.last()
         {
-            self.state.set(self.bookmark_key(), group::bookmark(last));
+            self.state.set(self.consumer.bookmark_key(), group::bookmark(last));
         }
         Ok(Progress::More)
     }

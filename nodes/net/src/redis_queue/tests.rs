@@ -62,7 +62,8 @@ mod needs_redis {
         }
         write(value!([{"n": 3}])).await;
         assert_eq!(payloads(&pull(&mut *open(&reader, &state), 1).await), value!([{"n": 3}]));
-        let pending: (u64, redis::Value, redis::Value, redis::Value) = redis.query("XPENDING camera kailash");
+        let pending: (u64, redis::Value, redis::Value, redis::Value) =
+            redis.query("XPENDING camera test/node");
         assert_eq!(pending.0, 1, "only the last entry is not acknowledged");
     }
 
@@ -81,7 +82,8 @@ mod needs_redis {
         ] {
             redis.query::<redis::Value>(command);
         }
-        let reader = node("RedisReader", &redis, &value!({"format": "json", "claim_after": "9m"}));
+        let reader =
+            node("RedisReader", &redis, &value!({"group": "kailash", "format": "json", "claim_after": "9m"}));
         let out = pull(&mut *open(&reader, &StageState::default()), 3).await;
         assert_eq!((payloads(&out), out.failed.len()), (value!([{"v": 2}]), 2));
     }
@@ -109,6 +111,80 @@ mod needs_redis {
         let as_stream = node("RedisWriter", &redis, &value!({}));
         redis.query::<u64>("RPUSH camera e");
         assert_eq!(as_stream.run(value!({"data": [1]})).await.unwrap_err().code(), "redis.kind");
+    }
+
+    /// The output of a source that has never had a checkpoint.
+    #[derive(Default)]
+    struct NewOutput(FlowOutput);
+
+    #[async_trait]
+    impl Emit for NewOutput {
+        async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
+            self.0.emit(port, items).await
+        }
+
+        fn is_before_first_checkpoint(&self) -> bool {
+            true
+        }
+    }
+
+    /// Returns a server on which `member` of the group `kailash` has read the first of two entries.
+    fn server_with_shared_group(member: &str) -> RedisServer {
+        let redis = RedisServer::on_tcp("");
+        for command in [
+            "XADD camera 1-1 v first",
+            "XGROUP CREATE camera kailash 0",
+            &format!("XREADGROUP GROUP kailash {member} NOACK STREAMS camera >"),
+            "XADD camera 2-1 v second",
+        ] {
+            redis.query::<redis::Value>(command);
+        }
+        redis
+    }
+
+    #[tokio::test]
+    async fn reader_gets_the_entries_that_another_has_read() {
+        let redis = server_with_shared_group("other");
+        let mut source = open(&node("RedisReader", &redis, &value!({})), &StageState::default());
+
+        assert_eq!(payloads(&pull(&mut *source, 2).await), value!([{"v": "first"}, {"v": "second"}]));
+    }
+
+    #[tokio::test]
+    async fn new_reader_does_not_take_the_place_of_one_with_its_name() {
+        let redis = server_with_shared_group("node");
+        let mut source = open(&node("RedisReader", &redis, &value!({})), &StageState::default());
+
+        let mut out = NewOutput::default();
+        for _ in 0..2 {
+            source.pull(&flow_context(), &mut out).await.unwrap();
+        }
+
+        assert_eq!(payloads(&out.0), value!([{"v": "first"}, {"v": "second"}]));
+    }
+
+    #[tokio::test]
+    async fn reader_of_an_earlier_release_stays_in_its_group() {
+        let redis = server_with_shared_group("node");
+        let reader = node("RedisReader", &redis, &value!({}));
+        let mut source = open(&reader, &StageState::default());
+        assert_eq!(payloads(&pull(&mut *source, 1).await), value!([{"v": "second"}]));
+
+        redis.query::<u64>("XGROUP DELCONSUMER camera kailash node");
+        redis.query::<String>("XADD camera 3-1 v third");
+        let mut source = open(&reader, source.state().unwrap());
+        assert_eq!(payloads(&pull(&mut *source, 1).await), value!([{"v": "third"}]));
+    }
+
+    #[tokio::test]
+    async fn elements_that_an_earlier_release_has_taken_are_not_lost() {
+        let redis = RedisServer::on_tcp("");
+        redis.query::<u64>("RPUSH camera:taken:kailash:node a");
+        redis.query::<u64>("RPUSH camera b");
+        let mut source =
+            open(&node("RedisReader", &redis, &value!({"kind": "list"})), &StageState::default());
+
+        assert_eq!(payloads(&pull(&mut *source, 2).await), value!(["a", "b"]));
     }
 
     #[tokio::test]
@@ -178,7 +254,7 @@ mod needs_redis {
         source.pull(&flow_context(), &mut FlowOutput::default()).await.unwrap();
 
         for value in ["first", "second"] {
-            redis.query::<u64>("XGROUP DESTROY camera kailash");
+            redis.query::<u64>("XGROUP DESTROY camera test/node");
             redis.query::<String>(&format!("XADD camera * v {value}"));
             source = open(&reader, &source.state().unwrap().clone());
 
@@ -204,7 +280,7 @@ mod needs_redis {
         let missing = source.pull(&flow_context(), &mut FlowOutput::default()).await.unwrap_err();
         assert!(missing.hint().unwrap_or_default().contains("XGROUP CREATE"), "{missing}");
 
-        redis.query::<()>("XGROUP CREATE camera kailash 0");
+        redis.query::<()>("XGROUP CREATE camera test/node 0");
         let out = pull(&mut *open(&reader, &StageState::default()), 1).await;
         assert_eq!(payloads(&out), value!([{"v": "1"}]));
     }
