@@ -24,7 +24,7 @@ use super::{
     rate::{RATE_LIMITED, RateLimitGate},
     redirect::{apply_redirect, next_url},
     response::{BufferedResponse, read_body_within, too_large},
-    throttling,
+    s3, throttling,
 };
 
 /// The maximum number of redirects to follow.
@@ -182,7 +182,7 @@ impl RequestSender {
         cx: &Context,
     ) -> Result<HopOutcome> {
         let mut response = send_once(client, request, secret.as_ref(), cx).await?;
-        let status = response.status();
+        let mut status = response.status();
         if let Some(next) = self.follow_redirects.then(|| next_url(&response)).flatten() {
             return next.map(|next| HopOutcome::Redirect(status, next));
         }
@@ -195,6 +195,10 @@ impl RequestSender {
         let body = decompress(body, &mut headers, self.max_response_bytes, Some(&mut memory))
             .map_err(|error| error.at(redacted_url(&url)))?
             .ok_or_else(|| too_large(&url, self.max_response_bytes))?;
+
+        if status == StatusCode::OK && request.signer.is_some() {
+            status = s3::status_of_reported_error(&request.method, &body).unwrap_or(status);
+        }
 
         let elapsed = Duration::ZERO;
         let waited = Duration::ZERO;

@@ -11,7 +11,10 @@ use kailash_nodes_kit::secret::SecretRef;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-pub(super) use self::{refusal::explain_refusal, signer::S3Signer};
+pub(super) use self::{
+    refusal::{explain_refusal, status_of_reported_error},
+    signer::S3Signer,
+};
 
 /// An access key of an object store.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]

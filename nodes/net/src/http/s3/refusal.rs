@@ -1,9 +1,9 @@
-//! Explains why an object store has refused a signed request.
+//! Finds out whether and why an object store has refused a signed request.
 
 use std::time::Duration;
 
 use kailash_core::{Error, ErrorKind};
-use reqwest::{StatusCode, header::HeaderMap};
+use reqwest::{Method, StatusCode, header::HeaderMap};
 
 /// How far the time of a signature may be from that of the server.
 const MAX_CLOCK_OFFSET: Duration = Duration::from_mins(15);
@@ -12,6 +12,24 @@ const CLOCK_HINT: &str = "set the clock, as with NTP; a signature is valid for 1
 /// How much of the body is searched, and how much of an element is quoted.
 const MAX_BODY_BYTES: usize = 4096;
 const MAX_QUOTED_CHARS: usize = 200;
+
+/// Returns the status that stands for the error in the `body` of a response with the status 200, if it has one.
+///
+/// A store sends that status before it copies an object or joins its parts, and when it has deleted only some of several
+/// objects. The body of a GET is an object, which may have any content.
+pub(in crate::http) fn status_of_reported_error(method: &Method, body: &[u8]) -> Option<StatusCode> {
+    if !matches!(*method, Method::PUT | Method::POST) || !body.trim_ascii_start().starts_with(b"<") {
+        return None;
+    }
+
+    let (_, error) = str::from_utf8(body).ok()?.split_once("<Error")?;
+    Some(match element(error, "Code")?.as_str() {
+        "InternalError" => StatusCode::INTERNAL_SERVER_ERROR,
+        "ServiceUnavailable" | "SlowDown" => StatusCode::SERVICE_UNAVAILABLE,
+        "AccessDenied" => StatusCode::FORBIDDEN,
+        _ => StatusCode::BAD_REQUEST,
+    })
+}
 
 /// Returns the error for a response other than 2xx, or `None` if the response says no more than its status. `usual` is the
 /// error for that status, and `clock_lead_ms` how far the local clock is ahead of the server's.

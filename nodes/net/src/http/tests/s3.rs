@@ -99,6 +99,39 @@ async fn only_a_refusal_of_the_object_is_final() {
 }
 
 #[tokio::test]
+async fn error_in_a_response_with_the_status_200_fails_a_change() {
+    let late = |code: &str| format!("<?xml version=\"1.0\"?>\n  \n<Error><Code>{code}</Code></Error>");
+    let partial =
+        "<DeleteResult><Deleted/><Error><Key>a</Key><Code>AccessDenied</Code></Error></DeleteResult>";
+    for (method, body, code, is_final) in [
+        ("PUT", late("InternalError"), "InternalError", false),
+        ("PUT", late("SlowDown"), "SlowDown", false),
+        ("POST", late("InvalidPart"), "InvalidPart", true),
+        ("POST", partial.to_owned(), "AccessDenied", true),
+    ] {
+        let store = start_mock(ResponseTemplate::new(200).set_body_string(body)).await;
+
+        let error = send(value!({"url": (store.uri()), "method": method})).await.unwrap_err();
+
+        assert!(error.message().contains(code), "{error}");
+        assert_eq!(error.retry() == Retry::Never, is_final, "{error}");
+    }
+}
+
+#[tokio::test]
+async fn result_of_a_copy_and_an_object_that_looks_like_an_error_are_successes() {
+    let copied =
+        ResponseTemplate::new(200).set_body_string("<CopyObjectResult><ETag>1</ETag></CopyObjectResult>");
+    for (method, response) in [("PUT", copied), ("GET", refusal(200, "InternalError"))] {
+        let store = start_mock(response).await;
+
+        let outputs = send(value!({"url": (store.uri()), "method": method})).await.unwrap();
+
+        assert_eq!(outputs.get("success"), Some(&value!(true)), "{method}");
+    }
+}
+
+#[tokio::test]
 async fn session_token_is_masked_in_a_response() {
     let store = start_mock(refusal(400, "InvalidToken")).await;
 
