@@ -21,8 +21,14 @@ const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 pub(super) const MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);
 /// Kilobytes that the client fetches ahead.
 const PREFETCH_KB: u32 = 4096;
-/// The minimum that librdkafka accepts for the size of a response beyond its messages.
-const RESPONSE_OVERHEAD_BYTES: u32 = 1 << 20;
+/// How soon the client fetches again after it has found those full. It is not told when they have room, and its default
+/// of a second is much longer than a flow needs to empty them.
+const PREFETCH_BACKOFF_MS: u32 = 10;
+/// The least that the client asks for in one fetch.
+const MIN_FETCH_BYTES: u32 = 1 << 20;
+/// The largest response: the largest batch that librdkafka can write, with room for its headers. A broker returns its
+/// first batch whole, whatever the fetch asks for (KIP-74), and a client that refuses it never gets past that batch.
+const MAX_RESPONSE_BYTES: u32 = 1_000_000_000 + (1 << 20);
 
 /// The validated settings of a `KafkaConsumer` node.
 #[derive(Clone)]
@@ -65,12 +71,10 @@ impl ConsumerSettings {
             .set("enable.auto.offset.store", "false")
             .set("allow.auto.create.topics", "false")
             .set("queued.max.messages.kbytes", PREFETCH_KB.to_string())
+            .set("fetch.queue.backoff.ms", PREFETCH_BACKOFF_MS.to_string())
             .set("fetch.message.max.bytes", max_bytes.to_string())
-            .set("fetch.max.bytes", max_bytes.max(RESPONSE_OVERHEAD_BYTES).to_string())
-            .set(
-                "receive.message.max.bytes",
-                (max_bytes.max(RESPONSE_OVERHEAD_BYTES) + RESPONSE_OVERHEAD_BYTES).to_string(),
-            );
+            .set("fetch.max.bytes", max_bytes.max(MIN_FETCH_BYTES).to_string())
+            .set("receive.message.max.bytes", MAX_RESPONSE_BYTES.to_string());
         Ok(config)
     }
 

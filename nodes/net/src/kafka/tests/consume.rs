@@ -193,6 +193,19 @@ async fn oversized_message_fails_the_node_or_is_skipped() {
 }
 
 #[tokio::test]
+async fn batch_that_is_larger_than_a_fetch_does_not_block_later_messages() {
+    let mock = MockKafka::new(1);
+    let large = value!({"topic": "t", "value": ("x".repeat(3_000_000))});
+    mock.publish(value!({"max_message_bytes": 4_000_000}), large).await.unwrap();
+    mock.fill([value!(7)]).await;
+
+    let outputs = mock.collect("g", value!({"skip_invalid": true, "max_messages": 1})).await.unwrap();
+
+    assert_eq!(collected(&outputs), [value!(7)]);
+    assert_eq!(outputs.get("skipped"), Some(&value!(1)));
+}
+
+#[tokio::test]
 async fn skipped_messages_do_not_block_valid_ones() {
     let mock = MockKafka::new(1);
     mock.fill(vec![value!("{"); 600]).await;
