@@ -19,7 +19,8 @@ pub(super) struct KafkaRecord {
     pub(super) headers: Vec<(Text, Option<Bytes>)>,
 }
 
-/// Defaults for the fields that a message does not set.
+/// What the node sets for all its messages. It wins over the fields of a message, because one that was received has the
+/// topic that it came from.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RecordDefaults {
     pub(super) topic: Option<Text>,
@@ -42,15 +43,21 @@ impl RecordDefaults {
             return self.clone().with_value(Some(format::encode(item)?));
         };
         let field = |name: &str| map.get(name).filter(|value| !value.is_null());
+
         let mut merged = self.clone();
-        match field("topic") {
-            Some(Value::Str(topic)) => merged.topic = Some(topic.clone()),
-            Some(_) => return Err(Error::invalid("kafka.topic", "the topic of a message must be text")),
-            None => {}
+        if merged.topic.is_none() {
+            merged.topic = match field("topic") {
+                Some(Value::Str(topic)) => Some(topic.clone()),
+                Some(_) => return Err(Error::invalid("kafka.topic", "the topic of a message must be text")),
+                None => None,
+            };
         }
-        merged.key = field("key").map(format::encode).transpose()?.or(merged.key);
+        if merged.key.is_none() {
+            merged.key = field("key").map(format::encode).transpose()?;
+        }
         if let Some(headers) = field("headers") {
-            merged.headers = parse_headers(headers)?;
+            let is_free = |(name, _): &(Text, _)| self.headers.iter().all(|(set, _)| set != name);
+            merged.headers.extend(parse_headers(headers)?.into_iter().filter(is_free));
         }
         merged.with_value(field("value").map(format::encode).transpose()?)
     }
@@ -109,9 +116,22 @@ mod tests {
     }
 
     #[test]
-    fn message_maps_override_defaults_and_other_items_become_values() {
+    fn settings_of_the_node_win_over_the_fields_of_a_message() {
+        let headers = vec![("h".into(), Some("node".into()))];
+        let settings = RecordDefaults { key: Some("node".into()), headers, ..defaults() };
+        let received = value!({"topic": "t", "key": "k", "value": 1, "headers": {"h": "x", "trace": "7"}});
+
+        let record = settings.record(&received).unwrap();
+
+        assert_eq!(record.topic, "d");
+        assert_eq!(record.key, Some("node".into()));
+        assert_eq!(record.headers, [("h".into(), Some("node".into())), ("trace".into(), Some("7".into()))]);
+    }
+
+    #[test]
+    fn message_maps_fill_what_the_node_leaves_open_and_other_items_become_values() {
         let item = value!({"topic": "t", "key": "k", "value": {"a": 1}, "headers": {"h": "x", "n": null}, "offset": 3});
-        let record = defaults().record(&item).unwrap();
+        let record = RecordDefaults { topic: None, ..defaults() }.record(&item).unwrap();
         assert_eq!((record.topic.as_str(), record.key.as_deref()), ("t", Some(b"k".as_slice())));
         assert_eq!(record.value.as_deref(), Some(br#"{"a":1}"#.as_slice()));
         assert_eq!(record.headers, [("h".into(), Some("x".into())), ("n".into(), None)]);
@@ -126,8 +146,6 @@ mod tests {
     #[test]
     fn invalid_messages_are_rejected() {
         for (item, code) in [
-            (value!({"topic": "a b", "value": 1}), "kafka.topic"),
-            (value!({"topic": 7, "value": 1}), "kafka.topic"),
             (value!({"value": 1, "headers": [1]}), "kafka.headers"),
             (value!({"value": (f64::NAN)}), "kafka.value"),
             (value!({"value": ("x".repeat(101))}), "kafka.too_large"),
@@ -136,6 +154,8 @@ mod tests {
             assert_eq!(defaults().record(&item).unwrap_err().code(), code, "{item:?}");
         }
         let no_topic = RecordDefaults { topic: None, ..defaults() };
-        assert_eq!(no_topic.record(&value!(1)).unwrap_err().code(), "kafka.topic");
+        for item in [value!(1), value!({"topic": "a b", "value": 1}), value!({"topic": 7, "value": 1})] {
+            assert_eq!(no_topic.record(&item).unwrap_err().code(), "kafka.topic", "{item:?}");
+        }
     }
 }
