@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use kailash_core::{Error, ErrorKind, Result, Retry};
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use kailash_core::{Error, ErrorKind, Result, Retry, node::BoxFuture};
 use rdkafka::{
     error::{KafkaError, RDKafkaErrorCode},
     producer::{FutureRecord, Producer as _, future_producer::DeliveryFuture},
@@ -17,21 +18,25 @@ const MAX_IN_FLIGHT: usize = 1000;
 /// The delay before retrying when the producer's queue is full.
 const QUEUE_FULL_DELAY: Duration = Duration::from_millis(10);
 
-/// Publishes `records` and waits until all in-sync replicas have them.
+/// The delivery reports that have not arrived yet. Each gives its record, if the brokers have stored that.
+type PendingReports<'p, 'r> = FuturesUnordered<BoxFuture<'p, Result<&'r KafkaRecord>>>;
+
+/// Publishes `records` and waits until all in-sync replicas have them. Adds each record that they have to `stored`, so
+/// that the caller knows them after an error.
 ///
 /// # Errors
 /// A rejection by a broker; kind `Timeout`, code `kafka.timeout`, if a report does not arrive before `deadline`; kind
 /// `Denied`, code `kafka.denied`.
-pub(super) async fn publish(
+pub(super) async fn publish<'r>(
     producer: &SharedProducer,
-    records: &[KafkaRecord],
+    records: &[&'r KafkaRecord],
     deadline: Instant,
+    stored: &mut Vec<&'r KafkaRecord>,
 ) -> Result<()> {
-    let mut confirmed = 0;
     for window in records.chunks(MAX_IN_FLIGHT) {
         let outcome = tokio::select! {
             biased;
-            outcome = timeout_at(deadline, send(producer, window, &mut confirmed)) => outcome,
+            outcome = timeout_at(deadline, send(producer, window, stored)) => outcome,
             error = producer.callbacks.wait_for_denial() => {
                 // This producer would retry with its old password. A new producer reads the secret again.
                 producer.mark_broken();
@@ -39,44 +44,60 @@ pub(super) async fn publish(
             }
         };
         let outcome = outcome.unwrap_or_else(|_| Err(timeout_error(producer)));
-        outcome.map_err(|error| {
-            with_progress(fatal_error(producer).unwrap_or(error), confirmed, records.len())
-        })?;
+        outcome.map_err(|error| fatal_error(producer).unwrap_or(error))?;
     }
     Ok(())
 }
 
-/// Sends a window of messages, and adds the number of delivered ones to `confirmed`.
-async fn send(producer: &SharedProducer, window: &[KafkaRecord], confirmed: &mut usize) -> Result<()> {
+/// Sends a window of messages. It also waits for the reports after a failure, because other partitions store their
+/// messages all the same.
+async fn send<'r>(
+    producer: &SharedProducer,
+    window: &[&'r KafkaRecord],
+    stored: &mut Vec<&'r KafkaRecord>,
+) -> Result<()> {
+    let mut reports = PendingReports::new();
+    let mut outcome = enqueue(producer, window, &mut reports, stored).await;
+
+    while let Some(report) = reports.next().await {
+        match report {
+            Ok(record) => stored.push(record),
+            Err(error) => outcome = outcome.and(Err(error)),
+        }
+    }
+    outcome
+}
+
+/// Hands the messages of `window` to the producer, up to the first failure.
+async fn enqueue<'p, 'r: 'p>(
+    producer: &'p SharedProducer,
+    window: &[&'r KafkaRecord],
+    reports: &mut PendingReports<'p, 'r>,
+    stored: &mut Vec<&'r KafkaRecord>,
+) -> Result<()> {
     let Some(inner) = producer.inner() else {
         return Err(Error::internal("a producer was used after it was closed"));
     };
-    let mut reports: Vec<(&KafkaRecord, DeliveryFuture)> = Vec::with_capacity(window.len());
-    let mut waited = 0;
-    for record in window {
+
+    for &record in window {
         loop {
-            let key = record.key.as_deref();
             let message = FutureRecord {
                 topic: &record.topic,
                 partition: None,
                 payload: record.value.as_deref(),
-                key,
+                key: record.key.as_deref(),
                 timestamp: None,
                 headers: record.owned_headers(),
             };
             match inner.send_result(message) {
                 Ok(report) => {
-                    reports.push((record, report));
+                    reports.push(Box::pin(await_report(producer, record, report)));
                     break;
                 }
                 // The queue gains capacity as its messages are delivered.
                 Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), _)) => {
-                    match reports.get_mut(waited) {
-                        Some((sent, report)) => {
-                            await_report(producer, sent, report).await?;
-                            waited += 1;
-                            *confirmed += 1;
-                        }
+                    match reports.next().await {
+                        Some(report) => stored.push(report?),
                         // Other nodes filled the queue, and there is no notification when it drains.
                         None => tokio::time::sleep(QUEUE_FULL_DELAY).await,
                     }
@@ -85,21 +106,17 @@ async fn send(producer: &SharedProducer, window: &[KafkaRecord], confirmed: &mut
             }
         }
     }
-    for (record, report) in reports.iter_mut().skip(waited) {
-        await_report(producer, record, report).await?;
-        *confirmed += 1;
-    }
     Ok(())
 }
 
-/// Waits for the delivery report of one message.
-async fn await_report(
+/// Waits for the delivery report of `record`.
+async fn await_report<'r>(
     producer: &SharedProducer,
-    record: &KafkaRecord,
-    report: &mut DeliveryFuture,
-) -> Result<()> {
+    record: &'r KafkaRecord,
+    report: DeliveryFuture,
+) -> Result<&'r KafkaRecord> {
     match report.await {
-        Ok(Ok(_)) => Ok(()),
+        Ok(Ok(_)) => Ok(record),
         Ok(Err((error, _))) => Err(delivery_error(producer, &error).at(record.topic.as_str())),
         Err(_) => Err(Error::internal("a producer was closed while in use")),
     }
@@ -137,8 +154,8 @@ fn timeout_error(producer: &SharedProducer) -> Error {
         .with_hint("messages may still have been delivered")
 }
 
-/// Adds the number of delivered messages to `error`.
-fn with_progress(error: Error, confirmed: usize, total: usize) -> Error {
+/// Adds the number of delivered messages to `error`, and rules out a retry that would repeat them.
+pub(super) fn with_progress(error: Error, confirmed: usize, total: usize) -> Error {
     if total == 1 {
         return error;
     }

@@ -14,6 +14,7 @@ mod publish;
 mod record;
 mod settings;
 mod source;
+mod stored_records;
 #[cfg(test)]
 mod tests;
 mod topic;

@@ -22,10 +22,11 @@ use super::{
     cluster_check::check_cluster,
     config::{KafkaCommonConfig, seconds},
     consume::{default_max_message_bytes, default_timeout_s},
-    delivery::publish,
+    delivery::{publish, with_progress},
     format,
     producers::ProducerConfig,
     record::{KafkaRecord, RecordDefaults, parse_headers},
+    stored_records::StoredRecords,
     topic,
 };
 use crate::messaging::{
@@ -65,7 +66,7 @@ impl Compression {
 ///
 /// By default the producer is idempotent: a message that it resends after a lost connection is stored once. The
 /// messages of a partition keep their order. Nodes with equal settings share a producer, which closes 10 seconds after
-/// its last use. A retry of the node sends its messages again.
+/// its last use. After a failure, a flow sends only the messages that the brokers have not confirmed.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StreamPublisher {
@@ -169,6 +170,7 @@ impl NodeType for StreamPublisher {
                 idempotence: self.enable_idempotence,
             },
             timeout,
+            stored: StoredRecords::default(),
         });
         let stage = Arc::clone(&publisher);
         let body = Body::future(move |inputs, cx| {
@@ -191,6 +193,7 @@ struct KafkaPublisher {
     producers: KafkaProducers,
     config: ProducerConfig,
     timeout: Duration,
+    stored: StoredRecords,
 }
 
 impl KafkaPublisher {
@@ -213,8 +216,31 @@ impl KafkaPublisher {
         let defaults = self.defaults(&inputs)?;
         let records =
             messages_from_inputs::<Self>(&defaults, &mut inputs, (In::VALUE, "value"), In::MESSAGES)?;
-        self.publish(&records, &cx).await?;
+        self.send_once(&records, &cx).await?;
         Ok(Outputs::one(records.len()).into())
+    }
+
+    /// Sends `records` for a caller that may never offer them again, so that nothing can be remembered for it.
+    async fn send_once(&self, records: &[KafkaRecord], cx: &Context) -> Result<()> {
+        let mut stored = Vec::new();
+        let sent = self.send(&Vec::from_iter(records), &mut stored, cx).await;
+        sent.map_err(|error| with_progress(error, stored.len(), records.len()))
+    }
+
+    /// Sends `records`, and adds those that the brokers confirm to `stored`.
+    async fn send<'r>(
+        &self,
+        records: &[&'r KafkaRecord],
+        stored: &mut Vec<&'r KafkaRecord>,
+        cx: &Context,
+    ) -> Result<()> {
+        if records.is_empty() {
+            return Ok(());
+        }
+
+        let deadline = Instant::now() + self.timeout;
+        let producer = self.producers.acquire(&self.config, cx).await?;
+        publish(&producer, records, deadline, stored).await
     }
 }
 
@@ -235,12 +261,15 @@ impl MessagePublisher for KafkaPublisher {
     }
 
     async fn publish(&self, records: &[KafkaRecord], cx: &Context) -> Result<Vec<RejectedMessage>> {
-        if records.is_empty() {
-            return Ok(Vec::new());
+        if cx.flow_start().is_none() {
+            return self.send_once(records, cx).await.map(|()| Vec::new());
         }
-        let deadline = Instant::now() + self.timeout;
-        let producer = self.producers.acquire(&self.config, cx).await?;
-        publish(&producer, records, deadline).await?;
+
+        let (mut stored, unsent) = self.stored.split(records);
+        if let Err(error) = self.send(&unsent, &mut stored, cx).await {
+            self.stored.remember(&stored);
+            return Err(error);
+        }
         Ok(Vec::new())
     }
 

@@ -10,7 +10,7 @@ use super::{format, topic};
 const MESSAGE_KEYS: [&str; 7] = ["topic", "key", "value", "headers", "partition", "offset", "timestamp"];
 
 /// A message to publish.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct KafkaRecord {
     pub(super) topic: Text,
     pub(super) key: Option<Bytes>,

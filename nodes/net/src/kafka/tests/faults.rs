@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use kailash_core::ErrorKind;
+use kailash_core::{ErrorKind, node::Streaming};
 use kailash_nodes_kit::{policy::NodePolicy, testing};
+use kailash_test_support::wait::Wait;
 use rdkafka::{
     ClientContext,
     error::KafkaError,
@@ -98,6 +99,32 @@ async fn publishing_resumes_after_the_cluster_recovers() {
         (numbers(0..2), (0, 2)),
         "a message that timed out is not sent later"
     );
+}
+
+#[tokio::test]
+async fn flow_does_not_repeat_what_other_partitions_have_stored() {
+    let mock = MockKafka::new(1);
+    mock.cluster.create_topic("late", 1, 1).unwrap();
+    mock.cluster.partition_leader("late", 0, None).unwrap();
+    let node = mock.node::<StreamPublisher>(value!({"timeout_s": 3})).unwrap();
+    let Some(Streaming::Stage(factory)) = &node.body().streaming else { panic!("the node has no stage") };
+    let cx = testing::flow_context();
+    let process = async |topics: &[&str]| {
+        let batch = topics.iter().map(|topic| value!({"topic": (*topic), "value": 1}).into()).collect();
+        let mut stage = factory.open(node.inputs(value!({})).unwrap(), &cx).unwrap();
+        stage.process(0, batch, &cx, &mut testing::FlowOutput::default()).await
+    };
+
+    let error = process(&["late", "t", "t"]).await.unwrap_err();
+    assert_eq!(error.code(), "kafka.timeout");
+    assert_ne!(error.retry(), kailash_core::Retry::Never);
+
+    mock.cluster.partition_leader("late", 0, Some(1)).unwrap();
+    Wait::new("the batch is stored").until(async || process(&["late", "t", "t"]).await.is_ok()).await;
+    assert_eq!(mock.watermarks(0), (0, 2));
+
+    process(&["t"]).await.unwrap();
+    assert_eq!(mock.watermarks(0), (0, 3), "an equal message of a later batch is sent");
 }
 
 #[tokio::test]
