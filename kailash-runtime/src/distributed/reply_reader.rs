@@ -29,7 +29,7 @@ pub(super) const DRIVER_KEYS_TTL_S: u64 = 86_400;
 /// Reads replies until `stop` is cancelled, then deletes the keys of the driver.
 pub(super) async fn read_replies(calls: Arc<CallTable>, stop: CancellationToken) {
     let mut reader =
-        ReplyReader { connection: calls.broker.dedicated_connection(), last_id: "0".to_owned(), calls };
+        ReplyReader { connection: calls.broker.dedicated_connection(), handled: Vec::new(), calls };
     stop.run_until_cancelled(reader.run()).await;
     let mut cleanup = redis::pipe();
     // Cancels the tasks that workers still run for this driver.
@@ -43,8 +43,8 @@ pub(super) async fn read_replies(calls: Arc<CallTable>, stop: CancellationToken)
 struct ReplyReader {
     calls: Arc<CallTable>,
     connection: DedicatedConnection,
-    /// The id of the last reply read.
-    last_id: String,
+    /// The ids of the replies that are handled, and still in the stream.
+    handled: Vec<String>,
 }
 
 impl ReplyReader {
@@ -76,31 +76,35 @@ impl ReplyReader {
     }
 
     /// Processes new replies and returns their number. Blocks for up to `block_ms` if it is set.
+    ///
+    /// It deletes what it has handled and reads from the start, instead of reading after the last id. Redis takes ids from
+    /// its clock, so a new reply may have a lower id once Redis has lost the stream.
     async fn read(&mut self, block_ms: Option<u64>) -> Result<usize> {
         let replies = &self.calls.replies;
         let mut commands = redis::pipe();
-        // Trims the replies that were already processed.
-        commands.cmd("XTRIM").arg(replies).arg("MINID").arg(&self.last_id);
+        if !self.handled.is_empty() {
+            commands.cmd("XDEL").arg(replies).arg(&self.handled);
+        }
         commands.cmd("EXPIRE").arg(replies).arg(DRIVER_KEYS_TTL_S);
         commands.cmd("EXPIRE").arg(markers_key(replies)).arg(DRIVER_KEYS_TTL_S);
         commands.cmd("XREAD").arg("COUNT").arg(READ_LIMITS.1);
         if let Some(block_ms) = block_ms {
             commands.arg("BLOCK").arg(block_ms);
         }
-        commands.arg("STREAMS").arg(replies).arg(&self.last_id);
+        commands.arg("STREAMS").arg(replies).arg("0");
+
         let mut responses = self.connection.query(&commands).await?;
-        let read = responses.pop().ok_or_else(|| Error::internal("Redis returned too few replies"))?;
-        if let Some(error) = server_error(&read) {
+        if let Some(error) = responses.iter().find_map(server_error) {
             return Err(error);
         }
+        let read = responses.pop().ok_or_else(|| Error::internal("Redis returned too few replies"))?;
+
         let received: Vec<StreamEntry> = streams(read).into_iter().flat_map(|(_, entries)| entries).collect();
         for entry in &received {
             self.handle_reply(&entry.body);
         }
-        if let Some(last) = received.last() {
-            self.last_id.clone_from(&last.id);
-        }
-        Ok(received.len())
+        self.handled = received.into_iter().map(|entry| entry.id).collect();
+        Ok(self.handled.len())
     }
 
     fn handle_reply(&self, body: &[u8]) {

@@ -16,15 +16,13 @@ use kailash_core::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    broker::{Broker, streams},
+    broker::{Broker, StreamFollower},
     fleet::{CHANGES, WorkerInfo, list_workers},
     format::current_format,
     worker::WorkerProfile,
 };
 use crate::{plan::RemoteNode, task};
 
-/// The time between refreshes when no change is announced, in ms. Must be less than the response timeout.
-const REFRESH_INTERVAL_MS: u64 = 5000;
 /// The delay before retrying an unreachable broker.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The maximum number of workers that an error message lists.
@@ -52,24 +50,11 @@ impl WorkerRegistry {
     }
 
     async fn watch(self, broker: Broker) {
-        let mut connection = broker.dedicated_connection();
-        // Old change entries only cause one extra refresh.
-        let mut last_id = "0".to_owned();
+        let mut changes = StreamFollower::new(&broker, broker.key("known", CHANGES));
         loop {
-            let mut read = redis::pipe();
-            read.cmd("XREAD")
-                .arg("BLOCK")
-                .arg(REFRESH_INTERVAL_MS)
-                .arg("STREAMS")
-                .arg(broker.key("known", CHANGES))
-                .arg(&last_id);
-            let response = connection.read(&read).await.map(streams);
-            let refreshed = match response {
-                Ok(changes) => {
-                    let newest = changes.into_iter().flat_map(|(_, changes)| changes).next_back();
-                    last_id = newest.map_or(last_id, |change| change.id);
-                    list_workers(&broker).await
-                }
+            // A worker that dies announces nothing, so a read without entries causes a refresh too.
+            let refreshed = match changes.next_entries().await {
+                Ok(_) => list_workers(&broker).await,
                 Err(error) => Err(error),
             };
             match refreshed {

@@ -4,6 +4,7 @@ mod blobs;
 mod connection;
 mod entries;
 mod error;
+mod follower;
 mod info;
 mod scripts;
 
@@ -21,6 +22,7 @@ pub(super) use self::{
     connection::{COMMAND_TIMEOUT, DedicatedConnection},
     entries::entries,
     error::{server_error, unavailable},
+    follower::StreamFollower,
     info::is_replica,
     scripts::{
         ADD_ONCE, COMPLETE_TASKS, FETCH_TASKS, RECLAIM_TASKS, RELEASE_TASKS, REMOVE_CONSUMERS, RENEW_LEASES,

@@ -12,11 +12,9 @@ use super::{
     reclaim::parse_pending,
 };
 use crate::distributed::broker::{
-    GROUP, RELEASE_TASKS, REMOVE_CONSUMERS, RENEW_LEASES, server_error, streams,
+    GROUP, RELEASE_TASKS, REMOVE_CONSUMERS, RENEW_LEASES, StreamFollower, server_error,
 };
 
-/// The timeout of a blocking read of the cancellation stream, in ms.
-const BLOCK_TIMEOUT_MS: u64 = 5000;
 /// The delay before retrying an unreachable broker.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The number of lease periods after which an idle worker without tasks is removed from the consumer group.
@@ -38,22 +36,13 @@ pub(super) async fn renew(shared: Arc<WorkerShared>) {
 
 /// Reads the cancellation stream and cancels the matching tasks.
 pub(super) async fn watch_cancellations(shared: Arc<WorkerShared>) {
-    let mut connection = shared.broker.dedicated_connection();
-    let mut last_id = "$".to_owned();
+    let mut cancellations = StreamFollower::new(&shared.broker, shared.broker.cancellations_key());
     loop {
-        let mut read = redis::pipe();
-        read.cmd("XREAD")
-            .arg("BLOCK")
-            .arg(BLOCK_TIMEOUT_MS)
-            .arg("STREAMS")
-            .arg(shared.broker.cancellations_key())
-            .arg(&last_id);
-        match connection.read(&read).await {
-            Ok(reply) => {
-                for entry in streams(reply).into_iter().flat_map(|(_, entries)| entries) {
+        match cancellations.next_entries().await {
+            Ok(entries) => {
+                for entry in entries {
                     let call = String::from_utf8_lossy(&entry.body);
                     shared.queues.iter().for_each(|queue| queue.cancel(&call));
-                    last_id = entry.id;
                 }
             }
             Err(error) => {

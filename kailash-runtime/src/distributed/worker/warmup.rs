@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use super::WorkerShared;
 use crate::{
     distributed::{
-        broker::{StreamEntry, streams},
+        broker::{StreamEntry, StreamFollower},
         format::encode_for,
         wire::{TaskMessage, TaskReply},
     },
@@ -20,21 +20,15 @@ use crate::{
     task,
 };
 
-/// The timeout of a blocking read, in ms.
-const BLOCK_TIMEOUT_MS: u64 = 5000;
 /// The delay before retrying an unreachable broker.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Starts each warmup task as it arrives, until the future is dropped.
 pub(super) async fn serve(shared: Arc<WorkerShared>) {
-    let mut connection = shared.broker.dedicated_connection();
-    let stream = shared.broker.warmups_key(&shared.name);
-    let mut last_id = "0".to_owned();
+    let mut warmups = StreamFollower::new(&shared.broker, shared.broker.warmups_key(&shared.name));
     loop {
-        let mut read = redis::pipe();
-        read.cmd("XREAD").arg("BLOCK").arg(BLOCK_TIMEOUT_MS).arg("STREAMS").arg(&stream).arg(&last_id);
-        let reply = match connection.read(&read).await {
-            Ok(reply) => reply,
+        let entries = match warmups.next_entries().await {
+            Ok(entries) => entries,
             Err(error) => {
                 tracing::debug!(%error, "cannot read the warmup tasks");
                 tokio::time::sleep(RETRY_DELAY).await;
@@ -42,8 +36,7 @@ pub(super) async fn serve(shared: Arc<WorkerShared>) {
             }
         };
 
-        for entry in streams(reply).into_iter().flat_map(|(_, entries)| entries) {
-            last_id.clone_from(&entry.id);
+        for entry in entries {
             let shared = Arc::clone(&shared);
             task::spawn(async move {
                 if let Err(error) = shared.answer_warmup(entry).await {
