@@ -54,10 +54,10 @@ pub struct KafkaConsumer {
     /// The consumer group. Its members share the partitions of the topics.
     #[schemars(transform = Role::Data)]
     group_id: String,
-    /// Where the group starts in a partition that has no committed offset. With `latest` that position is committed
-    /// immediately, so later runs receive everything from there on. A partition that is added later, or whose offset
-    /// has expired, starts at its end again. If retention has deleted the next message, reading continues with the
-    /// oldest remaining one.
+    /// Where the group starts in a topic for which it has no offset, as it is new or its offsets have expired. With
+    /// `latest` that position is committed immediately, so later runs receive everything from there on, also from
+    /// partitions that are added later. If retention has deleted the next message, reading continues with the oldest
+    /// remaining one.
     #[serde(default, alias = "auto_offset_reset")]
     start_from: StartFrom,
     /// How message values are decoded. Keys and headers become text if they are valid UTF-8, otherwise bytes.

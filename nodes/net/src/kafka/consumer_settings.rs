@@ -58,8 +58,8 @@ impl ConsumerSettings {
         let max_bytes = self.max_message_bytes;
         config
             .set("group.id", &self.group_id)
-            // Also for `latest`, whose start offsets the member sets. The reset then applies only to a committed offset
-            // that retention has overtaken, and skips none of the remaining messages.
+            // Also for `latest`, whose start offsets the member sets. The reset then applies only to a partition that
+            // was added later, and to an offset that retention has overtaken. It skips none of their messages.
             .set("auto.offset.reset", "earliest")
             .set("session.timeout.ms", self.session_timeout.as_millis().to_string())
             .set(

@@ -1,6 +1,6 @@
 //! Consumer group membership: start offsets of assigned partitions, and polling under backpressure.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use kailash_core::{Error, Result, node::Context};
 use rdkafka::{
@@ -90,33 +90,69 @@ impl GroupMember {
         Ok(())
     }
 
-    /// Returns `partitions` at their committed offsets. A partition without one starts at its end, and that offset is
-    /// committed immediately. Otherwise an idle partition would start at its end again after each restart, and skip the
-    /// messages in between.
+    /// Returns `partitions` at their committed offsets, or at their ends if their topic is new to the group. Any other
+    /// partition was added after the group began, so none of its messages is old, and it starts at the first.
     fn start_offsets(&self, partitions: TopicPartitionList) -> KafkaResult<TopicPartitionList> {
-        let limit = self.request.timeout.min(LOOKUP_TIMEOUT);
-        let mut starts = self.consumer.committed_offsets(partitions, limit)?;
-        let mut uncommitted = TopicPartitionList::new();
+        let mut starts = self.committed(partitions)?;
+        let mut uncommitted_topics = BTreeSet::new();
         for start in starts.elements() {
-            start.error()?;
             if start.offset() == Offset::Invalid {
-                uncommitted.add_partition_offset(start.topic(), start.partition(), Offset::End)?;
+                uncommitted_topics.insert(start.topic().to_owned());
             }
         }
-        if uncommitted.count() == 0 {
-            return Ok(starts);
+
+        for topic in &uncommitted_topics {
+            let Some(ends) = self.skip_if_new(topic)? else { continue };
+            for end in ends.elements() {
+                if starts.find_partition(topic, end.partition()).is_some() {
+                    starts.set_partition_offset(topic, end.partition(), end.offset())?;
+                }
+            }
         }
-        // As a timestamp, `Offset::End` requests the latest offset.
-        let ends = self.consumer.offsets_for_times(uncommitted, limit)?;
+        Ok(starts)
+    }
+
+    /// Commits the ends of all partitions of `topic` and returns them, unless the group has an offset for one of them.
+    /// That includes the partitions of other members, which would otherwise count as added later.
+    fn skip_if_new(&self, topic: &str) -> KafkaResult<Option<TopicPartitionList>> {
+        let mut partitions = TopicPartitionList::new();
+        for described in self.consumer.fetch_metadata(Some(topic), self.lookup_timeout())?.topics() {
+            if let Some(error) = described.error() {
+                return Err(KafkaError::MetadataFetch(error.into()));
+            }
+            for partition in described.partitions() {
+                // As a timestamp, `Offset::End` requests the latest offset.
+                partitions.add_partition_offset(topic, partition.id(), Offset::End)?;
+            }
+        }
+
+        let committed = self.committed(partitions.clone())?;
+        if committed.elements().iter().any(|start| start.offset() != Offset::Invalid) {
+            return Ok(None);
+        }
+
+        let ends = self.consumer.offsets_for_times(partitions, self.lookup_timeout())?;
         for end in ends.elements() {
             end.error()?;
-            starts.set_partition_offset(end.topic(), end.partition(), end.offset())?;
         }
         match self.consumer.commit(&ends, CommitMode::Sync) {
-            // The next rebalance has started and waits for this assignment. The next owner commits the start offset.
-            Err(error) if error::is_reassigned(&error) => Ok(starts),
-            committed => committed.map(|()| starts),
+            // The next rebalance has started and waits for this assignment. The next owner commits the start offsets.
+            Err(error) if error::is_reassigned(&error) => Ok(Some(ends)),
+            committed => committed.map(|()| Some(ends)),
         }
+    }
+
+    /// Returns `partitions` at the offsets that the group has committed.
+    fn committed(&self, partitions: TopicPartitionList) -> KafkaResult<TopicPartitionList> {
+        let committed = self.consumer.committed_offsets(partitions, self.lookup_timeout())?;
+        for partition in committed.elements() {
+            partition.error()?;
+        }
+        Ok(committed)
+    }
+
+    fn lookup_timeout(&self) -> Duration {
+        self.request.timeout.min(LOOKUP_TIMEOUT)
     }
 
     /// Awaits `delivery` of a batch. If that takes long, pauses the partitions and keeps polling: a member that does not

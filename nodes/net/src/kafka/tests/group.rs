@@ -40,6 +40,21 @@ async fn latest_receives_what_arrives_between_two_runs() {
 }
 
 #[tokio::test]
+async fn latest_skips_nothing_in_a_partition_that_was_added_later() {
+    let mock = MockKafka::new(2);
+    // The mock cannot add a partition, so the group gets an offset for only one of them.
+    let mut start = TopicPartitionList::new();
+    start.add_partition_offset("t", 0, Offset::Offset(0)).unwrap();
+    mock.observer("g").commit(&start, CommitMode::Sync).unwrap();
+    mock.fill(keyed(0..30)).await;
+    assert!(mock.watermarks(1).1 > 0);
+
+    let outputs = mock.collect("g", value!({"start_from": "latest", "max_messages": 30})).await.unwrap();
+
+    assert_eq!(sorted(collected(&outputs)), numbers(0..30));
+}
+
+#[tokio::test]
 async fn latest_commits_the_start_of_quiet_partitions_despite_temporary_errors() {
     let mock = MockKafka::new(2);
     mock.fill(keyed(0..30)).await;
