@@ -23,7 +23,7 @@ use kailash_nodes_kit::{
     pull::within_pull,
     seconds::{SECOND, Seconds},
 };
-use redis::{Pipeline, pipe};
+use redis::pipe;
 
 use super::{
     DATA_FIELD, FRAME_ID_FIELD, QueueKind,
@@ -184,15 +184,20 @@ impl QueueSource {
         Ok(connections)
     }
 
-    /// Returns the command that acknowledges the last pull, unless that had no entries.
-    fn take_acknowledgement(&mut self) -> Option<Pipeline> {
-        let stored = self.state.remove(&self.consumer.unacknowledged_key()).unwrap_or_default();
-        let ids: Vec<&str> = stored.as_list().into_iter().flatten().filter_map(Value::as_str).collect();
-        let count = std::mem::take(&mut self.unacknowledged);
-        if ids.is_empty() && count == 0 {
-            return None;
-        }
-        Some(self.consumer.acknowledgement(&ids, count))
+    fn has_unacknowledged(&self) -> bool {
+        self.unacknowledged > 0 || self.state.get(&self.consumer.unacknowledged_key()).is_some()
+    }
+
+    /// Acknowledges the last pull. Its ids stay in the state until Redis has confirmed that.
+    async fn acknowledge(&mut self, redis: &mut RedisConnections) -> Result<()> {
+        let state_key = self.consumer.unacknowledged_key();
+        let stored = self.state.get(&state_key).and_then(Value::as_list).unwrap_or_default();
+        let ids: Vec<&str> = stored.iter().filter_map(Value::as_str).collect();
+        redis.queue.query::<()>(&self.consumer.acknowledgement(&ids, self.unacknowledged)).await?;
+
+        self.state.remove(&state_key);
+        self.unacknowledged = 0;
+        Ok(())
     }
 }
 
@@ -203,9 +208,9 @@ impl Source for QueueSource {
             Some(connections) => connections,
             None => self.connect(cx, out).await?,
         };
-        if let Some(acknowledgement) = self.take_acknowledgement() {
+        if self.has_unacknowledged() {
             out.flush().await?;
-            redis.queue.query::<()>(&acknowledgement).await?;
+            self.acknowledge(&mut redis).await?;
         }
         let redis = self.connections.insert(redis);
 
@@ -261,9 +266,9 @@ impl Source for QueueSource {
     async fn finish(&mut self, cx: &Context) -> Result<Outputs> {
         // A flow that is cancelled drops the items in its memory, so Redis must keep them.
         if cx.check().is_ok()
-            && let Some(acknowledgement) = self.take_acknowledgement()
-            && let Some(redis) = &mut self.connections
-            && let Err(error) = redis.queue.query::<()>(&acknowledgement).await
+            && self.has_unacknowledged()
+            && let Some(mut redis) = self.connections.take()
+            && let Err(error) = self.acknowledge(&mut redis).await
         {
             tracing::warn!(%error, "cannot acknowledge the last entries of Redis; they may come again");
         }
