@@ -115,20 +115,21 @@ impl StreamPublisher {
 
 ports! {
     inputs In {
-        TOPIC as Topic: optional(Kind::Text, "The topic of all messages. Without it, each message names its own."),
+        TOPIC as Topic: optional(Kind::Text, "The default topic of the messages."),
         VALUE as Data: optional(
             Kind::Any,
             "The value of a single message. Text and bytes are sent unchanged, anything else as JSON.",
         ),
         KEY as Data: optional(
             Kind::Any,
-            "The key of all messages, in place of their own. Messages with the same key go to the same partition, in order.",
+            "The default key of the messages. Messages with the same key go to the same partition, in order.",
         ),
-        HEADERS as Data: optional(Kind::Map, "Headers for all messages, by name. They replace those of the same name."),
+        HEADERS as Data: optional(Kind::Map, "The default headers of the messages, by name."),
         MESSAGES as Data: optional(
             Kind::List,
             "Several messages, instead of `value`: maps of value (null deletes a key in a compacted topic) \
-             and optionally topic, key and headers. Any other item is sent as a value.",
+             and optionally topic, key and headers. Any other item is sent as a value. A message of \
+             KafkaConsumer, which has an offset, keeps only those fields that this node does not set.",
         ).streaming(),
     }
     outputs Out {

@@ -19,8 +19,7 @@ pub(super) struct KafkaRecord {
     pub(super) headers: Vec<(Text, Option<Bytes>)>,
 }
 
-/// What the node sets for all its messages. It wins over the fields of a message, because one that was received has the
-/// topic that it came from.
+/// The settings of the node, for the fields that a message does not set.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RecordDefaults {
     pub(super) topic: Option<Text>,
@@ -33,6 +32,9 @@ impl RecordDefaults {
     /// Converts `item` to a record. A map is a message if it has `value` and no keys other than [`MESSAGE_KEYS`]; its
     /// `partition`, `offset` and `timestamp` are ignored. Any other item becomes the value of the record.
     ///
+    /// The fields of a message override the settings, unless it has an `offset`. It was then received, so they only say
+    /// where it came from, and the settings override them.
+    ///
     /// # Errors
     /// Kind `Invalid`: codes `kafka.topic`, `kafka.value`, `kafka.headers`; kind `Limit`, code `kafka.too_large`.
     pub(super) fn record(&self, item: &Value) -> Result<KafkaRecord> {
@@ -44,20 +46,24 @@ impl RecordDefaults {
         };
         let field = |name: &str| map.get(name).filter(|value| !value.is_null());
 
+        let is_received = map.contains_key("offset");
         let mut merged = self.clone();
-        if merged.topic.is_none() {
-            merged.topic = match field("topic") {
-                Some(Value::Str(topic)) => Some(topic.clone()),
+        if !is_received || self.topic.is_none() {
+            match field("topic") {
+                Some(Value::Str(topic)) => merged.topic = Some(topic.clone()),
                 Some(_) => return Err(Error::invalid("kafka.topic", "the topic of a message must be text")),
-                None => None,
-            };
+                None => {}
+            }
         }
-        if merged.key.is_none() {
-            merged.key = field("key").map(format::encode).transpose()?;
+        if !is_received || self.key.is_none() {
+            merged.key = field("key").map(format::encode).transpose()?.or(merged.key);
         }
         if let Some(headers) = field("headers") {
-            let is_free = |(name, _): &(Text, _)| self.headers.iter().all(|(set, _)| set != name);
-            merged.headers.extend(parse_headers(headers)?.into_iter().filter(is_free));
+            merged.headers = parse_headers(headers)?;
+            if is_received {
+                merged.headers.retain(|(name, _)| self.headers.iter().all(|(set, _)| set != name));
+                merged.headers.extend_from_slice(&self.headers);
+            }
         }
         merged.with_value(field("value").map(format::encode).transpose()?)
     }
@@ -116,22 +122,9 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_the_node_win_over_the_fields_of_a_message() {
-        let headers = vec![("h".into(), Some("node".into()))];
-        let settings = RecordDefaults { key: Some("node".into()), headers, ..defaults() };
-        let received = value!({"topic": "t", "key": "k", "value": 1, "headers": {"h": "x", "trace": "7"}});
-
-        let record = settings.record(&received).unwrap();
-
-        assert_eq!(record.topic, "d");
-        assert_eq!(record.key, Some("node".into()));
-        assert_eq!(record.headers, [("h".into(), Some("node".into())), ("trace".into(), Some("7".into()))]);
-    }
-
-    #[test]
-    fn message_maps_fill_what_the_node_leaves_open_and_other_items_become_values() {
-        let item = value!({"topic": "t", "key": "k", "value": {"a": 1}, "headers": {"h": "x", "n": null}, "offset": 3});
-        let record = RecordDefaults { topic: None, ..defaults() }.record(&item).unwrap();
+    fn message_maps_override_defaults_and_other_items_become_values() {
+        let item = value!({"topic": "t", "key": "k", "value": {"a": 1}, "headers": {"h": "x", "n": null}});
+        let record = defaults().record(&item).unwrap();
         assert_eq!((record.topic.as_str(), record.key.as_deref()), ("t", Some(b"k".as_slice())));
         assert_eq!(record.value.as_deref(), Some(br#"{"a":1}"#.as_slice()));
         assert_eq!(record.headers, [("h".into(), Some("x".into())), ("n".into(), None)]);
@@ -143,9 +136,35 @@ mod tests {
         assert_eq!(defaults().record(&value!({"key": "k", "value": null})).unwrap().value, None);
     }
 
+    fn received() -> Value {
+        value!({"topic": "t", "key": "k", "value": 1, "headers": {"trace": "7", "h": "x"}, "offset": 3})
+    }
+
+    #[test]
+    fn settings_override_the_fields_of_a_received_message() {
+        let headers = vec![("h".into(), Some("node".into()))];
+        let settings = RecordDefaults { key: Some("node".into()), headers, ..defaults() };
+
+        let record = settings.record(&received()).unwrap();
+
+        assert_eq!(record.topic, "d");
+        assert_eq!(record.key, Some("node".into()));
+        assert_eq!(record.headers, [("trace".into(), Some("7".into())), ("h".into(), Some("node".into()))]);
+    }
+
+    #[test]
+    fn received_message_keeps_the_fields_that_the_node_does_not_set() {
+        let record = RecordDefaults { topic: None, ..defaults() }.record(&received()).unwrap();
+
+        assert_eq!(record.topic, "t");
+        assert_eq!(record.key, Some("k".into()));
+    }
+
     #[test]
     fn invalid_messages_are_rejected() {
         for (item, code) in [
+            (value!({"topic": "a b", "value": 1}), "kafka.topic"),
+            (value!({"topic": 7, "value": 1}), "kafka.topic"),
             (value!({"value": 1, "headers": [1]}), "kafka.headers"),
             (value!({"value": (f64::NAN)}), "kafka.value"),
             (value!({"value": ("x".repeat(101))}), "kafka.too_large"),
@@ -154,8 +173,6 @@ mod tests {
             assert_eq!(defaults().record(&item).unwrap_err().code(), code, "{item:?}");
         }
         let no_topic = RecordDefaults { topic: None, ..defaults() };
-        for item in [value!(1), value!({"topic": "a b", "value": 1}), value!({"topic": 7, "value": 1})] {
-            assert_eq!(no_topic.record(&item).unwrap_err().code(), "kafka.topic", "{item:?}");
-        }
+        assert_eq!(no_topic.record(&value!(1)).unwrap_err().code(), "kafka.topic");
     }
 }

@@ -6,12 +6,8 @@ use super::*;
 async fn published_messages_arrive_with_key_headers_and_offset() {
     let mock = MockKafka::new(1);
     let inputs = value!({
-        "topic": "t", "headers": {"from": "test"},
-        "messages": [
-            {"value": {"a": 1}, "key": "k"},
-            {"value": "[2]", "key": "other", "headers": {"raw": null}},
-            {"value": null, "key": "k"},
-        ],
+        "topic": "t", "key": "k", "headers": {"from": "test"},
+        "messages": [{"value": {"a": 1}}, {"value": "[2]", "key": "other", "headers": {"raw": null}}, {"value": null}],
     });
     let published = mock.publish(value!({"compression": "zstd"}), inputs).await.unwrap();
     assert_eq!(Value::from(published), value!({"published": 3}));
@@ -30,7 +26,7 @@ async fn published_messages_arrive_with_key_headers_and_offset() {
     }
     let expected = value!([
         {"topic": "t", "partition": 0, "offset": 0, "key": "k", "value": {"a": 1}, "headers": {"from": "test"}},
-        {"topic": "t", "partition": 0, "offset": 1, "key": "other", "value": [2], "headers": {"from": "test", "raw": null}},
+        {"topic": "t", "partition": 0, "offset": 1, "key": "other", "value": [2], "headers": {"raw": null}},
         {"topic": "t", "partition": 0, "offset": 2, "key": "k", "value": null, "headers": {"from": "test"}},
     ]);
     assert_eq!(Value::from(messages), expected);
