@@ -156,10 +156,17 @@ impl OpenAiCompatible {
     }
 
     fn chat_body(&self, model: &str, messages: &[ChatMessage], config: &GenerationConfig) -> Result<Json> {
-        // OpenAI's newer models reject the old name, and many other servers ignore the new one.
-        let is_openai = self.0.url().host_str() == Some("api.openai.com");
-        let limit = if is_openai { "max_completion_tokens" } else { "max_tokens" };
-        config.openai_body(limit, json!({"model": name_if_any(model), "messages": messages}))
+        config.openai_body(self.limit_name(), json!({"model": name_if_any(model), "messages": messages}))
+    }
+
+    /// Returns the name of the limit on the tokens of a chat's answer. OpenAI's newer models reject the old name. Many
+    /// other servers ignore the new one, and some dated versions of Azure's API reject it.
+    fn limit_name(&self) -> &'static str {
+        let host = self.0.url().host_str().unwrap_or_default();
+        let is_openai = host == "api.openai.com" || host.ends_with(".api.openai.com");
+        let is_azure_v1 = host.ends_with(".azure.com") && self.0.path() == "/openai/v1";
+
+        if is_openai || is_azure_v1 { "max_completion_tokens" } else { "max_tokens" }
     }
 
     /// Returns the path and the body for `request`.
@@ -272,5 +279,24 @@ impl LanguageModel for OpenAiCompatible {
 
     async fn health(&self) -> Result<()> {
         self.models().await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limit_has_the_name_that_its_server_takes() {
+        for (url, name) in [
+            ("https://api.openai.com", "max_completion_tokens"),
+            ("https://eu.api.openai.com/v1", "max_completion_tokens"),
+            ("https://plant.openai.azure.com/openai/v1/", "max_completion_tokens"),
+            ("https://plant.openai.azure.com/openai/deployments/chat?api-version=2024-06-01", "max_tokens"),
+            ("http://127.0.0.1:8000", "max_tokens"),
+        ] {
+            let adapter = OpenAiCompatible::new(ModelServer::new(url).unwrap());
+            assert_eq!(adapter.limit_name(), name, "{url}");
+        }
     }
 }
