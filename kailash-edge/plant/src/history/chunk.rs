@@ -283,6 +283,14 @@ mod tests {
         }
     }
 
+    /// An earlier release takes a later format of pco for damage, and sets the block aside. It only refuses a block whose
+    /// own major is higher, so that must rise whenever pco writes another format.
+    #[test]
+    fn format_of_blocks_rises_with_that_of_pco() {
+        assert_eq!(pco::metadata::FormatVersion::default().to_string(), "4.1");
+        assert_eq!(crate::history::block::FORMAT.to_string(), "2.0");
+    }
+
     #[test]
     fn regular_decimals_take_less_than_a_byte_each() {
         let sample = |n: i32| Sample {
