@@ -8,6 +8,7 @@
 
 mod attach;
 mod conformance;
+mod earlier_clock;
 mod faults;
 mod fleet;
 mod priorities;
