@@ -28,7 +28,7 @@ pub(super) struct MqttCommonConfig<'c> {
     pub(super) cert_file: &'c Option<PathBuf>,
     pub(super) key_file: &'c Option<PathBuf>,
     pub(super) version: ProtocolVersion,
-    pub(super) qos: u8,
+    pub(super) qos: Option<u8>,
     pub(super) birth: Option<&'c PresenceConfig>,
     pub(super) will: Option<&'c PresenceConfig>,
 }
@@ -45,7 +45,9 @@ impl MqttCommonConfig<'_> {
             }
             Ok(_) => {}
         }
-        if let Err(error) = message::parse_qos(Some(self.qos.into())) {
+        if let Some(qos) = self.qos
+            && let Err(error) = message::parse_qos(Some(qos.into()))
+        {
             setup.issues.push(Issue::from_error(&error).at("config.qos"));
         }
         let is_valid_id = |id: &String| !id.is_empty() && id.len() <= 65_535 && !id.contains('\0');

@@ -20,20 +20,23 @@ pub(super) struct MqttMessage {
     pub(super) correlation: Option<Bytes>,
 }
 
-/// Defaults for the fields that a message does not set.
+/// The settings of the node, for the fields that a message does not set.
 #[derive(Clone, Debug)]
 pub(super) struct MqttMessageDefaults {
     pub(super) topic: Option<Text>,
-    pub(super) qos: QoS,
-    pub(super) retain: bool,
+    pub(super) qos: Option<QoS>,
+    pub(super) retain: Option<bool>,
     /// Whether the messages are responses, which always go to `topic` and ignore their own settings.
     pub(super) reply: bool,
     pub(super) max_payload_bytes: usize,
 }
 
 impl MqttMessageDefaults {
-    /// Converts `value` to a message. A map is a message if it has `payload` and no keys other than [`MESSAGE_KEYS`];
-    /// its `received_at` is ignored. Any other value becomes the payload.
+    /// Converts `value` to a message. A map is a message if it has `payload` and no keys other than [`MESSAGE_KEYS`].
+    /// Any other value becomes the payload.
+    ///
+    /// The fields of a message override the settings, unless it has `received_at`. They then only say how it has arrived,
+    /// and the settings override them.
     ///
     /// # Errors
     /// Kind `Invalid`: codes `mqtt.topic`, `mqtt.payload`, `mqtt.qos`, `mqtt.retain`; kind `Limit`, code `mqtt.too_large`.
@@ -42,19 +45,24 @@ impl MqttMessageDefaults {
             map.contains_key("payload") && map.keys().all(|key| MESSAGE_KEYS.contains(&key.as_str()))
         });
         let Some(map) = map else { return self.with_payload(value) };
-        // For a response the map may be the request itself, whose fields describe how the request was sent.
-        let field = |key: &str| map.get(key).filter(|value| !value.is_null() && !self.reply);
-        let topic = match field("topic") {
+
+        let is_received = map.contains_key("received_at");
+        let field = |key: &str, is_set: bool| {
+            // For a response the map may be the request itself, whose fields describe how the request was sent.
+            let is_overridden = self.reply || is_received && is_set;
+            map.get(key).filter(|value| !value.is_null() && !is_overridden)
+        };
+        let topic = match field("topic", self.topic.is_some()) {
             Some(Value::Str(topic)) => Some(topic.clone()),
             Some(_) => return Err(Error::invalid("mqtt.topic", "the topic of a message must be text")),
             None => self.topic.clone(),
         };
-        let qos = match field("qos") {
-            Some(number) => parse_qos(number.as_u64())?,
+        let qos = match field("qos", self.qos.is_some()) {
+            Some(number) => Some(parse_qos(number.as_u64())?),
             None => self.qos,
         };
-        let retain = match field("retain") {
-            Some(Value::Bool(retain)) => *retain,
+        let retain = match field("retain", self.retain.is_some()) {
+            Some(Value::Bool(retain)) => Some(*retain),
             Some(_) => {
                 return Err(Error::invalid("mqtt.retain", "`retain` of a message must be true or false"));
             }
@@ -84,7 +92,9 @@ impl MqttMessageDefaults {
             let error = Error::new(ErrorKind::Limit, "mqtt.too_large", message).with_retry(Retry::Never);
             return Err(error.at(topic.as_str()).with_hint("raise `max_payload_bytes`"));
         }
-        Ok(MqttMessage { topic, payload, qos: self.qos, retain: self.retain, correlation: None })
+
+        let qos = self.qos.unwrap_or(QoS::AtLeastOnce);
+        Ok(MqttMessage { topic, payload, qos, retain: self.retain.unwrap_or(false), correlation: None })
     }
 }
 
@@ -111,8 +121,8 @@ mod tests {
     fn defaults() -> MqttMessageDefaults {
         MqttMessageDefaults {
             topic: Some("d".into()),
-            qos: QoS::AtLeastOnce,
-            retain: false,
+            qos: None,
+            retain: None,
             reply: false,
             max_payload_bytes: 100,
         }
@@ -120,7 +130,7 @@ mod tests {
 
     #[test]
     fn message_maps_override_defaults_and_other_items_become_payloads() {
-        let item = value!({"topic": "a/b", "payload": 1, "qos": 2, "retain": true, "received_at": "2026-01-01T00:00:00Z"});
+        let item = value!({"topic": "a/b", "payload": 1, "qos": 2, "retain": true});
         let message = defaults().message(&item).unwrap();
         assert_eq!((message.topic.as_str(), &*message.payload), ("a/b", b"1".as_slice()));
         assert_eq!((message.qos, message.retain), (QoS::ExactlyOnce, true));
@@ -129,6 +139,32 @@ mod tests {
             assert_eq!((message.topic.as_str(), message.qos), ("d", QoS::AtLeastOnce));
             assert_eq!(&*message.payload, payload::encode(&item).unwrap());
         }
+    }
+
+    fn received() -> Value {
+        value!({"topic": "raw/1", "payload": 1, "qos": 0, "retain": true, "received_at": "2026-01-01T00:00:00Z"})
+    }
+
+    #[test]
+    fn settings_override_the_fields_of_a_received_message() {
+        let settings = MqttMessageDefaults { qos: Some(QoS::ExactlyOnce), retain: Some(false), ..defaults() };
+
+        let message = settings.message(&received()).unwrap();
+
+        assert_eq!(message.topic, "d");
+        assert_eq!(message.qos, QoS::ExactlyOnce);
+        assert!(!message.retain);
+    }
+
+    #[test]
+    fn received_message_keeps_the_fields_that_the_node_does_not_set() {
+        let bridge = MqttMessageDefaults { topic: None, ..defaults() };
+
+        let message = bridge.message(&received()).unwrap();
+
+        assert_eq!(message.topic, "raw/1");
+        assert_eq!(message.qos, QoS::AtMostOnce);
+        assert!(message.retain);
     }
 
     #[test]

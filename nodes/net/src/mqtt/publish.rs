@@ -38,6 +38,9 @@ use crate::messaging::{
 
 /// Publishes messages to an MQTT broker (MQTT 5 or 3.1.1).
 ///
+/// `topic`, `qos` and `retain` override the fields of a message from `MQTTSubscribe`, which has `received_at`. The fields of
+/// any other message override them.
+///
 /// Nodes with equal settings share a connection, which closes 10 seconds after its last use. After a lost connection
 /// the node reconnects and resends QoS 1 messages, so they may arrive twice. A QoS 2 message arrives once, or the node
 /// fails with `mqtt.in_doubt` if the broker lost the session. The node is not retried once it has sent a QoS 2 message.
@@ -60,11 +63,13 @@ pub struct MqttPublish {
     password: Option<SecretRef>,
     /// The quality of service: 0 at most once, 1 at least once, 2 exactly once. For QoS 1 and 2 the node returns when
     /// the broker has acknowledged the messages. QoS 0 messages are only sent, and a rejection is not reported.
-    #[serde(default = "default_qos")]
-    qos: u8,
-    /// Whether the broker retains the last message of the topic for later subscribers.
+    /// Default: that of the message, or else 1.
     #[serde(default)]
-    retain: bool,
+    qos: Option<u8>,
+    /// Whether the broker retains the last message of the topic for later subscribers. Default: as the message says, or
+    /// else false.
+    #[serde(default)]
+    retain: Option<bool>,
     /// Whether the items are responses. Each goes to the response topic of its request, with the request's correlation
     /// data (MQTT 5.0, section 4.10). The items must derive from streamed messages of `MQTTSubscribe`; an item without
     /// a request is reported as failed. Requesters choose the response topic, so use the broker's access rules to limit
@@ -107,10 +112,6 @@ pub struct MqttPublish {
     will: Option<PresenceConfig>,
 }
 
-fn default_qos() -> u8 {
-    1
-}
-
 fn default_timeout_s() -> f64 {
     10.0
 }
@@ -144,7 +145,7 @@ impl MqttPublish {
 
 ports! {
     inputs In {
-        TOPIC as Topic: optional(Kind::Text, "The default topic of the messages, without wildcards."),
+        TOPIC as Topic: optional(Kind::Text, "The topic, without wildcards. Omit it to keep the topics of received messages."),
         PAYLOAD as Data: optional(
             Kind::Any,
             "The payload of a single message. Text and bytes are sent unchanged, anything else as JSON.",
@@ -198,7 +199,7 @@ impl NodeType for MqttPublish {
             settings: self.common().settings(cx.services)?,
             defaults: MqttMessageDefaults {
                 topic: None,
-                qos: parse_qos(Some(self.qos.into()))?,
+                qos: self.qos.map(|qos| parse_qos(Some(qos.into()))).transpose()?,
                 retain: self.retain,
                 reply: self.reply,
                 max_payload_bytes: self.max_payload_bytes,

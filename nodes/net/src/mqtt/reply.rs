@@ -56,13 +56,8 @@ mod tests {
             ..PublishProperties::default()
         };
         let request = Publish::new("ask", QoS::AtLeastOnce, "x", Some(properties));
-        let defaults = MqttMessageDefaults {
-            topic: None,
-            qos: QoS::AtLeastOnce,
-            retain: false,
-            reply: true,
-            max_payload_bytes: 100,
-        };
+        let defaults =
+            MqttMessageDefaults { topic: None, qos: None, retain: None, reply: true, max_payload_bytes: 100 };
         response(&defaults, &request_item(value!({"topic": "ask", "payload": "x"}), &request))
     }
 

@@ -170,7 +170,7 @@ impl MqttSubscribe {
             cert_file: &self.cert_file,
             key_file: &self.key_file,
             version: self.protocol_version,
-            qos: self.qos,
+            qos: Some(self.qos),
             birth: self.birth.as_ref(),
             will: self.will.as_ref(),
         }
