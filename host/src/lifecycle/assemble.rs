@@ -196,6 +196,10 @@ impl Host {
 
         // Flows, and what the hosts of a cluster share.
         let flows = Flows::new(workflows.clone(), services.clone(), &config);
+        #[cfg(feature = "serve")]
+        if let Some(device) = &device {
+            flows.identify_device(device.identity_reader());
+        }
         startup.add(flows.clone()).await;
         let parts = HostParts {
             config: &config,

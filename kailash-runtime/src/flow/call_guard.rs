@@ -20,6 +20,8 @@ use crate::run::{in_doubt_error, limit_retry};
 pub(super) struct CallGuard {
     limits: CallLimits,
     created_at: Timestamp,
+    /// How long the item may have waited before that, at the peer of its source.
+    prior_wait: Duration,
     /// When the node took the item. No step of the wall clock shortens the time since then.
     taken_at: Monotonic,
     /// The state key of the mark, if the item would come again after a crash and must not be repeated.
@@ -39,7 +41,7 @@ impl CallGuard {
         let age = now.saturating_since(self.created_at).max(held);
         // An item from the future shows that a clock is wrong or was set back, so it may have any age.
         let lead = self.created_at.saturating_since(now);
-        if age.max(lead) <= self.limits.max_age {
+        if age.saturating_add(self.prior_wait).max(lead) <= self.limits.max_age {
             return Ok(());
         }
 
@@ -48,6 +50,8 @@ impl CallGuard {
                 "the item's time is {:.1} s ahead of the clock, so its age is unknown",
                 lead.as_secs_f64()
             )
+        } else if age <= self.limits.max_age {
+            "the item may have waited too long before the flow received it".to_owned()
         } else {
             format!("the item is {:.1} s old", age.as_secs_f64())
         };
@@ -80,6 +84,7 @@ impl NodeTask {
         let is_resent = self.outbox.dead_letters.as_ref().is_some_and(|letters| letters.is_resending());
         let created_at =
             item.origin.filter(|_| !is_resent).map_or_else(|| self.flow.clock.now(), |origin| origin.at);
+        let prior_wait = if is_resent { Duration::ZERO } else { item.prior_wait() };
         let mark = (!limits.is_repeatable && self.inbox.has_durable_links()).then(|| {
             let value: Value = joined.map_or_else(
                 || item.value.clone(),
@@ -88,7 +93,14 @@ impl NodeTask {
             let id = item.origin.map_or(0, |origin| origin.id);
             format!("\0attempt/{id}/{}", hash_of(&value.to_json().unwrap_or_default())).into()
         });
-        CallGuard { limits, created_at, taken_at: self.flow.clock.monotonic(), mark, last_failure: None }
+        CallGuard {
+            limits,
+            created_at,
+            prior_wait,
+            taken_at: self.flow.clock.monotonic(),
+            mark,
+            last_failure: None,
+        }
     }
 
     /// Stores that an attempt begins. The inner error says why there must be none.
@@ -134,10 +146,16 @@ mod tests {
 
     /// Checks an item of the second 1000 with a `max_age` of a minute.
     fn check(now_s: i64, held_s: u64) -> Result<()> {
+        check_after_wait(0, now_s, held_s)
+    }
+
+    fn check_after_wait(prior_wait_s: u64, now_s: i64, held_s: u64) -> Result<()> {
+        let prior_wait = Duration::from_secs(prior_wait_s);
         let at = |second: i64| Timestamp::from_unix_millis(1000 * second);
         let limits = CallLimits { is_repeatable: false, max_age: Duration::from_secs(60) };
         let taken_at = Monotonic::default();
-        let guard = CallGuard { limits, created_at: at(1000), taken_at, mark: None, last_failure: None };
+        let guard =
+            CallGuard { limits, created_at: at(1000), prior_wait, taken_at, mark: None, last_failure: None };
         guard.check_age(at(now_s), Duration::from_secs(held_s))
     }
 
@@ -147,6 +165,12 @@ mod tests {
         assert!(check(990, 0).is_ok());
         assert_eq!(check(1061, 0).unwrap_err().code(), "write.stale");
         assert!(check(0, 0).unwrap_err().message().contains("ahead of the clock"));
+    }
+
+    #[test]
+    fn wait_at_the_peer_of_the_source_adds_to_the_age() {
+        assert!(check_after_wait(50, 1010, 0).is_ok());
+        assert!(check_after_wait(51, 1010, 0).unwrap_err().message().contains("may have waited"));
     }
 
     #[test]

@@ -109,6 +109,10 @@ impl Outbox {
         self.durable.get(port) == Some(&true) || self.links.iter().any(|link| link.output == port)
     }
 
+    pub(super) fn has_durable_link(&self) -> bool {
+        self.durable.contains(&true)
+    }
+
     /// Returns the number of items buffered since the last checkpoint.
     pub(super) fn uncommitted_len(&self) -> usize {
         self.uncommitted.len()

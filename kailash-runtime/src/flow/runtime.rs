@@ -151,7 +151,7 @@ impl FlowRuntime {
         self
     }
 
-    /// Calls `hook` before any node runs, so that its taps miss no item. Not a stable interface.
+    /// Calls `hook` before any node runs, so that the taps of a recording miss no item. Not a stable interface.
     #[doc(hidden)]
     #[must_use]
     pub fn before_start(mut self, hook: impl Fn(&FlowControl) -> Result<()> + Send + Sync + 'static) -> Self {

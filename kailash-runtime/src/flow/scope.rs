@@ -82,6 +82,8 @@ pub(super) struct FlowScope {
     pub(super) is_standalone: bool,
     /// Whether the local nodes may move to another host.
     pub(super) is_movable: bool,
+    /// Whether this is a test, a replay or a recording. Its sources ask no peer to keep items for a later start.
+    pub(super) is_trial: bool,
     /// `None` for a flow without a folder.
     pub(super) hold: Option<ItemHold>,
     pub(super) dead_letters: Option<DeadLetters>,

@@ -10,7 +10,9 @@ use kailash_core::{
     Error, ErrorKind, Result,
     exec::Clock,
     locks::MutexExt,
-    node::{Backpressure, BoxFuture, Context, Emit, Item, Outputs, Progress, Source, SourceFactory},
+    node::{
+        Backpressure, BoxFuture, Context, Emit, Item, Outputs, Progress, Source, SourceFactory, StageState,
+    },
 };
 use tokio::{
     task::{coop::consume_budget, yield_now},
@@ -97,12 +99,12 @@ impl NodeTask {
                     if attempt > 0 {
                         self.errors.counters.record_success();
                     }
-                    return catch_panic(source.finish(&self.cx)).await.map(NodeExit::Finished);
+                    return self.finish_source(&mut *source).await.map(NodeExit::Finished);
                 }
                 PullExit::Stopped => {
                     // The source may acknowledge its last items to its peer.
                     self.flush().await?;
-                    return catch_panic(source.finish(&self.cx)).await.map(NodeExit::Paused);
+                    return self.finish_source(&mut *source).await.map(NodeExit::Paused);
                 }
                 PullExit::Failed(error) => error,
             };
@@ -121,6 +123,15 @@ impl NodeTask {
                 () = flow.wait_for_phase(FlowPhase::Stopping) => return Ok(NodeExit::Paused(Outputs::default())),
             }
         }
+    }
+
+    /// Closes a source. What it stores meanwhile goes into the last checkpoint.
+    async fn finish_source(&mut self, source: &mut dyn Source) -> Result<Outputs> {
+        let outputs = catch_panic(source.finish(&self.cx)).await?;
+        if let Some(checkpoints) = &mut self.checkpoints {
+            checkpoints.record_changes(source.state());
+        }
+        Ok(outputs)
     }
 
     /// Returns the source that the previous version has left open, or else opens one at its last position. Returns `None`
@@ -209,6 +220,7 @@ impl NodeTask {
                 errors: &self.errors,
                 idle: is_idle.then(|| (Arc::clone(&self.flow), Arc::clone(&self.inbox.reload))),
                 letter_poll,
+                is_trial: self.flow.is_trial,
             };
             let progress = match catch_panic(source.pull(&self.cx, &mut out)).await {
                 Ok(progress) => progress,
@@ -296,6 +308,19 @@ struct SourceEmitter<'m> {
     idle: Option<(Arc<FlowScope>, Arc<NodeReload>)>,
     /// When the node must look for dead letters that were sent again, if it has any.
     letter_poll: Option<Duration>,
+    is_trial: bool,
+}
+
+impl SourceEmitter<'_> {
+    /// Commits the items that were emitted so far, without waiting for the disk.
+    fn commit_items(&mut self) -> Result<()> {
+        let Some(checkpoints) = &mut self.checkpoints else { return Ok(()) };
+        if let Some(letters) = &mut self.outbox.dead_letters {
+            checkpoints.record_changes(Some(&mut letters.state));
+        }
+        let reject = |error: &Error| self.errors.record_failure(1, error);
+        checkpoints.commit(std::iter::empty(), self.outbox.take_uncommitted(), None, reject)
+    }
 }
 
 #[async_trait]
@@ -335,13 +360,32 @@ impl Emit for SourceEmitter<'_> {
         self.outbox.leave_out(item, error).await
     }
 
-    async fn flush(&mut self) -> Result<()> {
-        let Some(checkpoints) = &mut self.checkpoints else { return Ok(()) };
-        if let Some(letters) = &mut self.outbox.dead_letters {
-            checkpoints.record_changes(Some(&mut letters.state));
+    fn report_loss(&mut self, error: &Error) {
+        self.errors.counters.record_error(error);
+    }
+
+    fn keeps_state(&self) -> bool {
+        self.checkpoints.is_some() && self.outbox.has_durable_link() && !self.is_trial
+    }
+
+    fn commit(&mut self, state: &mut StageState) -> Result<()> {
+        let Some(checkpoints) = &mut self.checkpoints else {
+            state.forget_changes();
+            return Ok(());
+        };
+        checkpoints.record_changes(Some(state));
+        self.commit_items()?;
+
+        // A source that stores something before its first item, such as its identity, cannot start until that is durable.
+        if let Some(checkpoints) = self.checkpoints.as_ref().filter(|_| self.errors.counters.emitted() == 0) {
+            checkpoints.commit_within(Duration::ZERO);
         }
-        let reject = |error: &Error| self.errors.record_failure(1, error);
-        checkpoints.commit(std::iter::empty(), self.outbox.take_uncommitted(), None, reject)?;
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        self.commit_items()?;
+        let Some(checkpoints) = &self.checkpoints else { return Ok(()) };
 
         self.progress.begin_handover(self.clock);
         let emitted = self.errors.counters.emitted();

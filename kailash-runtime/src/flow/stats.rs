@@ -167,9 +167,14 @@ impl NodeCounters {
         self.emitted.fetch_add(items as u64, Relaxed);
     }
 
+    /// Stores the last error of the node.
+    pub(super) fn record_error(&self, error: &Error) {
+        *self.error.locked() = Some((error.clone(), self.clock.now()));
+    }
+
     /// Counts failed items and stores their error. Returns the new total.
     pub(super) fn record_failed(&self, items: usize, error: &Error) -> u64 {
-        *self.error.locked() = Some((error.clone(), self.clock.now()));
+        self.record_error(error);
         self.is_failing.store(true, Relaxed);
         self.failed.fetch_add(items as u64, Relaxed) + items as u64
     }

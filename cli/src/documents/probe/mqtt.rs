@@ -40,6 +40,7 @@ pub(super) fn probe(args: &Args) -> Result<Findings> {
     let settings: Vec<(&str, &String)> = std::iter::once(("broker", &args.broker)).chain(optional).collect();
     let config = value!({
         "topics": (args.topic.as_str()), "format": "bytes", "qos": 0, "max_messages": MAX_MESSAGES,
+        "skip_invalid": true,
         "duration_s": (args.seconds), "timeout_s": (args.seconds + 10.0),
     });
     let mut config = config.into_map().unwrap_or_default();

@@ -80,6 +80,14 @@ impl HubCredentials {
         Some((self.cloud_url.clone().or(hub)?, name))
     }
 
+    /// Returns what tells this device from a copy of it: the name that it was enrolled with, or else a hash of its key.
+    pub(super) fn identity(&self) -> Option<Text> {
+        match &self.api_key {
+            Some(key) => Some(blake3::hash(key.read().ok()?.as_bytes()).to_hex()[..16].into()),
+            None => Some(read(&self.folder).ok()??.credentials.device),
+        }
+    }
+
     /// Returns the hub and the key. They are read for each sync, because both can change while the device runs. Blocks.
     pub(super) fn hub_and_key(&self) -> Result<(Endpoint, String)> {
         let is_configured = self.cloud_url.is_some() && self.api_key.is_some();

@@ -1,6 +1,8 @@
 //! The methods of [`Device`] that concern its hub: the sync, its state, dead letters and shared entries.
 
-use kailash_core::{Error, Result, Text, Value, locks::MutexExt};
+use std::sync::Arc;
+
+use kailash_core::{Error, Result, Text, Value, locks::MutexExt, node::LocalDevice};
 use kailash_edge::sync::{Change, Conflict, Entry, Resolution, Write};
 
 use super::{DeadLetter, Device, DeviceStatus, SyncReport, SyncState, entries};
@@ -11,6 +13,13 @@ impl Device {
     #[must_use]
     pub fn has_hub(&self) -> bool {
         self.0.credentials.has_hub()
+    }
+
+    /// Returns a function that reads the present identity of the device. It does not keep the device open.
+    #[doc(hidden)]
+    pub fn identity_reader(&self) -> impl Fn() -> Option<LocalDevice> + Send + Sync + use<> {
+        let credentials = Arc::clone(&self.0.credentials);
+        move || credentials.identity().map(LocalDevice)
     }
 
     /// Sends the outbox to the hub, and syncs the pipelines, settings and state. After an error or a crash, the next

@@ -3,7 +3,7 @@
 use kailash_core::{
     Error, ErrorKind, Map, Result, Retry, Text, Value, Workflow, exec::Timestamp, locks::MutexExt,
 };
-use kailash_runtime::{FlowChange, task};
+use kailash_runtime::{FlowChange, FlowRuntime, task};
 
 use super::{
     FlowState, Flows, NodePlacement, STOP_TIMEOUT,
@@ -184,12 +184,20 @@ impl Flows {
                 this.0.workflows.check_owner(&name, None)?;
             }
             this.find(&name)?.stop(STOP_TIMEOUT).await;
-            this.0.flows.locked().remove(&name);
-            let removed = name.clone();
-            this.blocking(move |store| store.remove(&removed)).await?;
+            this.delete(&name).await?;
             if is_unassigned { this.0.workflows.release_rollout(&name, "flow").await } else { Ok(()) }
         })
         .await
+    }
+
+    /// Deletes a flow that has stopped, and what the peers of its sources keep for it.
+    pub(super) async fn delete(&self, name: &Text) -> Result<()> {
+        let runtime = FlowRuntime::new(self.flow_services()).in_folder(self.0.store.links(name));
+        runtime.release_sources(self.0.workflows.registry()).await;
+
+        self.0.flows.locked().remove(name);
+        let name = name.clone();
+        self.blocking(move |store| store.remove(&name)).await
     }
 
     /// Starts a flow again. If the validation fails, the running flow is unaffected.

@@ -7,7 +7,9 @@ use std::{
 };
 
 use kailash_core::{
-    Error, ErrorKind, Map, Registry, Result, Retry, Workflow, node::BoxFuture, validate::Issues,
+    Error, ErrorKind, Map, Registry, Result, Retry, Workflow,
+    node::{BoxFuture, LocalDevice},
+    validate::Issues,
     workflow::Params,
 };
 use kailash_nodes_kit::{policy::NodePolicy, temporary::TemporaryFolder};
@@ -26,6 +28,7 @@ pub(super) struct IsolationConfig {
     /// The resources that the nodes may access.
     pub(super) policy: NodePolicy,
     pub(super) memory: MemoryLimits,
+    pub(super) device: Option<LocalDevice>,
 }
 
 /// Starts a flow. The supervisor reuses it for each restart.
@@ -149,6 +152,9 @@ impl IsolationConfig {
         command.args(&self.command[1..]).stdout(Stdio::from(std::io::stderr()));
         self.policy.pass_to(&mut command);
         self.memory.pass_to(&mut command);
+        if let Some(device) = &self.device {
+            device.pass_to(&mut command);
+        }
         if let Some(folder) = &self.folder {
             command.current_dir(folder);
         }

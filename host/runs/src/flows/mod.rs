@@ -35,7 +35,12 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, Result, Services, SyncBox, Text, locks::MutexExt, nearest, node::StageState};
+use kailash_core::{
+    Error, Result, Services, SyncBox, Text,
+    locks::MutexExt,
+    nearest,
+    node::{LocalDevice, StageState},
+};
 use kailash_host_base::{
     config::{Config, DiskSection, DistributedSection},
     disk_wear::WearingDisk,
@@ -97,6 +102,8 @@ struct Inner {
     /// Returns the statistics of the placed nodes on this host.
     placed_stats: std::sync::OnceLock<Box<dyn Fn() -> Vec<FlowStats> + Send + Sync>>,
     placed_writes: std::sync::OnceLock<Box<disk_writes::PlacedWrites>>,
+    /// Returns the identity of this host as a device, if it has one. It can be enrolled while it runs.
+    device: std::sync::OnceLock<Box<dyn Fn() -> Option<LocalDevice> + Send + Sync>>,
 }
 
 impl Flows {
@@ -109,7 +116,8 @@ impl Flows {
         let folder = config.host.folder.clone();
         let policy = kailash_nodes_kit::policy::NodePolicy::of(&services);
         let redis = config.distributed.clone();
-        let isolation = IsolationConfig { command, folder, policy, memory: config.memory_limits() };
+        let isolation =
+            IsolationConfig { command, folder, policy, memory: config.memory_limits(), device: None };
         Self(Arc::new(SyncBox::new(Inner {
             workflows,
             services,
@@ -124,7 +132,22 @@ impl Flows {
             is_shut_down,
             placed_stats: std::sync::OnceLock::new(),
             placed_writes: std::sync::OnceLock::new(),
+            device: std::sync::OnceLock::new(),
         })))
+    }
+
+    /// Sets the source of this host's identity as a device, once. Placed nodes do not get it, because they move.
+    #[doc(hidden)]
+    pub fn identify_device(&self, device: impl Fn() -> Option<LocalDevice> + Send + Sync + 'static) {
+        self.0.device.get_or_init(|| Box::new(device));
+    }
+
+    /// Returns the services for a flow that starts now.
+    fn flow_services(&self) -> Services {
+        match self.0.device.get().and_then(|device| device()) {
+            Some(device) => self.0.services.overlaid(device),
+            None => self.0.services.clone(),
+        }
     }
 
     /// Loads the flows of a host, and starts those that should run. Blocks.

@@ -9,7 +9,7 @@ use kailash_runtime::FlowRuntime;
 
 use super::{
     Flows,
-    launcher::{FlowLauncher, LaunchedFlow},
+    launcher::{FlowLauncher, IsolationConfig, LaunchedFlow},
     peers::HostPeers,
     store::{Deployment, DesiredState, Isolate},
     supervisor::{FlowDefinition, SupervisedFlow},
@@ -70,7 +70,8 @@ impl Flows {
         version: &Version,
         deployment: &Deployment,
     ) -> Result<LauncherWithPeers> {
-        let mut runtime = FlowRuntime::new(self.0.services.clone())
+        let services = self.flow_services();
+        let mut runtime = FlowRuntime::new(services.clone())
             .in_folder(self.0.store.links(name))
             .sharing_commits(self.0.store.folder())
             .syncing_every(self.0.disk.sync_interval())
@@ -82,7 +83,9 @@ impl Flows {
         match (deployment.is_multi_host(), deployment.isolate) {
             (false, None) => return Ok((FlowLauncher::in_process(runtime), None)),
             (false, Some(Isolate::Process)) => {
-                return Ok((FlowLauncher::isolated(runtime, &self.0.isolation)?, None));
+                let isolation =
+                    IsolationConfig { device: services.get().cloned(), ..self.0.isolation.clone() };
+                return Ok((FlowLauncher::isolated(runtime, &isolation)?, None));
             }
             (true, None) => {}
             (true, Some(_)) => {

@@ -179,8 +179,7 @@ impl Flows {
                 this.find(&name)?.set_deployment(current);
                 return Ok(false);
             }
-            this.0.flows.locked().remove(&name);
-            this.blocking(move |store| store.remove(&name)).await.map(|()| true)
+            this.delete(&name).await.map(|()| true)
         })
         .await
     }

@@ -18,6 +18,7 @@ mod layout;
 mod leftovers;
 mod migration;
 mod redistribution;
+mod release;
 mod report;
 mod saved_states;
 mod shape;

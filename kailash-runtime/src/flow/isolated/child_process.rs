@@ -5,7 +5,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use futures_util::future::select_all;
 use kailash_core::{
     Error, ErrorKind, Map, Registry, Result, Services, Text, Value, WorkflowBuilder, format::document_of,
-    workflow::Params,
+    node::LocalDevice, workflow::Params,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, split},
@@ -59,7 +59,11 @@ impl FlowPart {
         let ParentCommand::Start { document, params, folder, drain } = read(&mut commands).await?.0 else {
             return Err(Error::internal("the first command from the parent process is not a start command"));
         };
-        let services = services.overlaid(MemoryLimits::of(&services).with_inherited());
+        let mut services = services.overlaid(MemoryLimits::of(&services).with_inherited());
+        if let Some(device) = LocalDevice::inherited() {
+            services = services.overlaid(device);
+        }
+
         let failure = match self.start_flow(registry, services, (document, params), folder, drain) {
             Ok((flow, listeners)) => {
                 let control = flow.control();

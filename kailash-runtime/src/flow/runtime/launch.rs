@@ -74,6 +74,7 @@ impl FlowRuntime {
             memory,
             durable_id,
             is_movable,
+            is_trial: self.test_hooks.is_some() || self.before_start.is_some(),
             hold: self.folder.as_deref().map(ItemHold::in_folder),
             dead_letters: self.dead_letters(),
             counters: counters.collect(),

@@ -50,6 +50,10 @@ impl MovablePart {
         Self { layout: FlowLayout::of_heir(&self.plan), ..self }
     }
 
+    pub(in crate::flow) fn plan(&self) -> &FlowPlan {
+        &self.plan
+    }
+
     /// Returns what a start without any earlier state means for the nodes of the whole flow.
     #[must_use]
     pub fn first_start(&self) -> FlowChange {

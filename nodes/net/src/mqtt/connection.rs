@@ -90,7 +90,10 @@ impl MqttConnection {
         if session.persistent {
             options.set_session_store(EmptySessionStore::new(&options));
         }
-        let requests = REQUEST_QUEUE_CAPACITY + usize::from(options.receive_maximum().unwrap_or_default());
+        let unsubscribes = subscription.as_ref().map_or(0, |subscription| subscription.removed_filters.len());
+        let requests = REQUEST_QUEUE_CAPACITY
+            + unsubscribes
+            + usize::from(options.receive_maximum().unwrap_or_default());
         let (client, events) = AsyncClient::builder(options).capacity(requests).build();
         let (sender, status) = watch::channel(ConnectionStatus::Connecting(None));
         let (stop, stopped) = oneshot::channel();
@@ -138,10 +141,9 @@ impl MqttConnection {
             Ok(Err(_)) => return Err(self.closed_error()),
             Err(_) => {}
         }
-        let message = "timed out connecting to the broker";
         Err(match &*self.status.borrow() {
             ConnectionStatus::Connecting(Some(error)) => error.clone(),
-            _ => Error::new(ErrorKind::Unavailable, "mqtt.connect", message).at(self.broker.clone()),
+            _ => self.timeout_error(),
         })
     }
 
@@ -162,6 +164,14 @@ impl MqttConnection {
         }
     }
 
+    /// Like [`check`](Self::check), but waits no longer than `limit`.
+    ///
+    /// # Errors
+    /// The error of the attempt; kind `Unavailable` if it takes longer.
+    pub(super) async fn first_attempt(&self, limit: Duration) -> Result<()> {
+        timeout(limit, self.check()).await.unwrap_or_else(|_| Err(self.timeout_error()))
+    }
+
     /// Waits until the connection fails permanently.
     pub(super) async fn wait_for_failure(&self) -> Error {
         let mut status = self.status.clone();
@@ -172,6 +182,11 @@ impl MqttConnection {
             },
             Err(_) => self.closed_error(),
         }
+    }
+
+    fn timeout_error(&self) -> Error {
+        let message = "timed out connecting to the broker";
+        Error::new(ErrorKind::Unavailable, "mqtt.connect", message).at(self.broker.clone())
     }
 
     fn closed_error(&self) -> Error {

@@ -207,6 +207,10 @@ impl ConnectionTask {
             self.handle_event(event)?;
             next = self.events.state.events.pop_front();
         }
+        if let Some(subscription) = &self.subscription {
+            subscription.probe_backlog(&self.client);
+        }
+
         // After a full batch, more data is already waiting. A requester sends nothing more until it has its response.
         if let Some(subscription) = self.subscription.as_ref().filter(|_| messages > 0 && !has_request)
             && self.linger.after_read(messages, subscription.linger_ms, Instant::now().into_std())
@@ -247,17 +251,13 @@ impl ConnectionTask {
                     );
                 }
                 if let Some(subscription) = subscription {
-                    subscription.on_connected(session_present);
-                    if self.is_subscribed && !session_present {
-                        subscription.warn_of_lost_session(broker);
-                    }
+                    self.record_session(subscription, &ack);
                 }
                 self.is_subscribed &= session_present;
                 // In 3.1.1 each SUBSCRIBE repeats the retained messages.
                 match subscription.as_ref().filter(|_| !(self.is_v311 && self.is_subscribed)) {
                     Some(subscription) => {
-                        let request = self.client.try_subscribe_many(subscription.filters());
-                        request.map_err(|error| Error::internal(format!("cannot subscribe: {error}")))?;
+                        self.subscribe(subscription)?;
                         self.pending_capabilities = Some(capabilities);
                     }
                     None => self.become_ready(capabilities),
@@ -284,8 +284,33 @@ impl ConnectionTask {
                 }
                 Ok(())
             }
+            (event, Some(subscription)) => {
+                subscription.observe(&event);
+                Ok(())
+            }
             _ => Ok(()),
         }
+    }
+
+    /// Tells the `subscription` what has become of its session.
+    fn record_session(&self, subscription: &SubscriptionInbox, ack: &ConnAck) {
+        let is_lost = subscription.on_connected(ack.session_present);
+        let granted_expiry =
+            ack.properties.as_ref().and_then(|properties| properties.session_expiry_interval);
+        if self.persistent && granted_expiry == Some(0) {
+            subscription.record_loss(error::session_refused().at(self.broker.clone()));
+        } else if is_lost {
+            subscription.record_loss(error::session_lost(self.persistent).at(self.broker.clone()));
+        }
+    }
+
+    /// Unsubscribes first, so that the SUBACK confirms both.
+    fn subscribe(&self, subscription: &SubscriptionInbox) -> Result<()> {
+        let failed = |error| Error::internal(format!("cannot subscribe: {error}"));
+        for filter in &subscription.removed_filters {
+            self.client.try_unsubscribe(filter.as_str()).map_err(failed)?;
+        }
+        self.client.try_subscribe_many(subscription.filters()).map_err(failed)
     }
 
     /// Returns the delay before reconnecting, or the error if it is permanent.
@@ -350,6 +375,10 @@ impl ConnectionTask {
     }
 
     async fn disconnect(mut self) {
+        // The messages that arrive from now on stay with the broker.
+        let closing = self.subscription.clone().filter(|_| self.connected_at.is_some());
+        let closing = closing.map(|subscription| (subscription.now(), subscription));
+
         let _write_through = self.transport.socket.write_through();
         if self.connected_at.is_some() && !self.publish_will().await {
             // If the connection ends without a DISCONNECT, the broker publishes the will itself.
@@ -394,6 +423,8 @@ impl ConnectionTask {
                 broker = self.broker,
                 "an MQTT broker did not close the connection in time after a DISCONNECT"
             );
+        } else if let Some((began, subscription)) = closing {
+            subscription.on_closed(began);
         }
     }
 }

@@ -166,6 +166,30 @@ pub(super) fn in_doubt(message: impl Into<String>) -> Error {
         .with_hint("the message may have been delivered; with `qos` 1 it would be resent")
 }
 
+/// Returns the error for a session that the broker no longer has.
+pub(super) fn session_lost(is_persistent: bool) -> Error {
+    let message = "the broker kept no session, so messages from the time without a connection are missing";
+    unavailable("mqtt.session_lost", message).with_hint(match is_persistent {
+        true => "let the broker store its sessions, and for as long as `session_expiry_s` asks",
+        false => "a source with `qos` 1 or 2 has a persistent session if its link is durable",
+    })
+}
+
+/// Returns the error for a broker that discards the session when the connection ends.
+pub(super) fn session_refused() -> Error {
+    let message =
+        "the broker refuses a persistent session, so messages from a time without a connection are lost";
+    unavailable("mqtt.session_refused", message)
+        .with_hint("allow persistent sessions at the broker, or accept the loss with `persistent: false`")
+}
+
+/// Returns the error for a message that exceeds `max_bytes`.
+pub(super) fn oversized(max_bytes: u32) -> Error {
+    Error::new(ErrorKind::Limit, "mqtt.too_large", format!("a message has more than {max_bytes} bytes"))
+        .with_retry(Retry::Never)
+        .with_hint("raise `max_message_bytes`, or set `skip_invalid` to skip such messages")
+}
+
 /// Returns the error for a SUBACK reason code, or `None` if the broker granted the subscription.
 pub(super) fn from_suback(reason: SubscribeReasonCode, filter: &str) -> Option<Error> {
     let message = format!("the broker did not grant the subscription `{filter}`: {reason:?}");

@@ -9,11 +9,20 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use kailash_core::{Error, ErrorKind, Result, exec::Timestamp, locks::MutexExt, node::Context};
-use rumqttc::{Publish, QoS, RetainForwardRule, SubscribeFilter, SubscribeReasonCode};
+use kailash_core::{Error, Result, exec::Timestamp, locks::MutexExt, node::Context};
+use rumqttc::{
+    AsyncClient, Event, Outgoing, Packet, Publish, QoS, RetainForwardRule, SubscribeFilter,
+    SubscribeReasonCode,
+};
 use tokio::sync::Notify;
 
-use super::{connection::ConnectionStatus, error, socket::SocketControl};
+use super::{
+    backlog::{Backlog, MAX_PROMPT_DELAY, PROBE_FILTER},
+    connection::ConnectionStatus,
+    error,
+    session::SessionStart,
+    socket::SocketControl,
+};
 
 /// How many messages a broker may leave unacknowledged, unless the node collects a longer list.
 pub(super) const RECEIVE_MAXIMUM: u16 = 256;
@@ -27,6 +36,8 @@ const BACKLOG_THRESHOLD: usize = 1024;
 pub(super) struct InboundMessage {
     pub(super) message: Publish,
     pub(super) received_at: Timestamp,
+    /// The earliest time at which it may have been published, if that is known.
+    pub(super) published_after: Option<Timestamp>,
     /// The number of the connection it arrived on, counted from 1. An acknowledgement is valid only on that connection.
     pub(super) connection: u64,
 }
@@ -34,6 +45,8 @@ pub(super) struct InboundMessage {
 /// The topic filters of a subscription and its queue of received messages.
 pub(super) struct SubscriptionInbox {
     filters: Vec<String>,
+    /// The filters to unsubscribe from.
+    pub(super) removed_filters: Vec<String>,
     qos: QoS,
     receive_maximum: u16,
     /// How long the connection waits between reads at a high message rate.
@@ -57,6 +70,22 @@ struct InboxState {
     is_lost: bool,
     /// The number of the connection on which the broker's session started.
     session_start: u64,
+    /// Whether messages are missing if the next connection finds no session.
+    expects_session: bool,
+    /// A loss of messages that the source has yet to report.
+    loss: Option<Error>,
+    backlog: Backlog,
+    /// When the broker was last known to be there.
+    heard_at: Option<Timestamp>,
+}
+
+impl InboxState {
+    fn complete_until(&self) -> Option<Timestamp> {
+        match self.queue.iter().find(|inbound| inbound.message.qos != QoS::AtMostOnce) {
+            Some(oldest) => oldest.published_after,
+            None => self.backlog.published_after(self.heard_at),
+        }
+    }
 }
 
 impl SubscriptionInbox {
@@ -71,7 +100,28 @@ impl SubscriptionInbox {
         let state = Mutex::default();
         let changed = Notify::new();
         let retained = RetainForwardRule::OnNewSubscribe;
-        Self { filters, qos, receive_maximum, linger_ms: 0, retained, socket, cx, state, changed }
+        let removed_filters = Vec::new();
+        Self {
+            filters,
+            removed_filters,
+            qos,
+            receive_maximum,
+            linger_ms: 0,
+            retained,
+            socket,
+            cx,
+            state,
+            changed,
+        }
+    }
+
+    /// Takes over what an earlier start knew about the session.
+    pub(super) fn continue_from(&mut self, start: &SessionStart) {
+        self.removed_filters.clone_from(&start.removed_filters);
+
+        let mut state = self.state.locked();
+        state.expects_session = start.is_expected;
+        state.heard_at = start.complete_until;
     }
 
     /// Returns the filters to subscribe with.
@@ -89,33 +139,84 @@ impl SubscriptionInbox {
 
     /// Fails unless the broker granted every filter.
     pub(super) fn check_suback(&self, reasons: &[SubscribeReasonCode]) -> Result<()> {
+        self.state.locked().expects_session = true;
+
         let rejected =
             self.filters.iter().zip(reasons).find_map(|(filter, reason)| error::from_suback(*reason, filter));
         rejected.map_or(Ok(()), Err)
     }
 
-    /// Records a new connection. If the broker resumed the session, it redelivers the unacknowledged messages.
-    pub(super) fn on_connected(&self, session_present: bool) {
+    /// Records a new connection. If the broker resumed the session, it redelivers the unacknowledged messages. Returns
+    /// whether it has lost the session instead.
+    pub(super) fn on_connected(&self, session_present: bool) -> bool {
         let mut state = self.state.locked();
         state.connection += 1;
         state.is_lost = false;
+
+        let complete_until = state.complete_until();
+        state.backlog = Backlog::default();
         if session_present {
+            state.backlog.fall_behind(complete_until);
             state.queue.retain(|inbound| inbound.message.qos == QoS::AtMostOnce);
         }
         if !session_present || state.connection == 1 {
             state.session_start = state.connection;
         }
+        !session_present && std::mem::take(&mut state.expects_session)
     }
 
-    /// Reports that the broker kept no messages while the client was away.
-    pub(super) fn warn_of_lost_session(&self, broker: &str) {
-        self.cx.warn("mqtt.session_lost", 1, || {
-            let message =
-                "the broker kept no session, so messages from the time without a connection are missing";
-            Error::new(ErrorKind::Unavailable, "mqtt.session_lost", message)
-                .at(broker)
-                .with_hint("set `persistent` and `client_id`, and let the broker store its sessions")
-        });
+    /// Warns that messages are missing, and leaves it to the source to tell its flow.
+    pub(super) fn record_loss(&self, loss: Error) {
+        self.cx.warn(loss.code(), 1, || loss.clone());
+        self.state.locked().loss = Some(loss);
+    }
+
+    pub(super) fn has_loss(&self) -> bool {
+        self.state.locked().loss.is_some()
+    }
+
+    pub(super) fn take_loss(&self) -> Option<Error> {
+        self.state.locked().loss.take()
+    }
+
+    /// Learns from an `event` that is no message how far the source is behind the broker.
+    pub(super) fn observe(&self, event: &Event) {
+        let mut state = self.state.locked();
+        match event {
+            Event::Outgoing(Outgoing::PubAck(_) | Outgoing::PubComp(_)) => state.backlog.on_acknowledged(),
+            Event::Outgoing(Outgoing::Unsubscribe(id)) => state.backlog.on_probe_sent(*id),
+            Event::Incoming(Packet::UnsubAck(ack)) => state.backlog.on_probe_answered(ack.pkid),
+            _ => {}
+        }
+        if matches!(event, Event::Incoming(_)) {
+            state.heard_at = Some(self.now());
+        }
+    }
+
+    /// Asks the broker whether it still has a backlog, if that is in question.
+    pub(super) fn probe_backlog(&self, client: &AsyncClient) {
+        self.state.locked().backlog.probe_if_due(|| client.try_unsubscribe(PROBE_FILTER).is_ok());
+    }
+
+    /// Records that the source is about to acknowledge messages, of which `oldest` has arrived first.
+    pub(super) fn before_acknowledging(&self, oldest: &InboundMessage) {
+        if self.now().saturating_since(oldest.received_at) > MAX_PROMPT_DELAY {
+            self.state.locked().backlog.fall_behind(oldest.published_after);
+        }
+    }
+
+    /// Records that the broker has confirmed the end of the connection, which began at `time`.
+    pub(super) fn on_closed(&self, time: Timestamp) {
+        self.state.locked().heard_at = Some(time);
+    }
+
+    /// Returns the time before which no message was published that the source has yet to take, if that is known.
+    pub(super) fn complete_until(&self) -> Option<Timestamp> {
+        self.state.locked().complete_until()
+    }
+
+    pub(super) fn now(&self) -> Timestamp {
+        self.cx.clock().now()
     }
 
     /// Queues a received message.
@@ -142,8 +243,17 @@ impl SubscriptionInbox {
             // Dropping it is not an option: the broker would redeliver it only on a new connection.
             self.socket.pause();
         }
+
+        let received_at = self.now();
+        let mut published_after = Some(received_at);
+        if message.qos != QoS::AtMostOnce {
+            published_after = state.backlog.published_after(published_after);
+            state.backlog.on_delivered();
+        }
+        state.heard_at = Some(received_at);
+
         let connection = state.connection;
-        state.queue.push_back(InboundMessage { message, received_at: self.cx.clock().now(), connection });
+        state.queue.push_back(InboundMessage { message, received_at, published_after, connection });
         drop(state);
         self.wake();
     }
@@ -218,6 +328,7 @@ fn memory_of(message: &Publish) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use kailash_core::ErrorKind;
     use kailash_nodes_kit::testing;
 
     use super::*;

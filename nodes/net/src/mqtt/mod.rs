@@ -1,20 +1,25 @@
 //! MQTT nodes: `MQTTPublish` and `MQTTSubscribe`.
 
 mod address;
+mod backlog;
 mod clients;
+mod codec;
 mod config;
 mod connection;
 mod connection_task;
 mod delivery;
 mod error;
 mod inbox;
+mod last_messages;
 mod linger;
 mod message;
 mod payload;
 mod pings;
 mod presence;
 mod publish;
+mod received;
 mod reply;
+mod session;
 mod session_store;
 mod settings;
 mod socket;

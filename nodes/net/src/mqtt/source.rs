@@ -5,56 +5,32 @@
 //! list:   batch ─> held ─> .. ─> complete ─> acknowledged ─> outputs
 //! ```
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, ErrorKind, Map, Result, Value,
-    node::{Backpressure, Context, Emit, Item, Outputs, Progress, Source},
+    Error, Result, Value,
+    node::{Backpressure, Context, Emit, Outputs, Progress, Source, StageState},
 };
 use kailash_nodes_kit::pull::within_pull;
-use rumqttc::{QoS, RetainForwardRule};
+use rumqttc::{Publish, QoS, RetainForwardRule};
 use tokio::time::{Instant, timeout_at};
 
-use super::subscribe::Out;
 use super::{
-    connection::{BrokerCapabilities, MqttConnection, SessionOptions},
+    codec,
+    connection::{BrokerCapabilities, MqttConnection},
     inbox::{InboundMessage, RECEIVE_MAXIMUM, SubscriptionInbox},
-    payload::ERROR_CODE,
-    reply,
+    last_messages::LastMessages,
+    received::{self, Content, PendingMessage},
+    session::{self, SessionStart},
     settings::MqttSettings,
-    v311,
+    subscribe::{Out, SubscriberSettings},
+    topic,
 };
-use crate::messaging::{PayloadEncoding, PayloadFormat, log_skipped, text_or_bytes};
+use crate::messaging::log_skipped;
 
 /// The maximum number of messages in a batch.
 const MAX_BATCH_MESSAGES: usize = 256;
-const SKIP_HINT: &str = "set `skip_invalid` to skip such messages";
-
-/// The validated settings of an `MQTTSubscribe` node.
-#[derive(Clone)]
-pub(super) struct SubscriberSettings {
-    pub(super) settings: MqttSettings,
-    pub(super) qos: QoS,
-    pub(super) session: SessionOptions,
-    pub(super) format: PayloadFormat,
-    pub(super) encoding: Option<PayloadEncoding>,
-    pub(super) skip_invalid: bool,
-    pub(super) skip_retained: bool,
-    pub(super) max_messages: Option<u64>,
-    pub(super) duration: Option<Duration>,
-    pub(super) timeout: Duration,
-    pub(super) max_message_bytes: u32,
-    pub(super) linger_ms: u8,
-}
-
-impl SubscriberSettings {
-    /// Returns whether `inbound` is only acknowledged, and counted nowhere. A broker of 3.1.1 cannot be asked to leave
-    /// retained messages out, and a resumed session may hold some from before that was asked.
-    fn ignores(&self, inbound: &InboundMessage) -> bool {
-        self.skip_retained && inbound.message.retain
-    }
-}
 
 /// Reads the messages of a subscription. Dropping it closes its connection.
 pub(super) struct MqttSource {
@@ -63,24 +39,12 @@ pub(super) struct MqttSource {
     /// How many messages the broker may leave unacknowledged.
     receive_maximum: u16,
     subscription: Option<ActiveSubscription>,
+    /// The session and the last messages, for the next start of a flow.
+    state: StageState,
+    /// Set in a stream without `skip_retained`.
+    last_messages: Option<LastMessages>,
     count: u64,
     skipped: u64,
-}
-
-/// A received message that is not acknowledged yet.
-struct PendingMessage {
-    /// `None` for an undecodable or ignored message.
-    message: Option<Value>,
-    /// The message with its raw payload, and the decoding error; `None` with `skip_invalid`.
-    invalid: Option<(Value, Error)>,
-    inbound: InboundMessage,
-}
-
-impl PendingMessage {
-    /// Takes the message as a stream item.
-    fn take_item(&mut self) -> Option<Item> {
-        self.message.take().map(|message| reply::request_item(message, &self.inbound.message))
-    }
 }
 
 struct ActiveSubscription {
@@ -93,62 +57,117 @@ struct ActiveSubscription {
 impl MqttSource {
     /// Creates a source that is not connected yet.
     pub(super) fn new(request: Arc<SubscriberSettings>, filters: Vec<String>) -> Self {
-        Self { request, filters, receive_maximum: RECEIVE_MAXIMUM, subscription: None, count: 0, skipped: 0 }
+        Self {
+            request,
+            filters,
+            receive_maximum: RECEIVE_MAXIMUM,
+            subscription: None,
+            state: StageState::default(),
+            last_messages: None,
+            count: 0,
+            skipped: 0,
+        }
     }
 
     /// Collects messages until the message limit or the time limit is reached. It acknowledges them only then, so a
     /// failure causes redelivery. It acknowledges earlier only if the Receive Maximum would stop the broker.
     ///
     /// # Errors
-    /// Connection and subscription errors; kind `Invalid`, code `mqtt.payload`.
+    /// Connection and subscription errors; those of [`received::decode`].
     pub(super) async fn collect(mut self, cx: &Context) -> Result<Outputs> {
         let end = Instant::now() + self.request.timeout;
         let max_messages = self.request.max_messages.unwrap_or_default();
         self.receive_maximum = u16::try_from(max_messages).unwrap_or(u16::MAX).max(RECEIVE_MAXIMUM);
-        let broker = self.open(end, cx).await?;
+        let start = SessionStart::from_config(&self.request);
+        let broker = self.open(&start, end, cx).await?;
         // A broker of 3.1.1 stops at a limit of its own, and redelivers only in a persistent session.
-        let max_held =
-            if broker.is_v311 && !self.request.session.persistent { 1 } else { self.receive_maximum };
+        let max_held = if broker.is_v311 && !start.options.persistent { 1 } else { self.receive_maximum };
         let mut messages = Vec::<Value>::new();
         let mut held = Vec::<PendingMessage>::new();
         while !self.is_finished() && Instant::now() < end {
             cx.check()?;
             if held.len() >= usize::from(max_held) {
                 self.acknowledge(&held);
-                messages.extend(held.drain(..).filter_map(|pending| pending.message));
+                messages.extend(held.drain(..).filter_map(PendingMessage::into_value));
             }
-            let mut batch = self.batch(Some(end), MAX_BATCH_MESSAGES, cx).await?;
-            if let Some((_, error)) = batch.iter_mut().find_map(|pending| pending.invalid.take()) {
-                return Err(error);
+            for pending in self.batch(Some(end), MAX_BATCH_MESSAGES).await? {
+                if let Content::Invalid(_, error) = pending.content {
+                    return Err(error);
+                }
+                held.push(pending);
             }
-            held.extend(batch);
+            // A run has got the loss as a warning.
+            self.take_loss();
             self.discard_redelivered(&mut held);
         }
         self.acknowledge(&held);
-        messages.extend(held.into_iter().filter_map(|pending| pending.message));
+        messages.extend(held.into_iter().filter_map(PendingMessage::into_value));
         let mut outputs = self.close().await;
         outputs.set(Out::MESSAGES, messages);
         Ok(outputs)
     }
 
-    async fn open(&mut self, deadline: Instant, cx: &Context) -> Result<BrokerCapabilities> {
-        let mut connect = self.request.settings.connect_options(cx).await?;
+    /// Opens the subscription of a stream.
+    async fn open_stream(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        // A stored session always continues, because the broker would deliver again what another one had taken.
+        let keeps_state = out.keeps_state() || session::is_stored(&self.state);
+        match self.request.skip_retained {
+            None if keeps_state => self.last_messages = Some(LastMessages::stored_in(&self.state)),
+            None => self.last_messages = Some(LastMessages::in_memory()),
+            Some(_) => LastMessages::remove_from(&mut self.state),
+        }
+
+        let mut start = SessionStart::from_config(&self.request);
+        if keeps_state {
+            start = SessionStart::from_state(&self.request, &self.filters, &mut self.state, cx).await?;
+            out.commit(&mut self.state)?;
+            out.flush().await?;
+        }
+
+        self.open(&start, Instant::now() + self.request.timeout, cx).await?;
+        session::record_granted(&mut self.state, &self.filters)?;
+        out.commit(&mut self.state)
+    }
+
+    async fn open(
+        &mut self,
+        start: &SessionStart,
+        deadline: Instant,
+        cx: &Context,
+    ) -> Result<BrokerCapabilities> {
+        let settings = MqttSettings { client_id: start.client_id.clone(), ..self.request.settings.clone() };
+        let mut connect = settings.connect_options(cx).await?;
         connect.options.set_receive_maximum(Some(self.receive_maximum));
         connect.transport.max_message_bytes = Some(self.request.max_message_bytes);
+
         let filters = self.filters.clone();
         let qos = self.request.qos;
         let socket = Arc::clone(&connect.transport.socket);
         let mut inbox = SubscriptionInbox::new(filters, qos, self.receive_maximum, socket, cx.clone());
+        inbox.continue_from(start);
         inbox.linger_ms = self.request.linger_ms;
-        if self.request.skip_retained {
-            inbox.retained = RetainForwardRule::Never;
-        }
+        inbox.retained = self.retain_rule();
         let inbox = Arc::new(inbox);
-        let connection = MqttConnection::open(connect, self.request.session, Some(Arc::clone(&inbox)));
+
+        let connection = MqttConnection::open(connect, start.options, Some(Arc::clone(&inbox)));
         let capabilities = connection.ready(deadline).await?;
         let end = self.request.duration.map(|duration| Instant::now() + duration);
         self.subscription = Some(ActiveSubscription { connection, inbox, end });
         Ok(capabilities)
+    }
+
+    /// Returns when a broker of MQTT 5 should send its retained messages.
+    fn retain_rule(&self) -> RetainForwardRule {
+        match self.request.skip_retained {
+            Some(true) => RetainForwardRule::Never,
+            Some(false) => RetainForwardRule::OnEverySubscribe,
+            // A session misses what is retained with QoS 0 in its absence. One that the config names may be older than the
+            // state, which then would not recognise the repeats.
+            None if self.last_messages.is_some() && self.request.persistent != Some(true) => {
+                RetainForwardRule::OnEverySubscribe
+            }
+            None => RetainForwardRule::OnNewSubscribe,
+        }
     }
 
     /// Returns whether the message limit or the time limit is reached.
@@ -158,13 +177,8 @@ impl MqttSource {
             || end.is_some_and(|end| Instant::now() >= end)
     }
 
-    /// Returns up to `limit` messages, or none if none arrives before `deadline`. Cancel-safe.
-    async fn batch(
-        &mut self,
-        deadline: Option<Instant>,
-        limit: usize,
-        cx: &Context,
-    ) -> Result<Vec<PendingMessage>> {
+    /// Returns up to `limit` messages, or none at `deadline` and when there is a loss to report. Cancel-safe.
+    async fn batch(&mut self, deadline: Option<Instant>, limit: usize) -> Result<Vec<PendingMessage>> {
         let Some(subscription) = &self.subscription else {
             return Err(Error::internal("a subscription was used before it was opened"));
         };
@@ -173,7 +187,7 @@ impl MqttSource {
         let deadline = subscription.end.into_iter().chain(deadline).min();
         let received = loop {
             let received = subscription.inbox.take(max_batch);
-            if !received.is_empty() {
+            if !received.is_empty() || subscription.inbox.has_loss() {
                 break received;
             }
             if let Some(error) = subscription.connection.failure() {
@@ -187,40 +201,57 @@ impl MqttSource {
                 Some(_) => {}
             }
         };
-        let mut batch = Vec::with_capacity(received.len());
-        for mut inbound in received {
-            let mut message = None;
-            let mut invalid = None;
-            match self.request.format.decode(
-                inbound.message.payload.clone(),
-                self.request.encoding,
-                ERROR_CODE,
-            ) {
-                _ if self.request.ignores(&inbound) => {}
-                _ if v311::is_oversized(&inbound.message) => {
-                    self.skipped += 1;
-                    cx.warn("mqtt.too_large", 1, || oversized(&inbound, self.request.max_message_bytes));
-                }
-                Ok(payload) => {
+        Ok(received.into_iter().map(|inbound| self.admit(inbound)).collect())
+    }
+
+    /// Decodes and counts a message.
+    fn admit(&mut self, mut inbound: InboundMessage) -> PendingMessage {
+        let content = if self.is_of_removed_topic(&inbound.message) || self.is_repeat(&inbound.message) {
+            Content::Ignored
+        } else {
+            match received::decode(&self.request, &inbound) {
+                Ok(message) => {
                     self.count += 1;
-                    message = Some(describe(&inbound, payload));
+                    Content::Valid(message)
+                }
+                Err(error) if self.request.skip_invalid => {
+                    self.skipped += 1;
+                    log_skipped(self.skipped, &error);
+                    Content::Skipped
                 }
                 Err(error) => {
                     self.skipped += 1;
-                    let error = error.at(String::from_utf8_lossy(&inbound.message.topic).into_owned());
-                    if self.request.skip_invalid {
-                        log_skipped(self.skipped, &error);
-                    } else {
-                        let error = if error.hint().is_some() { error } else { error.with_hint(SKIP_HINT) };
-                        invalid = Some((describe(&inbound, text_or_bytes(&inbound.message.payload)), error));
-                    }
+                    received::invalid(&inbound, error)
                 }
             }
-            // An acknowledgement needs no payload.
-            inbound.message.payload.clear();
-            batch.push(PendingMessage { message, invalid, inbound });
+        };
+
+        // An acknowledgement needs no payload.
+        inbound.message.payload.clear();
+        PendingMessage { content, inbound }
+    }
+
+    /// Returns whether the session has queued `message` only for a filter that the node no longer has.
+    fn is_of_removed_topic(&self, message: &Publish) -> bool {
+        let Some(subscription) = &self.subscription else { return false };
+        let has_match = |filters: &[String]| {
+            filters.iter().any(|filter| topic::matches(&String::from_utf8_lossy(&message.topic), filter))
+        };
+        has_match(&subscription.inbox.removed_filters) && !has_match(&self.filters)
+    }
+
+    /// Remembers `message`, and returns whether it is a retained one that the node does not want.
+    fn is_repeat(&mut self, message: &Publish) -> bool {
+        match &mut self.last_messages {
+            Some(last) => {
+                let is_same = last.replace(message, &mut self.state);
+                // Oversized messages all look alike, without their payload.
+                message.retain && is_same && !codec::is_oversized(message)
+            }
+            // A broker of 3.1.1 cannot be asked to leave retained messages out, and a resumed session may hold some from
+            // before that was asked.
+            None => message.retain && self.request.skip_retained == Some(true),
         }
-        Ok(batch)
     }
 
     /// Discards held messages that the broker redelivers on the new connection.
@@ -232,11 +263,13 @@ impl MqttSource {
         }
         let count = &mut self.count;
         let skipped = &mut self.skipped;
-        held.retain(|PendingMessage { message, inbound, .. }| {
+        held.retain(|PendingMessage { content, inbound }| {
             let is_redelivered =
                 inbound.message.qos != QoS::AtMostOnce && redelivered.contains(&inbound.connection);
-            if is_redelivered && !self.request.ignores(inbound) {
-                *(if message.is_some() { &mut *count } else { &mut *skipped }) -= 1;
+            match content {
+                Content::Valid(_) if is_redelivered => *count -= 1,
+                Content::Skipped if is_redelivered => *skipped -= 1,
+                _ => {}
             }
             !is_redelivered
         });
@@ -248,7 +281,12 @@ impl MqttSource {
         let Some(subscription) = &self.subscription else { return };
         let current = subscription.inbox.open_connection();
         let inbound = batch.iter().map(|pending| &pending.inbound);
-        for inbound in inbound.filter(|inbound| Some(inbound.connection) == current) {
+        let inbound = inbound.filter(|inbound| Some(inbound.connection) == current);
+        if let Some(oldest) = inbound.clone().find(|inbound| inbound.message.qos != QoS::AtMostOnce) {
+            subscription.inbox.before_acknowledging(oldest);
+        }
+
+        for inbound in inbound {
             if subscription.connection.client.try_ack(&inbound.message).is_err() {
                 tracing::debug!(
                     target: "kailash_nodes::mqtt::source",
@@ -259,6 +297,38 @@ impl MqttSource {
         }
     }
 
+    fn take_loss(&self) -> Option<Error> {
+        self.subscription.as_ref()?.inbox.take_loss()
+    }
+
+    /// Emits the messages of `batch`, and keeps what their acknowledgements need.
+    async fn emit_batch(
+        &mut self,
+        batch: &mut [PendingMessage],
+        cx: &Context,
+        out: &mut dyn Emit,
+    ) -> Result<()> {
+        if let Some(loss) = self.take_loss() {
+            out.report_loss(&loss);
+        }
+        if let Some(subscription) = self.subscription.as_ref().filter(|_| !batch.is_empty()) {
+            session::record_complete_until(&mut self.state, subscription.inbox.complete_until());
+        }
+
+        let now = cx.clock().now();
+        let mut items = Vec::with_capacity(batch.len());
+        for PendingMessage { content, inbound } in batch {
+            match std::mem::replace(content, Content::Ignored) {
+                Content::Valid(message) => items.push(received::item(&self.request, message, inbound, now)),
+                // A flow reports it and continues. It must be acknowledged then, or it is redelivered and blocks later
+                // messages.
+                Content::Invalid(message, error) => out.leave_out(message.into(), error).await?,
+                Content::Skipped | Content::Ignored => {}
+            }
+        }
+        if items.is_empty() { Ok(()) } else { out.emit(Out::MESSAGES, items).await }
+    }
+
     /// Closes the connection and returns the non-streaming outputs.
     async fn close(&mut self) -> Outputs {
         let mut outputs = Outputs::none(Out::LEN);
@@ -266,6 +336,7 @@ impl MqttSource {
         if let Some(subscription) = self.subscription.take() {
             dropped = subscription.inbox.dropped();
             subscription.connection.close().await;
+            session::record_complete_until(&mut self.state, subscription.inbox.complete_until());
         }
         outputs.set(Out::COUNT, self.count);
         outputs.set(Out::DROPPED, dropped);
@@ -274,52 +345,22 @@ impl MqttSource {
     }
 }
 
-fn oversized(inbound: &InboundMessage, max_bytes: u32) -> Error {
-    Error::new(
-        ErrorKind::Limit,
-        "mqtt.too_large",
-        format!("skipped a message of more than {max_bytes} bytes"),
-    )
-    .at(String::from_utf8_lossy(&inbound.message.topic).into_owned())
-    .with_hint("raise `max_message_bytes`")
-}
-
-/// Converts a message to the map that the node emits.
-fn describe(inbound: &InboundMessage, payload: Value) -> Value {
-    let mut map = Map::with_capacity(5);
-    map.insert("topic", String::from_utf8_lossy(&inbound.message.topic).as_ref());
-    map.insert("payload", payload);
-    map.insert("qos", inbound.message.qos as u8);
-    map.insert("retain", inbound.message.retain);
-    map.insert("received_at", inbound.received_at.to_string());
-    map.into()
-}
-
-async fn emit_batch(batch: &mut [PendingMessage], out: &mut dyn Emit) -> Result<()> {
-    // A flow reports it and continues. It must be acknowledged then, or it is redelivered and blocks later messages.
-    for (message, error) in batch.iter_mut().filter_map(|pending| pending.invalid.take()) {
-        out.leave_out(message.into(), error).await?;
-    }
-
-    let items: Vec<Item> = batch.iter_mut().filter_map(PendingMessage::take_item).collect();
-    if items.is_empty() { Ok(()) } else { out.emit(Out::MESSAGES, items).await }
-}
-
 #[async_trait]
 impl Source for MqttSource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
         if self.subscription.is_none() {
-            self.open(Instant::now() + self.request.timeout, cx).await?;
+            self.open_stream(cx, out).await?;
         }
         if self.is_finished() {
             return Ok(Progress::End);
         }
-        let next = self.batch(None, MAX_BATCH_MESSAGES.min(out.room()), cx);
+        let next = self.batch(None, MAX_BATCH_MESSAGES.min(out.room()));
         let mut batch = within_pull(out, next).await.transpose()?.unwrap_or_default();
-        emit_batch(&mut batch, out).await?;
+        self.emit_batch(&mut batch, cx, out).await?;
 
         // The flush may wait for a sync interval. The flow ends that wait when it has many messages, so it must get them.
         while batch.iter().any(|pending| pending.inbound.message.qos != QoS::AtMostOnce) {
+            out.commit(&mut self.state)?;
             let takes_more = batch.len() < MAX_BATCH_MESSAGES && out.room() > 1 && !self.is_finished();
             let limit = MAX_BATCH_MESSAGES.min(out.room());
             let mut more = tokio::select! {
@@ -328,17 +369,30 @@ impl Source for MqttSource {
                     flushed?;
                     break;
                 }
-                more = self.batch(None, limit, cx), if takes_more => more?,
+                more = self.batch(None, limit), if takes_more => more?,
             };
-            emit_batch(&mut more, out).await?;
+            self.emit_batch(&mut more, cx, out).await?;
             batch.append(&mut more);
         }
         self.acknowledge(&batch);
         Ok(if self.is_finished() { Progress::End } else { Progress::More })
     }
 
-    async fn finish(&mut self, _: &Context) -> Result<Outputs> {
-        Ok(self.close().await)
+    async fn finish(&mut self, cx: &Context) -> Result<Outputs> {
+        let has_ended = self.is_finished();
+        let outputs = self.close().await;
+        if has_ended {
+            session::warn_unless_ended(self.release(cx).await);
+        }
+        Ok(outputs)
+    }
+
+    fn state(&mut self) -> Option<&mut StageState> {
+        Some(&mut self.state)
+    }
+
+    async fn release(&mut self, cx: &Context) -> Result<()> {
+        session::end(&self.request, &mut self.state, cx).await
     }
 
     fn pressure(&self) -> Backpressure {

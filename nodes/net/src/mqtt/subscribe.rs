@@ -4,7 +4,10 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outcome, Role, Setup, Source, Spec},
+    node::{
+        Body, BuildContext, Context, Effect, Inputs, LocalDevice, NodeType, Outcome, Role, Setup, Source,
+        Spec,
+    },
     ports,
     validate::Issue,
 };
@@ -12,18 +15,13 @@ use kailash_nodes_kit::{
     seconds::{check_seconds, seconds},
     secret::SecretRef,
 };
+use rumqttc::QoS;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    config::MqttCommonConfig,
-    connection::SessionOptions,
-    message::parse_qos,
-    presence::PresenceConfig,
-    settings::SESSION_EXPIRY,
-    source::{MqttSource, SubscriberSettings},
-    topic,
-    version::ProtocolVersion,
+    config::MqttCommonConfig, message::parse_qos, presence::PresenceConfig, settings::MqttSettings,
+    source::MqttSource, topic, version::ProtocolVersion,
 };
 use crate::messaging::{PayloadEncoding, PayloadFormat};
 
@@ -32,8 +30,8 @@ const DEFAULT_MAX_MESSAGES: u64 = 1000;
 
 /// Receives messages from an MQTT broker (MQTT 5 or 3.1.1).
 ///
-/// The node acknowledges QoS 1 and 2 messages only after it has emitted them. With a persistent session, messages lost
-/// in a crash are therefore redelivered. After a lost connection some may arrive twice.
+/// In a flow with a durable link from this node, the broker keeps its QoS 1 and 2 messages while the flow is away. The
+/// node acknowledges them only after it has emitted them. After a crash or a lost connection some may arrive twice.
 ///
 /// A stream acknowledges after each batch. Without a stream connection, the node acknowledges just before it returns.
 /// It acknowledges earlier if it receives more messages, including skipped ones, than the broker may leave
@@ -50,7 +48,7 @@ pub struct MqttSubscribe {
     /// The broker: `mqtt://host:port`, or `mqtts://host:port` for TLS. The default port is 1883, or 8883 with TLS.
     #[schemars(transform = Role::Server)]
     broker: String,
-    /// The client id. Default: a unique id. A broker disconnects a client when another one connects with the same id.
+    /// The client id. Default: a unique id, which a flow stores. A broker disconnects a client when another one connects with the same id.
     #[serde(default)]
     #[schemars(transform = Role::Data)]
     client_id: Option<String>,
@@ -72,14 +70,15 @@ pub struct MqttSubscribe {
     #[schemars(with = "Option<String>")]
     #[schemars(transform = Role::Data)]
     encoding: Option<PayloadEncoding>,
-    /// Whether a message that does not match `format` is only logged and counted in `skipped`. Otherwise it fails a
+    /// Whether a message that does not match `format` or is too large is only logged and counted in `skipped`. Otherwise it fails a
     /// run. A flow applies `flow.on_error`, which by default counts the message as failed and continues.
     #[serde(default)]
     skip_invalid: bool,
-    /// Whether to skip the retained messages that a broker repeats for each new subscription, such as at the start of a
-    /// flow. Messages that are published later still arrive, also if the broker retains them.
+    /// Whether to skip the retained messages that a broker sends for each new subscription: true skips all, and false none.
+    /// By default a stream skips one that equals the last message that it has emitted for that topic. Messages that are
+    /// published later always arrive.
     #[serde(default)]
-    skip_retained: bool,
+    skip_retained: Option<bool>,
     /// The number of messages after which the node ends. Default: unlimited for a stream, otherwise 1000.
     #[serde(default)]
     max_messages: Option<u64>,
@@ -91,17 +90,18 @@ pub struct MqttSubscribe {
     #[serde(default = "default_timeout_s", alias = "timeout")]
     timeout_s: f64,
     /// Whether the broker stores the subscription and its QoS 1 and 2 messages while the client is disconnected.
-    /// Requires `client_id`.
+    /// Default: it does for a flow with a durable link from this node, until that flow is removed. True requires
+    /// `client_id`, and keeps the session also for a run, and beyond the end of a flow.
     #[serde(default)]
-    persistent: bool,
+    persistent: Option<bool>,
     /// Seconds for which the broker stores a persistent session. With MQTT 3.1.1 the broker decides.
     #[serde(default = "default_session_expiry_s")]
     session_expiry_s: u32,
     /// Seconds within which the client notices a silent broker. It pings after half that time. 0 disables pings.
     #[serde(default = "default_keep_alive_s")]
     keep_alive_s: u16,
-    /// The maximum size of a message in bytes, including its topic and protocol overhead. A broker of MQTT 5 does not
-    /// deliver larger ones. With 3.1.1 the node skips them, with a warning.
+    /// The maximum size of a message in bytes, including its topic and protocol overhead. A larger one
+    /// is invalid, like one that does not match `format`.
     #[serde(default = "default_max_message_bytes")]
     max_message_bytes: u32,
     /// Milliseconds to wait between reads while more than two messages arrive in that time, so that they are processed in
@@ -147,7 +147,7 @@ fn default_timeout_s() -> f64 {
 }
 
 fn default_session_expiry_s() -> u32 {
-    3600
+    7 * 24 * 3600
 }
 
 fn default_keep_alive_s() -> u16 {
@@ -177,6 +177,25 @@ impl MqttSubscribe {
     }
 }
 
+/// The validated settings of an `MQTTSubscribe` node.
+#[derive(Clone)]
+pub(super) struct SubscriberSettings {
+    pub(super) settings: MqttSettings,
+    pub(super) qos: QoS,
+    pub(super) persistent: Option<bool>,
+    pub(super) session_expiry: Duration,
+    pub(super) device: Option<LocalDevice>,
+    pub(super) format: PayloadFormat,
+    pub(super) encoding: Option<PayloadEncoding>,
+    pub(super) skip_invalid: bool,
+    pub(super) skip_retained: Option<bool>,
+    pub(super) max_messages: Option<u64>,
+    pub(super) duration: Option<Duration>,
+    pub(super) timeout: Duration,
+    pub(super) max_message_bytes: u32,
+    pub(super) linger_ms: u8,
+}
+
 ports! {
     inputs In {
         TOPICS as Topic: required(
@@ -191,7 +210,7 @@ ports! {
         ).streaming(),
         COUNT: new(Kind::Int, "The number of messages received."),
         DROPPED: new(Kind::Int, "The number of QoS 0 messages dropped because the buffer was full."),
-        SKIPPED: new(Kind::Int, "The number of messages skipped because of an invalid payload."),
+        SKIPPED: new(Kind::Int, "The number of messages skipped because their payload is invalid or too large."),
     }
 }
 
@@ -220,13 +239,13 @@ impl NodeType for MqttSubscribe {
             let issue = Issue::error("mqtt.max_message_bytes", "`max_message_bytes` must be at least 128");
             setup.issues.push(issue.at("config.max_message_bytes"));
         }
-        if self.persistent {
+        if self.persistent == Some(true) {
             // Acknowledged messages are not redelivered.
             setup.effect = Effect::Effectful;
             if self.client_id.is_none() {
-                let issue = Issue::error("mqtt.client_id", "a persistent session needs a `client_id`");
+                let issue = Issue::error("mqtt.client_id", "`persistent: true` needs a `client_id`");
                 setup.issues.push(
-                    issue.at("config.persistent").hint("the broker identifies the session by its client id"),
+                    issue.at("config.persistent").hint("a flow with durable links needs neither setting"),
                 );
             }
         }
@@ -254,14 +273,9 @@ impl NodeType for MqttSubscribe {
         let request = SubscriberSettings {
             settings: self.common().settings(cx.services)?,
             qos: parse_qos(Some(self.qos.into()))?,
-            session: SessionOptions {
-                expiry: if self.persistent {
-                    Duration::from_secs(self.session_expiry_s.into())
-                } else {
-                    SESSION_EXPIRY
-                },
-                persistent: self.persistent,
-            },
+            persistent: self.persistent,
+            session_expiry: Duration::from_secs(self.session_expiry_s.into()),
+            device: cx.services.get::<LocalDevice>().cloned(),
             format: self.format,
             encoding: self.encoding,
             skip_invalid: self.skip_invalid,

@@ -26,6 +26,12 @@ pub(super) fn is_shared(filter: &str) -> bool {
     filter.starts_with(SHARED_PREFIX)
 }
 
+/// Returns whether a subscription to `filter` receives the messages of `topic`.
+pub(super) fn matches(topic: &str, filter: &str) -> bool {
+    let shared = filter.strip_prefix(SHARED_PREFIX).and_then(|shared| shared.split_once('/'));
+    mqttbytes_core::topic::matches(topic, shared.map_or(filter, |(_group, filter)| filter))
+}
+
 /// Validates a topic filter for subscribing.
 ///
 /// # Errors

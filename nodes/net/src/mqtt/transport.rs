@@ -1,4 +1,4 @@
-//! Opens the byte stream to a broker: TCP, then TLS, then the translation to MQTT 3.1.1, then the pings.
+//! Opens the byte stream to a broker: TCP, then TLS, then the size limit and the version, then the pings.
 
 use std::{io, sync::Arc};
 
@@ -15,9 +15,9 @@ use tokio_util::{
 
 use super::{
     address::BrokerAddress,
+    codec::PacketCodec,
     pings::PingStream,
     socket::{CoalescingSocket, SocketControl},
-    v311::TranslationCodec,
 };
 
 /// The size limit of the packets that a publisher receives, which are only acknowledgements.
@@ -41,19 +41,21 @@ pub(super) struct BrokerTransport {
 impl BrokerTransport {
     /// Makes the next connection attempts of `options` use this transport.
     pub(super) fn install(&self, options: &mut MqttOptions, is_v311: bool) {
-        if is_v311 {
-            // The translation enforces the limit.
+        let has_codec = is_v311 || self.max_message_bytes.is_some();
+        if has_codec {
+            // The codec enforces the limit.
             options.set_unlimited_incoming_packet_size();
         } else {
-            options.set_max_packet_size(self.max_message_bytes);
+            options.set_max_packet_size(None);
         }
+
         let transport = self.clone();
         options.set_socket_connector(move |_, _| {
             let transport = transport.clone();
             async move {
                 let mut stream = transport.open(Arc::clone(&transport.socket)).await?;
-                if is_v311 {
-                    stream = transport.translate(stream);
+                if has_codec {
+                    stream = transport.with_codec(stream, is_v311);
                 }
                 Ok(PingStream::new(stream, transport.socket))
             }
@@ -75,8 +77,8 @@ impl BrokerTransport {
         Ok(Box::new(tls.connect(name, socket).await?))
     }
 
-    fn translate(&self, stream: Box<dyn BrokerStream>) -> Box<dyn BrokerStream> {
-        let codec = TranslationCodec::new(self.max_message_bytes.unwrap_or(MAX_ACK_BYTES) as usize);
+    fn with_codec(&self, stream: Box<dyn BrokerStream>, is_v311: bool) -> Box<dyn BrokerStream> {
+        let codec = PacketCodec::new(self.max_message_bytes.unwrap_or(MAX_ACK_BYTES) as usize, is_v311);
         Box::new(SinkWriter::new(StreamReader::new(Framed::new(stream, codec))))
     }
 }

@@ -1,4 +1,5 @@
-//! A source stays connected while its flow changes, and still reports on that connection.
+//! A source stays connected while its flow changes, and still reports on that connection. Its session lasts as long as
+//! its flow.
 
 use std::{
     io::Write,
@@ -16,7 +17,6 @@ use serde_json::json;
 use super::written;
 use crate::cli::support::Folder;
 
-/// The broker keeps nothing for this subscriber.
 const SUBSCRIBING: &str = r#"
 format: "2.0"
 name: doors
@@ -39,7 +39,9 @@ fn wait_for_connection(host: &HostProcess, connected: bool) {
 #[test]
 fn unchanged_source_misses_nothing_and_then_shows_a_frozen_broker() {
     let (broker, address) = mosquitto();
-    let plain = SUBSCRIBING.replace("ADDRESS", &address);
+    // The broker keeps nothing for this subscriber.
+    let plain =
+        SUBSCRIBING.replace("ADDRESS", &address).replace("format: json", "format: json, persistent: false");
     let filtered = plain.replace("from: doors", "from: all") + FILTER;
     let unfit = format!("{filtered}{UNFIT_WRITER}");
     let folder = Folder::with("flow.yaml", &plain);
@@ -81,6 +83,45 @@ fn unchanged_source_misses_nothing_and_then_shows_a_frozen_broker() {
     wait_for_connection(&host, false);
     broker.signal("-CONT");
     wait_for_connection(&host, true);
+}
+
+#[test]
+fn session_outlasts_a_stop_and_ends_with_its_flow() {
+    let (_broker, address) = mosquitto();
+    let named =
+        SUBSCRIBING.replace("ADDRESS", &address).replace("format: json", "format: json, client_id: hall");
+    let folder = Folder::with("flow.yaml", &named);
+    let host = HostProcess::serve(&folder, &folder.command(&SERVE));
+    let publish = |payload: &str| {
+        let url = format!("mqtt://{address}/doors");
+        assert!(
+            Command::new("mosquitto_pub")
+                .args(["-L", &url, "-q", "1", "-m", payload])
+                .status()
+                .unwrap()
+                .success()
+        );
+    };
+    let logged_until = |last: u64| {
+        let payloads =
+            || written(&folder, "log.jsonl").iter().filter_map(|row| row["payload"].as_u64()).collect();
+        host.wait("the message is logged")
+            .blocking(|| Some(payloads()).filter(|log: &Vec<_>| log.contains(&last)))
+    };
+    host.ok("flow deploy flow.yaml");
+    wait_for_connection(&host, true);
+
+    host.ok("flow stop doors");
+    publish("1");
+    host.ok("flow restart doors");
+    assert_eq!(logged_until(1), [1]);
+
+    host.ok("flow remove doors");
+    publish("2");
+    host.ok("flow deploy flow.yaml");
+    wait_for_connection(&host, true);
+    publish("3");
+    assert_eq!(logged_until(3), [1, 3]);
 }
 
 #[test]

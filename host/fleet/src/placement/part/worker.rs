@@ -97,12 +97,14 @@ impl PartWorker {
         let mut views = self.cluster.views.subscribe();
         let mut leases = self.parts.lease.clone();
         let mut phases = self.parts.phase.subscribe();
+        let mut owns_stopped_flow = false;
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             let (Some(flow), Some(stored)) = (view.flow_of(&self.part.id), view.parts.get(&self.part.id))
             else {
                 if !view.is_unreadable(&self.part.id) {
-                    break;
+                    let is_removed = owns_stopped_flow && !view.flows.contains_key(&self.part.id.flow);
+                    return self.discard(is_removed).await;
                 }
                 // The part may still exist, so its copy stays.
                 self.resign();
@@ -113,6 +115,12 @@ impl PartWorker {
             let newest = newest.unwrap_or_else(|| stored.clone());
             let situation =
                 Situation { view: &view, flow, assignment: &newest.value, revision: newest.revision };
+            // A flow stops before it is removed. One that is renamed also goes away, but its heir continues its sources.
+            owns_stopped_flow = flow.value.is_stopped
+                && newest.value.owner == self.cluster.host
+                && newest.value.sealed_for.is_none()
+                && view.succession_of(&self.part.id).is_none();
+
             self.timer = None;
             match self.decide(&situation).await {
                 Ok(true) => {}
@@ -137,7 +145,7 @@ impl PartWorker {
                 }
             }
         }
-        self.discard().await;
+        self.discard(false).await;
     }
 
     /// Makes and carries out one decision. Returns whether this host still has a role in the part.
@@ -339,12 +347,15 @@ impl PartWorker {
         self.write = Some(write.boxed());
     }
 
-    /// Deletes the copy and unregisters the part.
-    async fn discard(mut self) {
+    /// Deletes the copy and unregisters the part. `releases_sources` is set for the last owner of a removed flow.
+    async fn discard(mut self, releases_sources: bool) {
         self.lead = None;
         self.copy = None;
         self.part.snapshot.send_modify(|snapshot| snapshot.copy = None);
         let folder = copy_folder(&self.parts.folder, &self.part.id);
+        if let Some(definition) = self.definition.as_ref().filter(|_| releases_sources) {
+            definition.part.release_sources(&folder).await;
+        }
         if let Err(error) = task::blocking(move || remove_copy(&folder)).await {
             tracing::warn!(
                 target: "kailash::host::placement::part::worker",

@@ -9,6 +9,7 @@ mod publish;
 mod reply;
 mod retained;
 mod security;
+mod session;
 mod subscribe;
 mod versions;
 

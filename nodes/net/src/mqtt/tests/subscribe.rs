@@ -286,7 +286,7 @@ mod needs_mosquitto {
     }
 
     #[tokio::test]
-    async fn oversized_message_is_not_delivered() {
+    async fn oversized_message_fails_a_run() {
         let broker = TestBroker::start().await;
         let config = value!({"max_message_bytes": 200, "max_messages": 1});
         let subscriber = collect(&broker, config, "l");
@@ -294,7 +294,7 @@ mod needs_mosquitto {
             broker.wait_for_log("Sending SUBACK").await;
             send(&broker, "l", [value!("x".repeat(300)), value!("short")]).await;
         };
-        let result = tokio::join!(subscriber, sending).0.unwrap();
-        assert_eq!(payloads(&result), [value!("short")]);
+        let error = tokio::join!(subscriber, sending).0.unwrap_err();
+        assert_eq!(error.code(), "mqtt.too_large");
     }
 }

@@ -49,7 +49,7 @@ mod needs_mosquitto {
             let subscriber = |seconds: f64| {
                 value!({
                     "protocol_version": "3.1.1", "client_id": "hall", "persistent": true, "qos": qos,
-                    "max_message_bytes": 128, "max_messages": 2, "duration_s": seconds,
+                    "max_message_bytes": 128, "skip_invalid": true, "max_messages": 2, "duration_s": seconds,
                 })
             };
             collect(&broker, subscriber(0.01), "t").await.unwrap();
