@@ -10,7 +10,7 @@ use std::time::Duration;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Text, Value,
     exec::{Monotonic, Timestamp},
-    node::{CallLimits, Item, StageState},
+    node::{CallLimits, Item},
 };
 
 use super::{durable::hash_of, node_task::NodeTask};
@@ -134,9 +134,7 @@ impl NodeTask {
     /// Removes the mark with the checkpoint that passes the item.
     pub(super) fn end_attempts(&mut self, guard: CallGuard) {
         let Some((mark, checkpoints)) = guard.mark.zip(self.checkpoints.as_mut()) else { return };
-        let mut change = StageState::from_iter([(mark.clone(), Value::Null)]);
-        change.remove(&mark);
-        checkpoints.record_changes(Some(&mut change));
+        checkpoints.remove_entry(&mark);
     }
 }
 

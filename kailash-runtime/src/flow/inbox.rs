@@ -190,6 +190,13 @@ impl Inbox {
         self.paused && (!link.is_drained || self.is_drain_over.load(Relaxed))
     }
 
+    /// Returns the index of the link that repeats an interrupted batch. All others wait for it.
+    pub(super) fn repeating_link(&self) -> Option<usize> {
+        self.links.iter().position(|(_, link)| {
+            matches!(link, InputLink::Durable(link) if link.is_repeating() && !self.is_paused(link))
+        })
+    }
+
     /// Whether the link at `index` must wait for an older backlog of its input, so that the items stay in order.
     fn is_behind_backlog(&self, index: usize) -> bool {
         let (input, link) = &self.links[index];
@@ -237,13 +244,18 @@ impl Inbox {
                 }));
             }
 
+            let repeating = self.repeating_link();
             let mut ended = 0;
             let mut open = 0;
             for _ in 0..self.links.len() {
                 let index = self.next_link;
                 self.next_link = (index + 1) % self.links.len();
                 self.progress.set_inlet(Some(index));
-                if self.has_backlogs && self.is_behind_backlog(index) {
+                let must_wait = match repeating {
+                    Some(repeating) => index != repeating,
+                    None => self.has_backlogs && self.is_behind_backlog(index),
+                };
+                if must_wait {
                     open += 1;
                     continue;
                 }
@@ -308,6 +320,9 @@ impl Inbox {
                         }
                     }
                 }
+            }
+            if repeating.is_some() && self.repeating_link().is_none() {
+                continue;
             }
             if ended == self.links.len()
                 || self.cycle.as_ref().is_some_and(|cycle| cycle.mark_idle(open == 0 && !self.holds_items))

@@ -43,6 +43,7 @@ mod node_checkpoints;
 mod node_input;
 mod node_retry;
 mod node_task;
+mod open_batch;
 mod outbox;
 mod partitioning;
 mod recent_items;

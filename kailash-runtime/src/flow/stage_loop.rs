@@ -46,26 +46,24 @@ impl NodeTask {
         self.commit(None)?;
         self.flush().await?;
         catch_panic(stage.load(&self.cx)).await?;
+        self.resume_open_batch()?;
         self.mark_started();
 
         let competes = plan.competes() && !self.inbox.has_durable_links();
         let mut sizer = if competes { BatchSizer::ADAPTIVE } else { BatchSizer::MAX };
         while let Some((port, items)) = self.recv_or_wake(&mut stage, sizer.size).await? {
+            if plan.writes_files && stage.state().is_some() {
+                self.open_batch()?;
+            }
             self.wait_before_effects(stage.state().is_some()).await?;
             sizer.start_batch();
             let failed_after = self.errors.counters.failed() + items.len() as u64;
-            if self.can_roll_back(&mut *stage) {
-                if let Err(error) = self.try_process(&mut *stage, port, items.clone()).await {
-                    self.recover(&mut stage, (plan, factory), (port, items), error).await?;
-                }
-            } else {
-                self.cx.check()?;
-                catch_panic(stage.process(port, items, &self.cx, &mut self.outbox)).await?;
-            }
+            self.process_batch(&mut stage, (plan, factory), port, items).await?;
             if self.errors.counters.failed() < failed_after {
                 self.errors.counters.record_success();
             }
             self.record_state(&mut *stage);
+            self.close_batch();
             sizer.finish_batch();
             self.checkpoint_stage(&mut stage).await?;
         }

@@ -22,3 +22,4 @@ mod system;
 mod thread_placement;
 mod upstream;
 mod validation;
+mod writers;

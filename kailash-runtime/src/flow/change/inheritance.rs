@@ -24,6 +24,7 @@ use crate::{
     flow::{
         dead_letters::{LetterBatch, stage_renamings},
         durable::{BacklogWriter, CheckpointStore, RecoveredCheckpoint, SavedState},
+        open_batch::OPEN_BATCH_KEY,
         partitioning::PartitionRule,
         standby::RecordRange,
     },

@@ -325,7 +325,7 @@ impl NodeTask {
                     .map_err(|error| Error::io(file, error))?;
                 letters.taking = None;
             }
-            if !is_running {
+            if !is_running || self.inbox.repeating_link().is_some() {
                 return Ok(None);
             }
             letters.poll().await?;

@@ -20,9 +20,10 @@ use super::{
     subscription::LedgerSubscription,
 };
 use crate::flow::{
-    change::SHAPE_KEY,
+    change::{SHAPE_KEY, set_aside_key},
     codec,
     dedup::{DEDUP_WINDOW, DedupEntry},
+    open_batch::OPEN_BATCH_KEY,
     partitioning::PartitionRule,
 };
 
@@ -204,8 +205,18 @@ impl CheckpointWriter {
             Some(state) => state,
             None => self.state.entries()?,
         };
-        state.restore(&SHAPE_KEY.into(), None);
+        let set_aside = (0..).map(set_aside_key).take_while(|key| self.state.get(key).is_some());
+        for key in [SHAPE_KEY, OPEN_BATCH_KEY].map(Text::from).into_iter().chain(set_aside) {
+            state.restore(&key, None);
+        }
         Ok(state)
+    }
+
+    /// Removes one entry with the next checkpoint.
+    pub(in crate::flow) fn remove_entry(&mut self, key: &str) {
+        if self.state.get(key).is_some() {
+            self.record_change(key.into(), None);
+        }
     }
 
     /// Removes all entries of the node itself with the next checkpoint.

@@ -26,6 +26,8 @@ pub(in crate::flow) struct LedgerSubscription {
     pub(in crate::flow) backlog_rank: Option<u32>,
     /// Whether the link is read to its end while the flow stops.
     pub(in crate::flow) is_drained: bool,
+    /// The number of items up to the end of a batch that a crash has interrupted; see `open_batch.rs`.
+    pub(in crate::flow) repeats_until: u64,
     source: LedgerSource,
     /// Whether it gets items before they are on disk.
     is_early: bool,
@@ -78,6 +80,7 @@ impl LedgerSubscription {
             link_id,
             backlog_rank: None,
             is_drained: false,
+            repeats_until: 0,
             source,
             is_early: false,
             filter,
@@ -131,6 +134,16 @@ impl LedgerSubscription {
         self.offset.consumed
     }
 
+    /// Returns whether its node has got an item since the last checkpoint.
+    pub(in crate::flow) fn has_delivered(&self) -> bool {
+        self.has_delivered
+    }
+
+    /// Returns whether items of an interrupted batch are still to come.
+    pub(in crate::flow) fn is_repeating(&self) -> bool {
+        self.offset.consumed < self.repeats_until && !self.has_ended()
+    }
+
     /// Returns up to `max` items without waiting.
     pub(in crate::flow) fn poll(&mut self, max: usize) -> LedgerPoll {
         let mut items = Vec::new();
@@ -138,6 +151,7 @@ impl LedgerSubscription {
         if let Some((offset, resets)) = self.source.take_reset() {
             self.offset = offset;
             self.resets = resets;
+            self.repeats_until = 0;
         }
         while items.len() < max && bytes < MAX_READ_BYTES {
             let batch = match self.current_batch() {
@@ -146,7 +160,13 @@ impl LedgerSubscription {
                     // The upstream ledger needs the final offset before it can purge its records.
                     return if self.has_moved() { LedgerPoll::Items(items) } else { LedgerPoll::Ended };
                 }
-                Ok(None) => break,
+                Ok(None) => {
+                    // An interrupted batch was on disk, so a local ledger that lacks it has lost it for good.
+                    if matches!(self.source, LedgerSource::Local(..)) {
+                        self.repeats_until = 0;
+                    }
+                    break;
+                }
                 Err(CacheMiss) if items.is_empty() => return LedgerPoll::NeedsLoad,
                 Err(CacheMiss) => break,
             };

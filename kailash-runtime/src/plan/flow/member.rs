@@ -41,6 +41,13 @@ pub(crate) struct FlowMember {
     pub(crate) flow: FlowOptions,
     /// Whether the node has externally visible effects.
     pub(crate) has_effects: bool,
+    /// Whether those effects may reach beyond its host.
+    pub(crate) acts_outside: bool,
+    /// Whether its type writes to files.
+    pub(crate) writes_files: bool,
+    /// The file that it writes, if its config names one, and whether it replaces what that holds.
+    pub(crate) file: Option<Text>,
+    pub(crate) replaces_file: bool,
     /// Whether its whole-value form may suspend, as `Delay` does.
     pub(crate) suspends: bool,
     /// Whether it has a dedicated thread, because it computes or blocks.
@@ -215,7 +222,12 @@ impl FlowGraph<'_> {
             inputs,
             options: node.options.clone(),
             flow,
-            has_effects: node.config.effect != Effect::Pure,
+            has_effects,
+            acts_outside: has_effects && node.registered.reaches_outside(),
+            writes_files: node.registered.roles().find(&|role| role == Role::WriteFile).is_some(),
+            file: written_file(node, values),
+            // Appending is not idempotent.
+            replaces_file: node.config.effect == Effect::Idempotent,
             suspends,
             input_names: node.inputs.clone(),
             outputs: node.config.ports.outputs.iter().map(|output| output.name.clone()).collect(),
