@@ -1,4 +1,5 @@
-//! Keeps a node that controls a machine from acting on an old item, or twice on one.
+//! Keeps a node that controls a machine from acting on an old item, or twice on one. Any other node that acts outside
+//! its host refuses only an item that has a limit of its own, such as a press on a panel.
 //!
 //! ```text
 //! checkpoint: a mark for the item ──> call ──> checkpoint: the next position, without the mark
@@ -101,6 +102,48 @@ impl NodeTask {
             mark,
             last_failure: None,
         }
+    }
+
+    /// Returns the limits of a node that has none itself, if `item` can expire for it.
+    pub(super) fn expiry_limits(&self, item: &Item) -> Option<CallLimits> {
+        if !self.plan.acts_outside {
+            return None;
+        }
+        Some(CallLimits { is_repeatable: true, max_age: item.max_age()? })
+    }
+
+    /// Fails those `items` of a stage that have expired, and returns the others. Before a retry, `failure` has the time of
+    /// the first failure and the last error.
+    ///
+    /// # Errors
+    /// A failed item stops the flow.
+    pub(super) async fn refuse_expired(
+        &mut self,
+        items: Vec<Item>,
+        failure: Option<(Monotonic, &Error)>,
+    ) -> Result<Vec<Item>> {
+        if items.iter().all(|item| self.expiry_limits(item).is_none()) {
+            return Ok(items);
+        }
+
+        let mut fresh = Vec::new();
+        for item in items {
+            let Some(limits) = self.expiry_limits(&item) else {
+                fresh.push(item);
+                continue;
+            };
+            let mut guard = self.call_guard(limits, &item, None);
+            if let Some((failed_at, error)) = failure {
+                guard.taken_at = failed_at;
+                guard.last_failure = Some(error.clone());
+            }
+
+            match self.begin_attempt(&guard).await? {
+                Ok(()) => fresh.push(item),
+                Err(refusal) => self.outbox.fail(item, None, refusal).await?,
+            }
+        }
+        Ok(fresh)
     }
 
     /// Stores that an attempt begins. The inner error says why there must be none.

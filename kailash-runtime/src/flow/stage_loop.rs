@@ -217,6 +217,29 @@ impl NodeTask {
         !stage.keeps_state() || self.checkpoints.is_some() && stage.state().is_some()
     }
 
+    /// Lets `stage` process those `items` that have not expired, and recovers from a failure if it can be rolled back.
+    async fn process_batch(
+        &mut self,
+        stage: &mut Box<dyn Stage>,
+        (plan, factory): (&FlowMember, &dyn StageFactory),
+        port: usize,
+        items: Vec<Item>,
+    ) -> Result<()> {
+        let items = self.refuse_expired(items, None).await?;
+        if items.is_empty() {
+            return Ok(());
+        }
+        if !self.can_roll_back(&mut **stage) {
+            self.cx.check()?;
+            return catch_panic(stage.process(port, items, &self.cx, &mut self.outbox)).await;
+        }
+
+        match self.try_process(&mut **stage, port, items.clone()).await {
+            Ok(()) => Ok(()),
+            Err(error) => self.recover(stage, (plan, factory), (port, items), error).await,
+        }
+    }
+
     /// Processes a batch. On failure, neither its state changes nor its durable outputs reach the checkpoint.
     async fn try_process(&mut self, stage: &mut dyn Stage, port: usize, items: Vec<Item>) -> Result<()> {
         self.cx.check()?;
@@ -239,6 +262,7 @@ impl NodeTask {
         (port, items): (usize, Vec<Item>),
         mut error: Error,
     ) -> Result<()> {
+        let failed_at = self.flow.clock.monotonic();
         let mut remaining = VecDeque::from([items]);
         let mut attempt = 1;
         while !remaining.is_empty() {
@@ -263,19 +287,18 @@ impl NodeTask {
                 }
             }
             *stage = self.open_stage(plan, factory).await?;
-            while let Some(items) = remaining.front() {
-                match self.try_process(&mut **stage, port, items.clone()).await {
-                    Ok(()) => {
-                        remaining.pop_front();
-                        attempt = 0;
-                        self.next_call(None);
-                    }
-                    Err(failed) => {
-                        error = failed;
-                        attempt += 1;
-                        break;
-                    }
+            while let Some(items) = remaining.pop_front() {
+                let items = self.refuse_expired(items, Some((failed_at, &error))).await?;
+                if !items.is_empty()
+                    && let Err(failed) = self.try_process(&mut **stage, port, items.clone()).await
+                {
+                    remaining.push_front(items);
+                    error = failed;
+                    attempt += 1;
+                    break;
                 }
+                attempt = 0;
+                self.next_call(None);
             }
         }
         Ok(())
@@ -336,7 +359,8 @@ impl NodeTask {
         outputs: &mut [Vec<Item>],
     ) -> Result<Option<Wake>> {
         let mut attempt = 0;
-        let mut guard = adapted.call_limits().map(|limits| self.call_guard(limits, item, joined));
+        let limits = adapted.call_limits().or_else(|| self.expiry_limits(item));
+        let mut guard = limits.map(|limits| self.call_guard(limits, item, joined));
         let wake = loop {
             // A body that computes or blocks never yields, so the task would not notice by itself that the flow was cancelled.
             self.cx.check()?;

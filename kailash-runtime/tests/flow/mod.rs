@@ -3,8 +3,10 @@
 #![expect(clippy::expect_used, reason = "a test fails when its setup fails")]
 
 mod bodies;
+mod changes;
 mod delay;
 mod durable;
+mod expiry;
 mod failures;
 mod health;
 mod idle;
