@@ -27,6 +27,8 @@ use super::bodies::{ItemLog, count, record_items};
 /// Emits the numbers from 1 to `to` and saves its position.
 struct ResumableSource {
     to: i64,
+    /// Whether it then waits for more, instead of ending.
+    is_endless: bool,
     state: StageState,
 }
 
@@ -34,6 +36,10 @@ struct ResumableSource {
 impl Source for ResumableSource {
     async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
         let last = self.state.get("last").and_then(Value::as_i64).unwrap_or(0);
+        if last == self.to && self.is_endless {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            return Ok(Progress::More);
+        }
         if last == self.to {
             return Ok(Progress::End);
         }
@@ -48,8 +54,16 @@ impl Source for ResumableSource {
 }
 
 pub(crate) fn steps(to: i64) -> TestNode {
+    resumable_source(to, false)
+}
+
+pub(crate) fn endless_steps(to: i64) -> TestNode {
+    resumable_source(to, true)
+}
+
+fn resumable_source(to: i64, is_endless: bool) -> TestNode {
     TestNode::source(move |_: Inputs, _: &Context| {
-        Ok(Box::new(ResumableSource { to, state: StageState::default() }) as Box<dyn Source>)
+        Ok(Box::new(ResumableSource { to, is_endless, state: StageState::default() }) as Box<dyn Source>)
     })
 }
 

@@ -24,12 +24,12 @@ use kailash_runtime::{
     Flow as RunningFlow, FlowRuntime, LinkTransport, PeerConnector, SocketFolder,
     testing::{TestNode, TestWorkflow, assert_unchanged, one, value_samples},
 };
-use kailash_test_support::wait::Wait;
+use kailash_test_support::wait::{Wait, wait_until};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{
     bodies::{ItemLog, count, record_items},
-    durable::{expected_sums, steps, sums},
+    durable::{endless_steps, expected_sums, steps, sums},
 };
 
 /// A connector whose connections break after a varying number of bytes. Some last long enough for any frame.
@@ -279,6 +279,49 @@ async fn sync_interval_of_standalone_parts_does_not_hold_up_their_link() {
 }
 
 /// Returns the size of the ledgers below `folder`.
+fn copy_folder(from: &Path, to: &Path) {
+    std::fs::create_dir(to).expect("a folder");
+    for path in readable_paths(from) {
+        let target = to.join(path.file_name().expect("a name"));
+        if path.is_dir() {
+            copy_folder(&path, &target);
+        } else {
+            std::fs::copy(&path, &target).expect("a file");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restored_producer_repeats_only_the_items_after_its_backup() {
+    let seen = ItemLog::default();
+    // The source has `count` items so far, and then waits for more.
+    let with_items = |count: i64| {
+        let mut flow = TestWorkflow::new();
+        flow.node("steps", endless_steps(count)).node("pass", TestNode::pass());
+        flow.node("see", record_items(&seen, Duration::ZERO)).stream("pass.out", "see.items");
+        flow.builder.connect("steps.out", "pass.x").link(Link { qos: Qos::Durable, capacity: None });
+        flow
+    };
+    let folder = tempfile::tempdir().expect("a folder");
+    let (links, backup) = (folder.path().join("links of steps"), folder.path().join("backup"));
+    let _consumers = ["pass", "see"].map(|node| start_standalone(&with_items(0), node, folder.path()));
+    let send_up_to = async |last: i64| {
+        let producer = start_standalone(&with_items(last), "steps", folder.path());
+        wait_until("the last item has arrived", || seen.numbers().last() == Some(&last)).await;
+        stop(producer).await;
+    };
+
+    send_up_to(5).await;
+    copy_folder(&links, &backup);
+    send_up_to(8).await;
+
+    std::fs::remove_dir_all(&links).expect("the producer has stopped");
+    copy_folder(&backup, &links);
+    FlowRuntime::mark_restored(&links).expect("the ledgers are readable");
+    send_up_to(9).await;
+    assert_eq!(seen.numbers(), [1, 2, 3, 4, 5, 6, 7, 8, 6, 7, 8, 9]);
+}
+
 fn ledger_bytes(folder: &Path) -> u64 {
     let size = |path: PathBuf| match path.metadata() {
         Ok(file) if file.is_file() => file.len(),

@@ -37,7 +37,7 @@ pub(in crate::flow) struct ClosedLedger {
     flow: RunId,
     log: SegmentLog,
     /// The index after the last complete checkpoint.
-    next_record: u64,
+    pub(super) next_record: u64,
     offsets: Vec<(DurableLinkId, LedgerOffset)>,
     emitted: Vec<u64>,
     /// The hash of the node's inputs, if it has ended.
@@ -71,6 +71,11 @@ impl ClosedLedger {
             this.emitted[*output] += 1;
         }
         Ok(this)
+    }
+
+    /// Returns the index of the oldest record that is not purged.
+    pub(super) fn first_record(&self) -> u64 {
+        self.log.first()
     }
 
     /// Returns the hash of the node's inputs, if it has ended.

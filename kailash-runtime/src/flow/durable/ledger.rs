@@ -40,6 +40,8 @@ pub(in crate::flow) struct Ledger {
     index: Arc<LedgerIndex>,
     /// The records before this index are purged or being purged.
     purged: AtomicU64,
+    /// The first record after the backup from which the ledger was restored, or 0.
+    restore_point: AtomicU64,
     route: WriteRoute,
 }
 
@@ -131,7 +133,14 @@ impl Ledger {
             recovered.snapshot_record,
             recovered.final_outputs.is_some(),
         ));
-        Arc::new(Self { flow, purged: AtomicU64::new(log.first()), log, index, route })
+        Arc::new(Self {
+            flow,
+            purged: AtomicU64::new(log.first()),
+            restore_point: AtomicU64::new(0),
+            log,
+            index,
+            route,
+        })
     }
 
     /// Returns the epoch of the ledger's writer, which is 0 unless the node can move.
@@ -183,8 +192,13 @@ impl Ledger {
         self.index.add_reader(output, capacity as u64, offset, wakeup)
     }
 
-    /// Returns the offset at which a reader of `output` resumes: `offset`, or the start of this ledger if `offset`
-    /// belongs to another one. A remote reader names the `last` record that it has received.
+    pub(super) fn set_restore_point(&self, record: u64) {
+        self.restore_point.store(record, Relaxed);
+    }
+
+    /// Returns the offset at which a reader of `output` resumes. That is `offset`, unless the reader has got records that
+    /// this ledger lacks: then it is the last point that both are known to share. A remote reader names the `last` record
+    /// that it has received.
     ///
     /// # Errors
     /// A corrupt record; code `flow.state_lost` if this node can move, and it or the reader has an outdated state.
@@ -197,7 +211,7 @@ impl Ledger {
         // Purged records were consumed and future ones were not, so an offset outside the log is invalid.
         let is_valid = offset.flow.is_none_or(|flow| flow == self.flow)
             && (self.log.first()..=self.next_record()).contains(&offset.record)
-            && last.map_or(Ok(true), |last| self.has_written(last))?;
+            && self.has_written(last)?;
         if is_valid {
             Ok(LedgerOffset { flow: Some(self.flow), ..offset })
         } else if matches!(self.route, WriteRoute::Gated(_)) && offset.flow == Some(self.flow) {
@@ -205,7 +219,9 @@ impl Ledger {
             let outdated = if offset.record < self.log.first() { "consumer" } else { "producer" };
             Err(state_lost(&format!("the {outdated} of a link has returned with an older state")))
         } else {
-            let start = self.start_offset(output)?;
+            let shared = if offset.flow == Some(self.flow) { self.restore_point.load(Relaxed) } else { 0 };
+            let record = shared.min(offset.record).clamp(self.log.first(), self.next_record());
+            let start = self.offset_before(record, output)?;
             if offset.flow == Some(self.flow)
                 && offset.record < start.record
                 && offset.consumed < start.consumed
@@ -220,8 +236,12 @@ impl Ledger {
         }
     }
 
-    /// Returns whether this ledger has the record, or has purged the one at its index.
-    fn has_written(&self, id: RecordId) -> Result<bool> {
+    /// Returns whether this ledger has the `last` record of a reader, if there is one, or has purged the one at its index.
+    ///
+    /// # Errors
+    /// A corrupt record.
+    pub(in crate::flow) fn has_written(&self, last: Option<RecordId>) -> Result<bool> {
+        let Some(id) = last else { return Ok(true) };
         Ok(id.index < self.next_record()
             && self.find_record(id.index)?.is_none_or(|bytes| record::checksum(&bytes) == id.checksum))
     }
@@ -262,12 +282,11 @@ impl Ledger {
         reader
     }
 
-    /// Returns the offset before the oldest retained item of `output`.
+    /// Returns the offset of a reader of `output` before a `record` that is not purged.
     ///
     /// # Errors
     /// A corrupt record.
-    pub(in crate::flow) fn start_offset(&self, output: usize) -> Result<LedgerOffset> {
-        let record = self.log.first();
+    fn offset_before(&self, record: u64, output: usize) -> Result<LedgerOffset> {
         let next_record = self.next_record();
         let consumed = if record == next_record {
             self.index.emitted(output)

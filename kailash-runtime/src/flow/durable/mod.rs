@@ -23,6 +23,7 @@ mod ledger_source;
 mod record;
 mod recovery;
 mod replica;
+mod restored;
 mod state_copy;
 mod storage;
 mod store;
@@ -42,6 +43,7 @@ pub(super) use recovery::{
     RecoveredCheckpoint, epoch_at, last_checkpoint_end, read_records, snapshot_before,
 };
 pub(super) use replica::LedgerReplica;
+pub(super) use restored::RestorePoints;
 pub(super) use storage::open_log;
 pub(super) use store::{
     CheckpointStore, LedgerStore, LinkSignature, REMOVED_SUFFIX, changed_error, folder_error, hash_of,

@@ -5,6 +5,7 @@
 //! <id of the flow>.<hash of its durable links>/    `changed` replaces the hash at the first change of nodes or links
 //!                                                  a mark follows while a commit log has more than the ledgers
 //!     layout                                       see `change/layout.rs`
+//!     restored                                     see `restored.rs`
 //!     <hash of a ledger's name>/                   the ledger of a node, or a backlog
 //! _commits/                                        see `commit_log/`, unless a folder above has it
 //! ended.gone/                                      see `completion.rs`
@@ -28,7 +29,9 @@ use kailash_core::{
 use super::{
     CheckpointWriter, ClosedLedger, RecoveredCheckpoint,
     commit_log::{CommitMark, CommitSettings, FlowCommits, recover},
+    ended,
     ledger::Ledger,
+    restored::RestorePoints,
     storage::open_log,
 };
 use crate::flow::change::FlowLayout;
@@ -208,6 +211,11 @@ impl LedgerStore {
         self.folder.join(UnitId { run: self.id, path }.idempotency_key())
     }
 
+    /// Returns whether the ledger `name` is on this host.
+    pub(super) fn has_ledger(&self, name: &Text) -> bool {
+        self.ledger_folder(name).is_dir()
+    }
+
     /// Opens the ledger `name`, to which no node may write meanwhile.
     ///
     /// # Errors
@@ -306,6 +314,9 @@ impl CheckpointStore for LedgerStore {
         let folder = self.ledger_folder(name);
         let (ledger, recovered) =
             Ledger::open(&folder, (self.id, outputs), known.unwrap_or_default(), self.commits.as_ref())?;
+        if let Some(record) = RestorePoints::read(&self.folder).of(name) {
+            ledger.set_restore_point(record);
+        }
         CheckpointWriter::resume(ledger, recovered, name, inputs)
     }
 }

@@ -45,8 +45,9 @@ impl DurableLinkSender {
             ResumePosition::Memory { .. } => (0, LedgerOffset::default()),
         };
         let committed = self.ledger.resume_offset(self.output, requested, last)?;
-        let has_replica =
-            requested == committed && (committed.record..=self.ledger.next_record()).contains(&next);
+        let has_replica = requested == committed
+            && (committed.record..=self.ledger.next_record()).contains(&next)
+            && self.ledger.has_written(last)?;
         Ok((if has_replica { next } else { committed.record }, committed))
     }
 

@@ -12,7 +12,7 @@ use super::{FlowRuntime, Launch};
 use crate::{
     flow::{
         change::{FlowChange, FlowLayout},
-        durable::{FlowCommits, LedgerStore, LinkSignature},
+        durable::{FlowCommits, LedgerStore, LinkSignature, RestorePoints},
     },
     plan::{FlowLink, FlowPlan},
 };
@@ -50,6 +50,29 @@ impl FlowRuntime {
     pub fn without_commit_log(mut self) -> Self {
         self.commit_settings = None;
         self
+    }
+
+    /// Removes the [retained](Self::retain_ledgers) ledgers of the flow in `folder`, which has ended. Its dead letters
+    /// stay, and can still be sent again. Not a stable interface. Blocks.
+    ///
+    /// # Errors
+    /// Storage errors.
+    #[doc(hidden)]
+    pub fn remove_ended(folder: &Path) -> Result<()> {
+        LedgerStore::remove_all(folder)
+    }
+
+    /// Records that the stopped flow in `folder` has just been restored from a backup. Its consumers on other hosts then
+    /// do not get the items again that the backup has. Not a stable interface. Blocks.
+    ///
+    /// # Errors
+    /// Code `log.locked` while the flow runs; storage errors.
+    #[doc(hidden)]
+    pub fn mark_restored(folder: &Path) -> Result<()> {
+        match LedgerStore::find(folder)? {
+            Some(store) => RestorePoints::record(&store),
+            None => Ok(()),
+        }
     }
 
     /// Lets the ledgers in `store` write to a commit log, if this start can have one.

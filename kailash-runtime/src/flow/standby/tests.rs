@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
 use super::{PartCopy, Primary, Standby};
-use crate::flow::durable::{CheckpointStore, CheckpointWriter, LedgerReplica};
+use crate::flow::durable::{CheckpointStore, CheckpointWriter, LedgerOffset, LedgerReplica};
 
 fn open(folder: &TempDir) -> PartCopy {
     PartCopy::open(folder.path(), RunId::from_u128(1), &["count".into()]).unwrap()
@@ -183,7 +183,8 @@ async fn ledger_that_lost_records_refuses_their_consumer_however_far_it_grows() 
     let mut original = writer(&primary);
     set(&mut original, "n", 1);
     original.flush().await.unwrap();
-    let consumer = LedgerReplica::new(0, original.ledger().start_offset(0).unwrap(), &Arc::default());
+    let start = original.ledger().resume_offset(0, LedgerOffset::default(), None).unwrap();
+    let consumer = LedgerReplica::new(0, start, &Arc::default());
     consumer.append(&original.ledger().read_records(0).unwrap()).unwrap();
     let resume = |writer: &CheckpointWriter| {
         writer.ledger().resume_offset(0, consumer.committed_offset(), consumer.last_record())
