@@ -6,7 +6,7 @@ use kailash_core::{Result, Text, node::is_runtime_entry};
 
 use super::layout::{FlowLayout, LinkFeed, LinkLayout, NodeLayout};
 use crate::flow::{
-    FlowRuntime, NodeHealth, NodeStats,
+    DeadLetters, FlowRuntime, NodeHealth, NodeStats,
     durable::{ClosedLedger, LedgerOffset, LedgerStore, SavedState},
     partitioning::PartitionRule,
 };
@@ -24,6 +24,11 @@ pub(super) trait Census {
     /// Returns the states of the replicas of `node`, if they follow [`PartitionRule::Spelling`] and this start may change
     /// that.
     fn states_by_spelling(&self, node: &NodeLayout) -> Result<Option<Vec<SavedState>>>;
+
+    /// Returns whether dead letters were sent to `node` again, and this start may give it new links for them.
+    fn has_resent_letters(&self, _node: &NodeLayout) -> Result<bool> {
+        Ok(false)
+    }
 }
 
 /// The census of a flow that runs, from its statistics. A node without any is taken to hold state.
@@ -60,19 +65,20 @@ impl Census for LiveCensus<'_> {
 pub(super) struct StoredCensus<'s> {
     pub(super) store: &'s LedgerStore,
     opened: RefCell<HashMap<Text, Rc<ClosedLedger>>>,
-    keeps_partition_rules: bool,
+    /// Whether only a change of the document may give the flow new links.
+    keeps_links: bool,
 }
 
 impl<'s> StoredCensus<'s> {
     /// Creates a census by which no partition rule changes. A drain thus leaves waiting items to the new rule.
     pub(super) fn new(store: &'s LedgerStore) -> Self {
-        Self { store, opened: RefCell::default(), keeps_partition_rules: true }
+        Self { store, opened: RefCell::default(), keeps_links: true }
     }
 
-    /// Creates the census for a start by `runtime`. Another partition rule needs new links, but a drain must read the
-    /// stored ones, and a standalone part shares them with other hosts.
+    /// Creates the census for a start by `runtime`. Another partition rule needs new links, as does a node that has ended
+    /// and gets dead letters. But a drain must read the stored links, and a standalone part shares them with other hosts.
     pub(super) fn for_start(store: &'s LedgerStore, runtime: &FlowRuntime) -> Self {
-        Self { keeps_partition_rules: runtime.is_draining() || runtime.is_standalone(), ..Self::new(store) }
+        Self { keeps_links: runtime.is_draining() || runtime.is_standalone(), ..Self::new(store) }
     }
 
     pub(super) fn partition_rule(&self, node: &NodeLayout) -> Result<PartitionRule> {
@@ -161,9 +167,13 @@ impl Census for StoredCensus<'_> {
     }
 
     fn states_by_spelling(&self, node: &NodeLayout) -> Result<Option<Vec<SavedState>>> {
-        if self.keeps_partition_rules || self.partition_rule(node)? == PartitionRule::Matching {
+        if self.keeps_links || self.partition_rule(node)? == PartitionRule::Matching {
             return Ok(None);
         }
         self.states_of(node).map(Some)
+    }
+
+    fn has_resent_letters(&self, node: &NodeLayout) -> Result<bool> {
+        Ok(!self.keeps_links && DeadLetters::in_folder(self.store.root()).has_resent(&node.id)?)
     }
 }

@@ -297,7 +297,14 @@ impl NodeLayout {
             is_behind_durable_link: plan.durable_links().any(|link| link.to == index),
             shape: StateShape::of(member),
             digest: hash_of(&member.logic_debug()).into(),
+            file: member.file.clone(),
         }
+    }
+
+    /// Returns whether the node takes dead letters again in `layout`: it reads a durable link, or is the source of one.
+    pub(in crate::flow) fn takes_letters(&self, layout: &FlowLayout) -> bool {
+        let is_producer = |link: &LinkLayout| link.from.as_ref().is_some_and(|(node, _)| *node == self.id);
+        layout.links.iter().any(|link| link.to == self.id || self.inputs.is_empty() && is_producer(link))
     }
 }
 

@@ -176,7 +176,12 @@ impl Transition<'_> {
             let Some(earlier) = earlier else { continue };
             node.waiting = census.waiting(self.old, earlier)?;
             if node.fate == NodeFate::Removed && earlier.shape.is_declared() && census.holds_state(earlier)? {
-                node.details.push(removal_detail(earlier, restart).to_owned());
+                let is_saved = !earlier.ledgers.is_empty();
+                let detail = if is_saved { "its state is set aside" } else { "it emits what it holds" };
+                node.details.push(detail.to_owned());
+            }
+            if earlier.takes_letters(self.old) && census.has_resent_letters(earlier)? {
+                node.details.push("it takes its retried dead letters".to_owned());
             }
         }
         Ok(change)

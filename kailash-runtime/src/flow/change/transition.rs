@@ -125,7 +125,11 @@ impl<'l> Transition<'l> {
                 let hint = refusal(member, "").hint().unwrap_or_default().to_owned();
                 return Err(error.at(format!("node `{}`", member.id)).with_hint(hint));
             }
-            step.is_revived = is_reset;
+            // A reader that now follows its file continues at its position.
+            step.is_revived = is_reset || member.follows();
+        }
+        if earlier.takes_letters(self.old) && census.has_resent_letters(earlier)? {
+            step.is_revived |= census.end_of(earlier)?.is_some();
         }
 
         // The incomplete joins of a node name its inputs by their index.

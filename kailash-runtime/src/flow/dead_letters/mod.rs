@@ -4,6 +4,7 @@
 //! ```text
 //! dead-letters/<hash of a node's id>/<id>                    a letter, in MessagePack
 //!                                    resend/<id>.<replica>   a letter that the node takes again
+//!              ended/                                        see `durable/ended.rs`
 //! ```
 //! Each letter is a file, so other processes can list, edit and send letters again without a lock, also while the flow
 //! is stopped.
@@ -33,6 +34,7 @@ use crate::journal::StoredError;
 
 const FORMAT: FormatVersion = FormatVersion::new(1, 0);
 const RESEND_FOLDER: &str = "resend";
+const ENDED_FOLDER: &str = "ended";
 /// The number of hexadecimal digits in an id.
 const ID_DIGITS: usize = 16;
 
@@ -130,6 +132,26 @@ impl DeadLetters {
 
     fn node_folder(&self, node: &str) -> PathBuf {
         self.0.join(hash_of(node))
+    }
+
+    /// Returns the folder that keeps the ledgers of the flow after its end.
+    pub(super) fn ended_folder(&self) -> PathBuf {
+        self.0.join(ENDED_FOLDER)
+    }
+
+    /// Returns whether letters were sent to `node` again, and wait for it.
+    pub(super) fn has_resent(&self, node: &str) -> Result<bool> {
+        Ok(!entries(&self.node_folder(node).join(RESEND_FOLDER))?.is_empty())
+    }
+
+    /// Returns whether no node has a letter, not even one that was sent again.
+    pub(super) fn is_empty(&self) -> Result<bool> {
+        for node in entries(&self.0)?.iter().map(fs::DirEntry::path).filter(|node| node.is_dir()) {
+            if !letter_files(&node)?.is_empty() || !entries(&node.join(RESEND_FOLDER))?.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Returns the ids of all letters. Those of one node are in the order of their failure.

@@ -16,6 +16,7 @@ mod batch_cache;
 mod checkpoint;
 mod closed;
 mod commit_log;
+mod ended;
 mod index;
 mod item_filter;
 mod ledger;

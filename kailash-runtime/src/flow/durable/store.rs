@@ -69,6 +69,8 @@ pub(in crate::flow) struct LinkSignature {
 
 /// The ledger folder of a flow.
 pub(in crate::flow) struct LedgerStore {
+    /// The folder of the whole flow.
+    root: PathBuf,
     folder: PathBuf,
     id: RunId,
     /// `None` in a process that runs only a part of the flow.
@@ -90,6 +92,7 @@ impl LedgerStore {
         let lock = Some(Folder::open(root)?);
         let io_error = |error| folder_error(&error, root);
         finish_removals(root).map_err(io_error)?;
+        ended::resume_or_discard(root)?;
         if let Some(mut found) = Self::find(root)? {
             found.check(links)?;
             found.check_complete()?;
@@ -101,11 +104,11 @@ impl LedgerStore {
         let id = RunId::generate();
         let folder = root.join(format!("{id}.{}", hash_of(&links.text)));
         fs::create_dir_all(&folder).map_err(io_error)?;
-        Ok(Self::new(folder, id, lock))
+        Ok(Self::new(root, folder, id, lock))
     }
 
-    fn new(folder: PathBuf, id: RunId, lock: Option<Folder>) -> Self {
-        Self { folder, id, lock, commits: None, obstacle: None, is_inherited: false }
+    fn new(root: &Path, folder: PathBuf, id: RunId, lock: Option<Folder>) -> Self {
+        Self { root: root.to_owned(), folder, id, lock, commits: None, obstacle: None, is_inherited: false }
     }
 
     /// Joins a flow that another process has opened in `root`, to run a part of it.
@@ -119,6 +122,7 @@ impl LedgerStore {
     }
 
     /// Returns the unfinished flow in `root`, without locking it. After a crash, it first replays the flow's commit log.
+    /// A flow that has ended is unfinished again once a dead letter is sent to it.
     ///
     /// # Errors
     /// Storage errors.
@@ -126,13 +130,14 @@ impl LedgerStore {
         let mut folders = Self::ledger_folders(root)?;
         // A reader that has raced with a start may have created the folder again under its former name.
         folders.sort_by_key(|folder| CommitMark::of(folder).is_none());
+        folders.extend(ended::find_with_letters(root)?);
 
         for folder in folders {
             let name = folder.file_name().unwrap_or_default().to_string_lossy();
             let id = name.split_once('.').and_then(|(id, _)| RunId::from_str(id).ok());
             let Some(id) = id.filter(|_| !name.ends_with(REMOVED_SUFFIX)) else { continue };
 
-            let mut store = Self::new(folder, id, None);
+            let mut store = Self::new(root, folder, id, None);
             if let Some(mark) = CommitMark::of(&store.folder) {
                 match recover(&store.folder, mark) {
                     Ok(()) => store.folder = CommitMark::strip(&store.folder),
@@ -203,7 +208,7 @@ impl LedgerStore {
 
     /// Returns the folder of the whole flow.
     pub(in crate::flow) fn root(&self) -> &Path {
-        self.folder.parent().unwrap_or(&self.folder)
+        &self.root
     }
 
     fn ledger_folder(&self, name: &Text) -> PathBuf {
@@ -270,7 +275,7 @@ impl LedgerStore {
             return Ok(());
         }
         self.leave_commit_log();
-        remove_atomically(&self.folder)
+        ended::retire(&self.root, &self.folder)
     }
 
     /// Lists the ledger folders in `root`, including those that are being removed.
@@ -293,12 +298,12 @@ impl LedgerStore {
         Ok(entries.iter().filter(has_ledgers).map(fs::DirEntry::path).collect())
     }
 
-    /// Removes the ledgers in `root`, whose lock the caller holds.
+    /// Removes the ledgers of the flow in `root` that has ended. No other process may use them.
     ///
     /// # Errors
     /// Storage errors.
     pub(in crate::flow) fn remove_all(root: &Path) -> Result<()> {
-        Self::ledger_folders(root)?.iter().try_for_each(|folder| remove_atomically(folder))
+        Self::ledger_folders(root)?.iter().try_for_each(|folder| ended::retire(root, folder))
     }
 }
 
@@ -328,7 +333,7 @@ impl Drop for LedgerStore {
 }
 
 /// Removes the ledgers in `folder` all at once: otherwise half of a flow could restart after the other half has ended.
-fn remove_atomically(folder: &Path) -> Result<()> {
+pub(super) fn remove_atomically(folder: &Path) -> Result<()> {
     let mut renamed = folder.as_os_str().to_owned();
     renamed.push(REMOVED_SUFFIX);
     let removed = fs::rename(folder, &renamed).and_then(|()| fs::remove_dir_all(&renamed));
