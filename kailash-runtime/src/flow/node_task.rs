@@ -94,6 +94,8 @@ impl NodeTask {
             }
         };
         self.return_unused_source();
+        // Only a new start of the flow brings a node back that has ended.
+        self.inbox.reload.set_allowed(false);
         if result.as_ref().is_err_and(|error| error.kind() != ErrorKind::Cancelled) {
             flow.advance_to(FlowPhase::Cancelled);
         }

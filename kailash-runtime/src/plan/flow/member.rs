@@ -132,6 +132,11 @@ impl FlowMember {
         self.configs[0].get(name).filter(|value| !value.is_null())
     }
 
+    /// Returns whether the node is a reader that waits for more at the end of its input.
+    pub(crate) fn follows(&self) -> bool {
+        self.setting("follow") == Some(&Value::Bool(true))
+    }
+
     /// Returns whether the node is a stage whose type declares a state.
     pub(crate) fn lists_state(&self) -> bool {
         self.state.is_some() && matches!(self.form, Some(StreamForm::Native(Streaming::Stage(_))))
