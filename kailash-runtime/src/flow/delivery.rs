@@ -24,15 +24,5 @@ pub(super) fn delivery_to(plan: &FlowPlan, is_local: &[bool], index: usize) -> D
 
 /// Returns whether the node at `index`, or one behind it, writes to a machine. Only its own process knows that of a node.
 fn may_lead_to_machine(plan: &FlowPlan, is_local: &[bool], index: usize) -> bool {
-    let mut is_reached = vec![false; plan.members.len()];
-    let mut pending = vec![index];
-    while let Some(node) = pending.pop() {
-        if !is_local[node] || plan.members[node].call_limits().is_some() {
-            return true;
-        }
-        if !std::mem::replace(&mut is_reached[node], true) {
-            pending.extend(plan.links.iter().filter(|link| link.from == node).map(|link| link.to));
-        }
-    }
-    false
+    plan.reached_from(index).any(|node| !is_local[node] || plan.members[node].call_limits().is_some())
 }

@@ -239,6 +239,11 @@ impl RunScope for FlowScope {
         Some(self.plan.name.clone())
     }
 
+    fn leads_to(&self, unit: UnitKey, type_name: &str) -> Option<bool> {
+        let mut reached = self.plan.reached_from(self.node_index(unit));
+        Some(reached.any(|node| self.plan.members[node].spec_name == type_name))
+    }
+
     fn discards(&self, unit: UnitKey, output: &str) -> bool {
         let index = self.node_index(unit);
         let carries = |link: &FlowLink| {

@@ -112,6 +112,11 @@ impl RunScope for SourceScope {
         Some(self.flow_name.clone())
     }
 
+    fn leads_to(&self, unit: UnitKey, type_name: &str) -> Option<bool> {
+        let (flow, unit) = self.resolve(unit)?;
+        flow.leads_to(unit, type_name)
+    }
+
     fn discards(&self, unit: UnitKey, output: &str) -> bool {
         self.resolve(unit).is_some_and(|(flow, unit)| flow.discards(unit, output))
     }

@@ -95,6 +95,18 @@ impl FlowGraph<'_> {
 }
 
 impl FlowPlan {
+    /// Returns the indices of the node at `index` and of all nodes that its links lead to, directly or through others.
+    pub(crate) fn reached_from(&self, index: usize) -> impl Iterator<Item = usize> + use<> {
+        let mut reached = std::collections::BTreeSet::new();
+        let mut pending = vec![index];
+        while let Some(node) = pending.pop() {
+            if reached.insert(node) {
+                pending.extend(self.links.iter().filter(|link| link.from == node).map(|link| link.to));
+            }
+        }
+        reached.into_iter()
+    }
+
     /// Plans `workflow` and builds the bodies of its local nodes. In the short form, setup steps are local to every
     /// process.
     ///
