@@ -25,7 +25,7 @@ use crate::plan::FlowMember;
 
 /// How the keys of a node are divided among its replicas. Each checkpoint records it, because the saved state and the
 /// offsets of a replica mean something else under another rule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) enum PartitionRule {
     /// `1`, `1.0` and `"1"` reach the same replica.
     Matching,

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! the state of each former node            ──> the first checkpoint of the node that continues it
+//! the state of each removed node           ──> entries of the first node; see `set_aside`
 //! the items that wait for a former node    ──> the backlog of that input, or else dead letters
 //! ```
 //! The former deployment has stopped, and is only read. Every link of the new one starts empty, so its parts can inherit
@@ -17,6 +18,7 @@ use super::{
     leftovers::removed_error,
     migration::converted_states,
     report::FlowChange,
+    set_aside::{SetAsideNode, carrier_of, is_worth_keeping, put_into, take_from},
     transition::Transition,
     waiting_items::{FeedReader, WaitingItem},
 };
@@ -64,12 +66,19 @@ impl Inheritance<'_> {
     /// # Errors
     /// As [`Transition::between`]; a former ledger cannot be read; storage errors.
     pub(in crate::flow) fn write(&self) -> Result<FlowChange> {
-        let census = FormerCensus {
+        let mut census = FormerCensus {
             layout: self.former_layout,
             ledgers: self.former_ledgers,
             last_records: RefCell::default(),
+            set_aside: Vec::new(),
         };
-        let transition = Transition::between(self.former_layout, self.plan, &census, true)?;
+        if self.needs_set_aside() {
+            census.fetch_set_aside()?;
+        }
+
+        let mut former = self.former_layout.clone();
+        former.removed = census.set_aside.iter().map(|removed| removed.node.clone()).collect();
+        let transition = Transition::between(&former, self.plan, &census, true)?;
         let mut change = transition.describe_fates();
 
         let mut renamed = Vec::new();
@@ -89,6 +98,12 @@ impl Inheritance<'_> {
         Ok(change)
     }
 
+    /// Returns whether the part carries the states of removed nodes, or has a node that may be one of them.
+    fn needs_set_aside(&self) -> bool {
+        let carrier = carrier_of(self.layout).map(|node| &node.id);
+        self.nodes.iter().any(|id| carrier == Some(id) || self.former_layout.node(id).is_none())
+    }
+
     fn write_states(
         &self,
         transition: &Transition<'_>,
@@ -97,12 +112,20 @@ impl Inheritance<'_> {
     ) -> Result<()> {
         let step = &transition.steps[index];
         let member = &self.plan.members[index];
-        let Some(earlier) = step.earlier.filter(|_| member.setup_step.is_none()) else { return Ok(()) };
 
-        let mut states = census.states_of(earlier)?;
-        if !step.keeps_ledgers {
-            let has_ended = states.iter().any(|state| state.end.is_some());
-            states = converted_states(step, (earlier, member), states, has_ended)?;
+        let mut states = Vec::new();
+        if let Some(earlier) = step.earlier.filter(|_| member.setup_step.is_none()) {
+            states = census.states_of(earlier)?;
+            if !step.keeps_ledgers {
+                let has_ended = states.iter().any(|state| state.end.is_some());
+                states = converted_states(step, (earlier, member), states, has_ended)?;
+            }
+        }
+        if carrier_of(self.layout).is_some_and(|carrier| carrier.id == member.id) {
+            if states.is_empty() {
+                states.push(SavedState::default());
+            }
+            put_into(&mut states[0], &census.set_aside_after(transition)?)?;
         }
 
         let inputs = if member.ports.is_empty() { member.inputs_debug() } else { String::new() };
@@ -191,9 +214,38 @@ struct FormerCensus<'a> {
     ledgers: &'a dyn FormerLedgers,
     /// The last record of each ledger, which has its offsets and its end.
     last_records: RefCell<HashMap<Text, Rc<RecoveredCheckpoint>>>,
+    /// The nodes that earlier changes have removed.
+    set_aside: Vec<SetAsideNode>,
 }
 
 impl FormerCensus<'_> {
+    fn fetch_set_aside(&mut self) -> Result<()> {
+        let Some(carrier) = carrier_of(self.layout) else { return Ok(()) };
+        let mut state = self.fetch(carrier, &carrier.ledgers[0], RecordRange::State)?.into_saved_state()?;
+
+        self.set_aside = take_from(&mut state)?;
+        // An earlier release passes these entries on unread, also while it adds a node with such an id.
+        self.set_aside.retain(|removed| self.layout.node(&removed.node.id).is_none());
+        Ok(())
+    }
+
+    fn find_set_aside(&self, node: &NodeLayout) -> Option<&SetAsideNode> {
+        self.set_aside.iter().find(|removed| removed.node.id == node.id)
+    }
+
+    /// Returns the nodes that are set aside once `transition` has been made.
+    fn set_aside_after(&self, transition: &Transition<'_>) -> Result<Vec<SetAsideNode>> {
+        let (_, staying) = transition.set_aside_nodes();
+        let mut nodes = Vec::new();
+        for node in staying.into_iter().chain(transition.removed_nodes()) {
+            let states = self.states_of(node)?;
+            if is_worth_keeping(node, &states) {
+                nodes.push(SetAsideNode { node: node.clone(), states });
+            }
+        }
+        Ok(nodes)
+    }
+
     fn fetch(&self, node: &NodeLayout, ledger: &Text, range: RecordRange) -> Result<RecoveredCheckpoint> {
         let mut checkpoint = RecoveredCheckpoint::default();
         self.ledgers
@@ -212,6 +264,10 @@ impl FormerCensus<'_> {
     }
 
     fn partition_rule(&self, node: &NodeLayout) -> Result<PartitionRule> {
+        if let Some(removed) = self.find_set_aside(node).filter(|_| node.partition_by.is_some()) {
+            return Ok(PartitionRule::of_replicas(removed.states.iter().map(|state| state.partition_rule)));
+        }
+
         let mut stored = Vec::new();
         for ledger in node.ledgers.iter().filter(|_| node.partition_by.is_some()) {
             stored.push(self.last_record(node, ledger)?.partition_rule);
@@ -220,8 +276,19 @@ impl FormerCensus<'_> {
     }
 
     fn states_of(&self, node: &NodeLayout) -> Result<Vec<SavedState>> {
-        let state_in = |ledger| self.fetch(node, ledger, RecordRange::State)?.into_saved_state();
-        node.ledgers.iter().map(state_in).collect()
+        if let Some(removed) = self.find_set_aside(node) {
+            return Ok(removed.states.clone());
+        }
+
+        let mut states = Vec::new();
+        for ledger in &node.ledgers {
+            let mut state = self.fetch(node, ledger, RecordRange::State)?.into_saved_state()?;
+            // These entries belong to the former deployment: its carrier may be another, and its links count from elsewhere.
+            take_from(&mut state)?;
+            state.entries.remove(OPEN_BATCH_KEY);
+            states.push(state);
+        }
+        Ok(states)
     }
 
     /// Calls `visit` with each item of `link` that `consumer` has not taken, as it would get it. Returns their number.
@@ -263,7 +330,7 @@ impl Census for FormerCensus<'_> {
     }
 
     fn end_of(&self, node: &NodeLayout) -> Result<Option<Text>> {
-        for ledger in &node.ledgers {
+        for ledger in node.ledgers.iter().filter(|_| self.find_set_aside(node).is_none()) {
             if let Some(inputs_hash) = self.last_record(node, ledger)?.end() {
                 return Ok(Some(inputs_hash.clone()));
             }

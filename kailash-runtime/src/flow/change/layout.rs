@@ -69,6 +69,9 @@ pub(in crate::flow) struct NodeLayout {
     pub(super) shape: StateShape,
     /// The hash of its type, its config and its inputs.
     pub(super) digest: Text,
+    /// The file that it writes, if its config names one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) file: Option<Text>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -13,6 +13,7 @@ use super::{
     leftovers::Leftovers,
     redistribution::redistribute,
     report::{FlowChange, NodeFate},
+    set_aside::is_worth_keeping,
     shape::{SHAPE_KEY, StateFit},
     transition::{NodeStep, Transition},
 };
@@ -26,9 +27,6 @@ use crate::{
     },
     plan::{FlowMember, FlowPlan},
 };
-
-/// How many removed nodes keep their state, for a version in which they return.
-const MAX_REMOVED_NODES: usize = 16;
 
 impl FlowRuntime {
     /// Brings the folder of `store` to the layout of `plan`. Returns that layout, and what has changed. Blocks.
@@ -227,16 +225,11 @@ impl Migration<'_> {
 
     /// Copies the state of each removed node to a ledger without its items, which may be many.
     fn set_aside_removed_nodes(&self, next: &mut FlowLayout) -> Result<()> {
-        let steps = &self.transition.steps;
-        next.removed.retain(|node| !steps.iter().any(|step| step.next.id == node.id));
+        next.removed = self.transition.set_aside_nodes().1.into_iter().cloned().collect();
 
         for node in self.transition.removed_nodes() {
             let states = self.census.states_of(node)?;
-            let has_state =
-                states.iter().any(|state| state.entries.keys().any(|name| !is_runtime_entry(name)));
-            // A source keeps its position even at its end, so that it does not emit its items again if it returns.
-            let has_emitted_all = !node.inputs.is_empty() && self.census.end_of(node)?.is_some();
-            if !has_state || has_emitted_all {
+            if !is_worth_keeping(node, &states) {
                 continue;
             }
 
@@ -249,7 +242,6 @@ impl Migration<'_> {
             }
             next.removed.push(NodeLayout { ledgers, ..node.clone() });
         }
-        next.removed.drain(..next.removed.len().saturating_sub(MAX_REMOVED_NODES));
         Ok(())
     }
 

@@ -21,6 +21,7 @@ mod redistribution;
 mod release;
 mod report;
 mod saved_states;
+mod set_aside;
 mod shape;
 mod source_scope;
 mod transition;
@@ -40,6 +41,7 @@ pub(super) use self::{
     handover::{Handover, ParkedBody, ParkedNode},
     inheritance::{FormerLedgers, Inheritance},
     layout::{FlowLayout, LinkLayout},
+    set_aside::set_aside_key,
     shape::SHAPE_KEY,
     source_scope::SourceScope,
     waiting_items::take_carried_key,
@@ -101,7 +103,7 @@ impl FlowRuntime {
         let layout = FlowLayout::of_movable(&self.plan_without_bodies(current.0, current.1)?);
         let plan = self.plan_without_bodies(next.0, next.1)?;
         let census = LiveCensus(nodes);
-        Ok(Transition::between(&layout, &plan, &census, true)?.describe(&census, Restart::Placed)?)
+        Ok(Transition::between(&layout, &plan, &census, true)?.describe(&census, Restart::FromDisk)?)
     }
 
     /// Records that the stopped flow in this runtime's folder ran as `workflow`, if its release has not recorded that.

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     census::Census,
-    layout::NodeLayout,
     shape::StateFit,
     transition::{NodeStep, Transition},
 };
@@ -144,10 +143,8 @@ fn items(count: u64) -> String {
 pub(super) enum Restart {
     /// In the process of the running version, which hands over what it has in memory.
     InProcess,
-    /// From the folder of the flow.
+    /// From the ledgers of the previous version.
     FromDisk,
-    /// In parts, each of which inherits from those of the running version.
-    Placed,
 }
 
 impl Transition<'_> {
@@ -195,25 +192,42 @@ impl Transition<'_> {
             ..FlowChange::default()
         };
 
+        let is_structural = self.is_structural();
         for (step, member) in self.steps.iter().zip(&self.plan.members) {
-            change.nodes.push(describe_node(step, member));
+            let mut node = describe_node(step, member);
+            if let Some(file) = &member.file
+                && member.replaces_file
+                && begins_file(step, is_structural)
+            {
+                node.details.push(format!("it may replace what is in `{file}`"));
+            }
+            if !step.is_returning && self.old.removed.iter().any(|removed| removed.id == member.id) {
+                node.details.push("the state that was set aside for its id is deleted".to_owned());
+            }
+            change.nodes.push(node);
+
             if let Some(earlier) = step.earlier.filter(|_| can_hand_over(step, member)) {
                 change.handed_over.push((earlier.id.clone(), member.id.clone()));
             }
         }
         change.nodes.extend(self.removed_nodes().map(|node| NodeChange::new(&node.id, NodeFate::Removed)));
+
+        for node in self.set_aside_nodes().0 {
+            let details = vec!["the state that an earlier change has set aside is deleted".to_owned()];
+            change.nodes.push(NodeChange { details, ..NodeChange::new(&node.id, NodeFate::Removed) });
+        }
         change
     }
 }
 
-fn removal_detail(node: &NodeLayout, restart: Restart) -> &'static str {
-    if node.ledgers.is_empty() {
-        "it emits what it holds"
-    } else if restart == Restart::Placed {
-        "its state is deleted"
-    } else {
-        "its state is set aside"
+/// Returns whether the node writes its file from the start, because it has no saved position in it.
+fn begins_file(step: &NodeStep<'_>, is_structural: bool) -> bool {
+    let Some(earlier) = step.earlier else { return true };
+    let is_changed = earlier.digest != step.next.digest;
+    if !earlier.is_behind_durable_link || !step.next.is_behind_durable_link {
+        return is_structural || is_changed;
     }
+    matches!(step.fit, StateFit::Reset(_)) || is_changed && earlier.file != step.next.file
 }
 
 /// Returns whether what the node has in memory can continue in `member`.

@@ -16,6 +16,9 @@ use crate::{
     plan::{FlowLink, FlowPlan},
 };
 
+/// How many removed nodes keep their state, for a version in which they return.
+const MAX_SET_ASIDE_NODES: usize = 16;
+
 /// How one node of the plan follows from the stored version.
 pub(super) struct NodeStep<'l> {
     /// The stored node that it continues.
@@ -254,6 +257,19 @@ impl<'l> Transition<'l> {
     /// Returns the stored nodes that the plan does not continue.
     pub(super) fn removed_nodes(&self) -> impl Iterator<Item = &'l NodeLayout> {
         self.old.nodes.iter().filter(|node| self.successor(&node.id).is_none())
+    }
+
+    /// Returns the nodes that earlier changes have set aside and whose ids stay unused: first the oldest ones, which make
+    /// room for the nodes that this change removes, and then those that stay.
+    pub(super) fn set_aside_nodes(&self) -> (Vec<&'l NodeLayout>, Vec<&'l NodeLayout>) {
+        let is_unused = |node: &&NodeLayout| self.plan.members.iter().all(|member| member.id != node.id);
+        let mut oldest: Vec<_> = self.old.removed.iter().filter(is_unused).collect();
+
+        let arriving = self.removed_nodes().filter(|node| !node.ledgers.is_empty()).count();
+        // A change that has set aside more than the limit can still be undone.
+        let room = if arriving == 0 { usize::MAX } else { MAX_SET_ASIDE_NODES.saturating_sub(arriving) };
+        let staying = oldest.split_off(oldest.len().saturating_sub(room));
+        (oldest, staying)
     }
 
     /// Returns the stored links and backlogs that do not continue, each with its consumer.

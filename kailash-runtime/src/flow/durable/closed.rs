@@ -7,6 +7,7 @@ use kailash_core::{
     log::SegmentLog,
     node::{Item, Outputs, StageState},
 };
+use serde::{Deserialize, Serialize};
 
 use super::{
     CheckpointStore, CheckpointWriter,
@@ -19,12 +20,13 @@ use crate::flow::{dedup::DedupEntry, input_join::estimate_bytes, partitioning::P
 const BACKLOG_BATCH_BYTES: usize = 1 << 20;
 
 /// The saved state of one replica.
-#[derive(Default)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(in crate::flow) struct SavedState {
     pub(in crate::flow) entries: HashMap<Text, Value>,
     /// The recent deduplication entries, oldest first.
     pub(in crate::flow) admitted: Vec<DedupEntry>,
     /// The final outputs, if the node has ended.
+    #[serde(skip)]
     pub(in crate::flow) end: Option<Outputs>,
     /// `None` if the replica has no checkpoint.
     pub(in crate::flow) partition_rule: Option<PartitionRule>,

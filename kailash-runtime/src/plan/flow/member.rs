@@ -6,10 +6,10 @@ use kailash_core::{
     Error, Kind, Map, Path, Result, Text, Value,
     exec::{FlowOptions, NodeOptions},
     node::{
-        Body, CallLimits, Context, Effect, Inputs, PeerCheck, StateSpec, StreamAdapter, Streaming, Warmup,
-        Whole,
+        Body, CallLimits, Context, Effect, Inputs, PeerCheck, Role, StateSpec, StreamAdapter, Streaming,
+        Warmup, Whole,
     },
-    workflow::Qos,
+    workflow::{Node, Qos},
 };
 
 use super::{FlowGraph, FlowLink, links::split_outputs, node_error, once};
@@ -204,6 +204,7 @@ impl FlowGraph<'_> {
         let replicas = self.replica_count(index, &flow, &ports, form.as_ref())?;
         let split_outputs = split_outputs(workflow, index, &self.links)?;
         let is_stand_in = self.stand_ins.contains(&node.id);
+        let has_effects = node.config.effect != Effect::Pure;
         Ok(FlowMember {
             replicas: if is_stand_in { 1 } else { replicas },
             setup_step,
@@ -377,6 +378,16 @@ impl FlowGraph<'_> {
                 .extend(self.incoming(producer).map(|link| link.from).filter(|from| visited.insert(*from)));
         }
         Ok(())
+    }
+}
+
+/// Returns the file that `node` writes, by the `values` of its inputs. A node with two paths transfers files instead.
+fn written_file(node: &Node, values: &[Option<Value>]) -> Option<Text> {
+    let roles = node.inputs.iter().map(|name| node.registered.role(name));
+    let paths = roles.zip(values).filter(|(role, _)| matches!(role, Some(Role::ReadFile | Role::WriteFile)));
+    match &paths.collect::<Vec<_>>()[..] {
+        [(Some(Role::WriteFile), Some(Value::Str(file)))] => Some(file.clone()),
+        _ => None,
     }
 }
 
