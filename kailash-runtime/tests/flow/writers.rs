@@ -1,6 +1,9 @@
-//! A node type that stands in for the writers of files.
+//! A writer with several durable links gets an interrupted batch again before any other.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    path::Path,
+    sync::{Arc, Mutex},
+};
 
 use async_trait::async_trait;
 use kailash_core::{
@@ -9,12 +12,18 @@ use kailash_core::{
         Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Outputs, Setup, Spec, Stage,
         StageState,
     },
-    ports,
-    workflow::{Link, Qos},
+    ports, value,
+    workflow::{Link, Params, Qos},
 };
-use kailash_runtime::testing::{TestWorkflow, registry};
+use kailash_runtime::{
+    FlowRuntime,
+    testing::{TestWorkflow, registry},
+};
+use kailash_test_support::wait::wait_until;
 use schemars::JsonSchema;
 use serde::Deserialize;
+
+use super::durable::steps;
 
 pub(crate) const DURABLE: Link = Link { qos: Qos::Durable, capacity: None };
 
@@ -98,4 +107,41 @@ pub(crate) fn with_writers(flow: &TestWorkflow) -> kailash_core::Workflow {
     let mut registry = registry();
     registry.register::<Writer>().expect("the name is unique");
     flow.builder.build(&registry).expect("it is valid")
+}
+
+/// Runs `flow` until its writer has got `batches`, and cancels it before the last one has a checkpoint.
+async fn crash_after(flow: &TestWorkflow, folder: &Path, batches: usize) -> Vec<Vec<Item>> {
+    let rows = Rows { hangs_after: Some(batches), ..Rows::default() };
+    let runtime = FlowRuntime::new(flow.services().overlaid(rows.clone())).in_folder(folder);
+    let running = runtime.start(&with_writers(flow), &Params::new()).expect("it starts");
+
+    wait_until("the writer hangs", || rows.batches().len() == batches).await;
+    running.control().cancel();
+    running.wait().await.expect_err("it is cancelled");
+    rows.batches()
+}
+
+#[tokio::test]
+async fn interrupted_batch_comes_first_whichever_link_has_carried_it() {
+    let mut flow = TestWorkflow::new();
+    flow.builder.add_node("Writer", "log", value!({"file": "all", "append": true}));
+    for source in ["hall", "cellar", "roof"] {
+        flow.node(source, steps(1_000_000));
+        flow.builder.connect(&format!("{source}.out"), "log.data").link(DURABLE);
+    }
+
+    let folder = tempfile::tempdir().expect("a folder");
+    // The ids of the rows that a file would hold beyond the last checkpoint.
+    let mut surplus: Vec<u64> = Vec::new();
+    for batches in [2, 3, 1, 2, 4, 3, 1] {
+        let written = crash_after(&flow, folder.path(), batches).await;
+        let rows: Vec<u64> = written.iter().flatten().filter_map(|item| Some(item.origin?.id)).collect();
+
+        let repeated = rows.len().min(surplus.len());
+        assert_eq!(rows[..repeated], surplus[..repeated]);
+
+        surplus.extend(&rows[repeated..]);
+        surplus.drain(..rows.len() - written[batches - 1].len());
+        assert!(!surplus.is_empty());
+    }
 }

@@ -206,7 +206,7 @@ impl CheckpointWriter {
             None => self.state.entries()?,
         };
         let set_aside = (0..).map(set_aside_key).take_while(|key| self.state.get(key).is_some());
-        for key in [SHAPE_KEY.into(), OPEN_BATCH_KEY.into()].into_iter().chain(set_aside) {
+        for key in [SHAPE_KEY, OPEN_BATCH_KEY].map(Text::from).into_iter().chain(set_aside) {
             state.restore(&key, None);
         }
         Ok(state)
