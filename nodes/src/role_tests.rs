@@ -164,3 +164,20 @@ fn folder_that_a_module_may_write_must_be_listed_for_writing() {
     assert!(!is_refused(&registry, "WebAssembly", &grant(false)));
     assert!(is_refused(&registry, "WebAssembly", &grant(true)));
 }
+
+/// This decides which types refuse an expired press.
+#[test]
+fn types_with_an_address_act_outside_the_host_and_logs_do_not() {
+    let logs = ["CSVWriter", "JSONLinesWriter", "JSONLinesLog", "TextWriter", "History"];
+    let is_remote = |role: Role| matches!(role.noun(), Some("address" | "command" | "recipient" | "topic"));
+
+    for registered in public_types(&catalog()) {
+        let name = registered.spec().name;
+        if registered.spec().has_peer || registered.roles().find(&is_remote).is_some() {
+            assert!(registered.reaches_outside(), "{name}");
+        }
+        if logs.contains(&name) {
+            assert!(!registered.reaches_outside(), "{name}");
+        }
+    }
+}
