@@ -397,3 +397,22 @@ mod needs_logrotate {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn reader_continues_at_its_position_when_follow_is_added_or_removed() {
+    for reader in READERS {
+        let mut log = follow(reader, "app.log");
+        log.append("app.log", if reader == "CSVReader" { "n\n" } else { "" });
+
+        for (number, follows) in [true, false, true, false, false, true].into_iter().enumerate() {
+            log.configure(reader, value!({"file_path": "app.log", "follow": follows}));
+            log.append("app.log", format!("{number}\n"));
+            if !follows {
+                log.pull().await;
+            }
+
+            let rows = log.run(if follows { 3.0 } else { 0.0 }).await;
+            assert_eq!(rows.len(), 1, "{reader}, step {number}: {rows:?}");
+        }
+    }
+}

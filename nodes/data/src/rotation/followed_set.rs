@@ -23,7 +23,7 @@ use super::{
 use crate::blocking_rows::{RowChunk, RowReader};
 
 /// State keys: the position of each name, after this prefix, and the ends of the finished files.
-const NAME_PREFIX: &str = "follow:";
+pub(super) const NAME_PREFIX: &str = "follow:";
 const FINISHED_KEY: &str = "finished";
 
 const MAX_OPEN_FILES: usize = 128;

@@ -41,6 +41,7 @@ pub(super) use self::segments::FileSegment;
 use self::{
     cursor::{RotationCursor, SegmentOpener},
     file_pattern::FilePattern,
+    followed_set::NAME_PREFIX,
     following::FollowingSource,
     position::ReadPosition,
     segments::SegmentFinder,
@@ -86,12 +87,7 @@ impl SourceSettings {
     ) -> Result<Box<dyn Source>> {
         let open = SegmentOpener { open: Arc::new(open), encoding };
         if !self.follow {
-            return Ok(Box::new(RotatingSource::new(
-                self.access.readable(file_path)?,
-                name.into(),
-                self,
-                open,
-            )));
+            return Ok(Box::new(RotatingSource::new(file_path, name.into(), self, open)?));
         }
         if cx.flow_start().is_none() {
             return Err(needs_flow_error("follow"));
@@ -117,6 +113,8 @@ struct RotatingSource<R> {
     path: PathBuf,
     /// The configured file name. A position stored under another name is discarded.
     name: Text,
+    /// The state key under which a reader with `follow` has the position in this file.
+    followed_key: String,
     port: usize,
     policy: NodePolicy,
     open: SegmentOpener<R>,
@@ -128,8 +126,9 @@ struct RotatingSource<R> {
 }
 
 impl<R: RowReader> RotatingSource<R> {
-    /// Creates a source for the file at `path`, stored as `name` in the state.
-    fn new(path: PathBuf, name: Text, settings: &SourceSettings, open: SegmentOpener<R>) -> Self {
+    /// Creates a source for the input `file_path`, stored as `name` in the state.
+    fn new(file_path: &str, name: Text, settings: &SourceSettings, open: SegmentOpener<R>) -> Result<Self> {
+        let path = settings.access.readable(file_path)?;
         let port = settings.port;
         let open_untracked = Arc::clone(&open.open);
         let mut segment = FileSegment::untracked(&path);
@@ -139,25 +138,44 @@ impl<R: RowReader> RotatingSource<R> {
         });
         let mut untracked = FileSource::new(rows, port);
         untracked.skip = settings.skip;
-        Self {
+        Ok(Self {
             path,
             name,
+            followed_key: format!("{NAME_PREFIX}{file_path}"),
             port,
             policy: settings.access.policy.clone(),
             open,
             state: None,
             cursor: None,
             untracked,
-        }
+        })
     }
 }
 
-fn load_position(state: &mut StageState, name: &Text) -> Result<ReadPosition> {
+/// Returns the position in the file `name`, also one that was stored with `follow`, under `followed_key`.
+fn load_position(state: &mut StageState, name: &Text, followed_key: &str) -> Result<ReadPosition> {
     if state.get(FILE_KEY).and_then(Value::as_str) != Some(name.as_str()) {
+        let followed = state.remove(followed_key);
         state.set(FILE_KEY, name.clone());
-        clear_position(state);
+        match followed {
+            Some(followed) => store_position(state, ReadPosition::decode(&followed)),
+            None => clear_position(state),
+        }
     }
     stored_position(state)
+}
+
+fn store_position(state: &mut StageState, position: ReadPosition) {
+    state.set(ROWS_KEY, position.rows);
+    if position.has_cr_endings {
+        state.set(CR_KEY, true);
+    } else {
+        state.remove(CR_KEY);
+    }
+    match position.fingerprint {
+        Some(fingerprint) => fingerprint.store(state),
+        None => Fingerprint::clear(state),
+    }
 }
 
 /// Returns the position that a reader without `follow` has stored.
@@ -183,7 +201,7 @@ impl<R: RowReader> Source for RotatingSource<R> {
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
             unopened => {
-                let position = load_position(state, &self.name)?;
+                let position = load_position(state, &self.name, &self.followed_key)?;
                 let segments = SegmentFinder::new(self.path.clone(), self.policy.clone(), None);
                 let open = self.open.clone();
                 unopened.insert(BlockingHandle::Ready(RotationCursor::new(segments, open, position)))
@@ -196,16 +214,7 @@ impl<R: RowReader> Source for RotatingSource<R> {
         let has_advanced = chunk.rows() > 0;
         chunk.emit(self.port, self.untracked.skip, cx, out).await.map_err(into_permanent_error)?;
         if has_advanced {
-            state.set(ROWS_KEY, position.rows);
-            if position.has_cr_endings {
-                state.set(CR_KEY, true);
-            } else {
-                state.remove(CR_KEY);
-            }
-            match position.fingerprint {
-                Some(fingerprint) => fingerprint.store(state),
-                None => Fingerprint::clear(state),
-            }
+            store_position(state, position);
         }
         Ok(Progress::More)
     }
