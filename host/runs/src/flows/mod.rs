@@ -155,7 +155,7 @@ impl Flows {
         for (name, mut deployment) in self.0.store.load_all(unusable) {
             let version = self.0.workflows.deployed(&name, deployment.version);
             let started = version.and_then(|version| {
-                self.stop_if_restored(&name, &mut deployment, &version.workflow)?;
+                self.prepare_if_restored(&name, &mut deployment, &version.workflow)?;
                 self.supervise(&name, &deployment, &version, None)
             });
             if let Err(error) = started {

@@ -1,7 +1,8 @@
-//! Stops the flows of a restored host that would repeat additions which its peers still have.
+//! Prepares the flows of a restored host, so that they repeat less of what other hosts still have.
 
 use kailash_core::{Error, Result, Workflow, node::Effect};
 use kailash_host_base::files::remove_if_present;
+use kailash_runtime::FlowRuntime;
 
 use super::{
     Flows,
@@ -9,8 +10,9 @@ use super::{
 };
 
 impl Flows {
-    /// Stores a flow as stopped if it may count twice. Only its user knows whether its sources repeat. Blocks.
-    pub(super) fn stop_if_restored(
+    /// Records where the links of a restored flow end, and stores it as stopped if it may count twice. Only its user knows
+    /// whether its sources repeat. Blocks.
+    pub(super) fn prepare_if_restored(
         &self,
         name: &str,
         deployment: &mut Deployment,
@@ -19,6 +21,10 @@ impl Flows {
         let mark = self.0.store.restored_mark(name);
         if !mark.exists() {
             return Ok(());
+        }
+
+        if deployment.is_multi_host() {
+            FlowRuntime::mark_restored(&self.0.store.links(name))?;
         }
         if self.0.has_peers && deployment.desired == DesiredState::Running && may_add(workflow) {
             deployment.desired = DesiredState::Stopped;

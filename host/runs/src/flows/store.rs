@@ -12,7 +12,7 @@ use kailash_host_base::{
     files::{private_folder, write_atomically},
     unusable_files::UnusableFiles,
 };
-use kailash_runtime::COMMITS_FOLDER;
+use kailash_runtime::{COMMITS_FOLDER, FlowRuntime};
 use serde::{Deserialize, Serialize};
 
 use super::peers::RemoteNodes;
@@ -127,7 +127,7 @@ impl FlowStore {
         for (name, _) in deployments.iter().filter(|(_, deployment)| {
             deployment.desired == DesiredState::Ended && !deployment.is_multi_host()
         }) {
-            self.remove_links(name).unwrap_or_else(|error| {
+            self.remove_ended_links(name).unwrap_or_else(|error| {
                 tracing::warn!(
                     target: "kailash::host::flows::store",
                     flow = %name,
@@ -195,7 +195,12 @@ impl FlowStore {
     pub(super) fn mark_ended(&self, name: &str, deployment: Deployment) -> Result<()> {
         let is_multi_host = deployment.is_multi_host();
         self.save(name, &Deployment { desired: DesiredState::Ended, ..deployment })?;
-        if is_multi_host { Ok(()) } else { self.remove_links(name) }
+        if is_multi_host { Ok(()) } else { self.remove_ended_links(name) }
+    }
+
+    fn remove_ended_links(&self, name: &str) -> Result<()> {
+        FlowRuntime::remove_ended(&self.links(name))?;
+        self.remove_links(name)
     }
 
     /// Returns whether a flow has ledgers, which hold its saved state and the items in its durable links, or dead letters.
