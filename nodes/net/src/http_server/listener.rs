@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use axum::{http::StatusCode, response::IntoResponse};
 use kailash_core::{Error, Result, node::Item};
 use kailash_nodes_kit::seconds::seconds;
 use tokio::{
@@ -90,11 +91,11 @@ impl RequestListener {
         Ok(Self { address: local_address(address), pending, queue, server_task })
     }
 
-    /// Waits for the next requests. Cancel-safe.
+    /// Waits for the next requests, and returns each with its id. Cancel-safe.
     ///
     /// # Errors
     /// Fails if the server has stopped.
-    pub(super) async fn next(&mut self) -> Result<Vec<Item>> {
+    pub(super) async fn next(&mut self) -> Result<Vec<(u128, Item)>> {
         let mut batch = Vec::new();
         if self.queue.recv_many(&mut batch, QUEUE_CAPACITY).await == 0 {
             return Err(Error::internal("the HTTP listener has stopped"));
@@ -102,10 +103,18 @@ impl RequestListener {
         // Skip requests whose callers have disconnected.
         batch.retain(|queued| self.pending.is_waiting(queued.id));
         let item = |QueuedRequest { id, request }| {
-            Item::from(request)
-                .with_meta(REPLY_TO, format!("http://{}{REPLY_PATH_PREFIX}{id:032x}", self.address))
+            let reply_url = format!("http://{}{REPLY_PATH_PREFIX}{id:032x}", self.address);
+            (id, Item::from(request).with_meta(REPLY_TO, reply_url))
         };
         Ok(batch.into_iter().map(item).collect())
+    }
+
+    /// Tells the caller of the request `id` that the flow has taken it, and will send no result.
+    pub(super) fn accept(&self, id: u128) {
+        if let Some(sender) = self.pending.take_sender(id) {
+            // The caller may have stopped waiting.
+            drop(sender.send(StatusCode::ACCEPTED.into_response()));
+        }
     }
 
     /// Rejects the queued requests, then waits until every pending request has a response or is abandoned.

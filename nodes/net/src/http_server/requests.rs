@@ -16,13 +16,14 @@ use kailash_nodes_kit::{pull::within_pull, seconds::check_seconds, secret::Secre
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{listener::RequestListener, signature::SignatureConfig};
+use super::{HttpReply, listener::RequestListener, signature::SignatureConfig};
 use crate::gateway::web::guard::{check_address, check_policy};
 
-/// Receives HTTP requests. An `HTTPReply` node downstream responds to them.
+/// Receives HTTP requests. An `HTTPReply` node downstream responds to them. Without one, a request gets status 202 as
+/// soon as its item is stored in the durable links, or handed to the others.
 ///
-/// A request that yields no item, because a node drops it or fails on it, gets status 504 after the timeout. When the
-/// flow stops, new requests are rejected, and pending requests can still get their responses.
+/// A request whose item does not reach `HTTPReply`, because a node drops it or fails on it, gets status 504 after the
+/// timeout. When the flow stops, new requests are rejected, and pending requests can still get their responses.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct HttpRequests {
@@ -100,8 +101,10 @@ impl NodeType for HttpRequests {
         check_policy(cx, self.listen, self.token.as_ref())?;
         check_policy(cx, self.listen, self.signature.as_ref().map(|signature| &signature.secret))?;
         let config = Arc::new(self.clone());
-        Ok(Body::source(move |_: Inputs, _: &Context| {
-            Ok(Box::new(RequestSource { config: Arc::clone(&config), listener: None }) as Box<dyn Source>)
+        Ok(Body::source(move |_: Inputs, cx: &Context| {
+            let answers_itself = cx.leads_to(HttpReply::spec().name) == Some(false);
+            let source = RequestSource { config: Arc::clone(&config), answers_itself, listener: None };
+            Ok(Box::new(source) as Box<dyn Source>)
         }))
     }
 }
@@ -109,6 +112,8 @@ impl NodeType for HttpRequests {
 /// The source of `HTTPRequests`. It starts to listen on its first pull.
 struct RequestSource {
     config: Arc<HttpRequests>,
+    /// Whether no `HTTPReply` gets the items.
+    answers_itself: bool,
     listener: Option<RequestListener>,
 }
 
@@ -120,8 +125,17 @@ impl Source for RequestSource {
             return Ok(Progress::More);
         };
         let requests = within_pull(out, listener.next()).await.transpose()?.unwrap_or_default();
-        if !requests.is_empty() {
-            out.emit(Out::REQUESTS, requests).await?;
+        if requests.is_empty() {
+            return Ok(Progress::More);
+        }
+
+        let (ids, items): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
+        out.emit(Out::REQUESTS, items).await?;
+        if self.answers_itself {
+            out.flush().await?;
+            for id in ids {
+                listener.accept(id);
+            }
         }
         Ok(Progress::More)
     }
@@ -140,9 +154,14 @@ impl Source for RequestSource {
 
 #[cfg(test)]
 mod tests {
-    use kailash_core::{Registry, Services, testing::NodeTest, validate::Nesting, value};
+    use std::time::Duration;
+
+    use kailash_core::{Registry, Services, node::Item, testing::NodeTest, validate::Nesting, value};
+    use kailash_nodes_kit::testing::flow_context;
+    use tokio::time::timeout;
 
     use super::*;
+    use crate::http_server::pending::PendingRequests;
 
     #[test]
     fn config_rejects_public_address_without_token_relative_path_and_zero_timeout() {
@@ -156,6 +175,44 @@ mod tests {
         }
         let config = value!({"listen": "0.0.0.0:0", "token": "env:TOKEN", "path": "/orders"});
         assert!(NodeTest::new::<HttpRequests>(config, &Services::default()).is_ok());
+    }
+
+    /// Checks that callers still wait while their items are being stored.
+    struct StoringOutput {
+        pending: Arc<PendingRequests>,
+        stored: usize,
+        emitted: usize,
+    }
+
+    #[async_trait]
+    impl Emit for StoringOutput {
+        async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
+            self.emitted += items.len();
+            Ok(())
+        }
+
+        async fn flush(&mut self) -> Result<()> {
+            let answered = timeout(Duration::from_millis(50), self.pending.wait_until_empty()).await;
+            assert!(answered.is_err(), "the caller has its answer before its item is durable");
+            self.stored = self.emitted;
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn request_that_no_node_answers_gets_202_once_its_item_is_durable() {
+        let config = Arc::new(HttpRequests { listen: ([127, 0, 0, 1], 0).into(), ..HttpRequests::default() });
+        let listener = RequestListener::open(&config).await.unwrap();
+        let mut out = StoringOutput { pending: Arc::clone(&listener.pending), stored: 0, emitted: 0 };
+        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let caller = tokio::spawn(client.post(format!("http://{}/", listener.address)).body("7").send());
+
+        let mut source = RequestSource { config, answers_itself: true, listener: Some(listener) };
+        while out.emitted == 0 {
+            source.pull(&flow_context(), &mut out).await.unwrap();
+        }
+        assert_eq!(out.stored, 1);
+        assert_eq!(caller.await.unwrap().unwrap().status(), 202);
     }
 
     #[test]

@@ -57,7 +57,7 @@ impl TestFlow {
     async fn receive(&mut self, count: usize) -> Vec<Item> {
         let mut items = Vec::new();
         while items.len() < count {
-            items.extend(self.listener.next().await.unwrap());
+            items.extend(self.listener.next().await.unwrap().into_iter().map(|(_, item)| item));
         }
         items
     }
