@@ -212,8 +212,26 @@ nodes:
     dlq(&["retry", first]);
     dlq(&["drop", second]);
 
-    folder.write("in.jsonl", "");
     let output = folder.kailash(&["flow", "run", "flow.yaml"]);
     assert_eq!(folder.read("out.jsonl"), "3\n2\n", "{output:?}");
     assert_eq!(dlq(&["list", "--json"]).json(), json!([]));
+}
+
+#[test]
+fn entries_of_edge_data_outlast_the_process_of_a_flow() {
+    let document = r#"
+format: "2.0"
+name: stock
+nodes:
+  read: { type: JSONLinesReader, config: { file_path: in.jsonl } }
+  add: { type: EdgeData, from: read, config: { action: add, collection: stock, key: bolt, data: "{{ item }}" } }
+  write: { type: JSONLinesWriter, from: add.data, config: { file_path: out.jsonl, append: true } }
+"#;
+    let folder = Folder::with("flow.yaml", document);
+    for count in ["5\n", "7\n"] {
+        folder.write("in.jsonl", count);
+        let output = folder.kailash(&["flow", "run", "flow.yaml"]);
+        assert_eq!(output.code, 0, "{output:?}");
+    }
+    assert_eq!(folder.read("out.jsonl"), "5\n12\n");
 }

@@ -20,7 +20,12 @@ use kailash_core::{
     validate::Issues,
     workflow::{Document, Params},
 };
-use kailash_edge::plant::history::History;
+use kailash_edge::{
+    coordination::Coordination,
+    data::{DataHost, DataService},
+    directory::HostProfile,
+    plant::history::History,
+};
 use kailash_host_api::flows::FlowPlan;
 use kailash_nodes::{code::WatchCode, plant::HISTORY_TYPE, policy::NodePolicy};
 use kailash_runtime::{FlowCompletion, FlowRuntime, NodeHealth, NodeStats};
@@ -142,7 +147,7 @@ fn execute(
         let _guard = executor.enter();
         plan_start(args, workflow, params, state_dir)
     };
-    let (runtime, plan) = match planned {
+    let (runtime, services, plan) = match planned {
         Ok(planned) => planned,
         Err(issues) => return Ok(Err(Refusal::in_source(source, issues))),
     };
@@ -170,6 +175,9 @@ fn execute(
     if !args.quiet {
         plan::print_if_notable(&plan)?;
     }
+    if let Err(error) = executor.block_on(open_collections(&services, state_dir)) {
+        return Ok(Err(Refusal::in_source(source, error.into())));
+    }
     let signals = signals::install().context("cannot listen for signals")?;
     let started = Instant::now();
     let flow = match args.isolate {
@@ -193,6 +201,9 @@ fn execute(
     });
     let mut outcome = executor.block_on(watch(&flow, finished, &is_stopping, !args.quiet && !args.json))?;
     let elapsed = started.elapsed();
+    if let Some(data) = services.get::<DataService>() {
+        executor.block_on(data.close());
+    }
     let mut completion = None;
     if outcome.has_ended {
         match FlowCompletion::record(state_dir, workflow, params, &outcome.to_record()) {
@@ -218,13 +229,14 @@ fn execute(
     }
 }
 
-/// Returns the runtime for the flow in `state_dir`, and what the start does to it. A renamed flow gets its folder first.
+/// Returns the runtime for the flow in `state_dir`, its services, and what the start does to the flow. A renamed flow gets
+/// its folder first.
 fn plan_start(
     args: &Args,
     workflow: &Workflow,
     params: &Params,
     state_dir: &Path,
-) -> Result<(FlowRuntime, FlowPlan), Issues> {
+) -> Result<(FlowRuntime, Services, FlowPlan), Issues> {
     let services = crate::local::load::services(NodePolicy::default())?;
     let services = if args.watch { services.overlaid(WatchCode) } else { services };
     let runtime_in = |folder: &Path| FlowRuntime::new(services.clone()).in_folder(folder).retain_ledgers();
@@ -241,7 +253,21 @@ fn plan_start(
     if let Some(history) = services.get::<History>().filter(|_| !args.dry_run) {
         rescue_samples(history, state_dir)?;
     }
-    Ok((runtime_in(state_dir).syncing_every(args.sync_interval.unwrap_or_default()), FlowPlan::from(&change)))
+    let runtime = runtime_in(state_dir).syncing_every(args.sync_interval.unwrap_or_default());
+    Ok((runtime, services, FlowPlan::from(&change)))
+}
+
+/// Keeps the entries of `EdgeData` in `state_dir`, because the sources that have led to them keep their positions there.
+async fn open_collections(services: &Services, state_dir: &Path) -> kailash_core::Result<()> {
+    let Some((data, coordination)) = services.get::<DataService>().zip(services.get::<Coordination>()) else {
+        return Ok(());
+    };
+
+    let mut profile = HostProfile::default();
+    profile.id = data.host();
+    let mut host = DataHost::new(profile, coordination.clone());
+    host.folder = Some(state_dir.join("collections"));
+    data.attach(host).await
 }
 
 /// Seals the samples that a crash has left in the flow in `state_dir`, whose start may remove their node, and in the flows
