@@ -44,7 +44,7 @@ NOT_CODES = {
         http.listen http.max_body_bytes http.max_connections http.max_requests http.max_streams_per_client http.rate_per_s
         journal.cluster_bytes journal.keep_runs nodes.machine_writes nodes.python runs.max_* runs.slow_start_s runs.timeout_s
         devices.database distributed.redis edge.cloud_url workflows.folder cluster.founders cluster.join cluster.stop_wait_s
-        poll.every poll.id poll.next http.public_url
+        poll.every poll.id poll.next http.public_url http.execute_o*
         history.max_* history.s*_days host.linger_s identity.capa* identity.gpu_type identity.id identity.labels identity.region identity.tls identity.zones""",
     "renamed settings": """flows.node_command flows.part http.allowed_hosts http.names journal.place journal.storage
         monitor.deep monitor.detailed monitor.every_s monitor.interval_s""",
@@ -52,7 +52,7 @@ NOT_CODES = {
         signature.secret auth.api_key.* auth.basic.* auth.bearer auth.digest.* auth.oauth2.* config.item config.output
         config.steps config.workflow config.workflow_file item.topic meta.next nodes.*.config.* pagination.allowed_origins
         grants.* tcp.idle_timeout_s tcp.listen settings.url response.status_code services.url spec.environment targets.*
-        command.[01] table.config.*""",
+        command.[01] table.config.* metadata.truncated page_info.truncated""",
     "events": """cycle.turned disk.full disk.has_room entry.deleted entry.put event.ordered leader.changed lease.freed
         lease.granted member.stopped members.changed node.failed node.finished node.progress node.retrying
         node.skipped node.started node.suspended node.woken peer.back peer.lost proposal.accepted quorum.lost
