@@ -53,7 +53,8 @@ async fn driver_gets_replies_with_lower_ids() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_gets_cancellations_with_lower_ids() {
     let mut server = RedisServer::start();
-    let (started, dropped) = (Gate::default(), Gate::default());
+    let started = Gate::default();
+    let dropped = Gate::default();
     let gates = (started.clone(), dropped.clone());
     let endless = TestNode::future(move |_, _| {
         let guard = gates.1.on_drop();

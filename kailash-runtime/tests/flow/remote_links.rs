@@ -303,7 +303,8 @@ async fn restored_producer_repeats_only_the_items_after_its_backup() {
         flow
     };
     let folder = tempfile::tempdir().expect("a folder");
-    let (links, backup) = (folder.path().join("links of steps"), folder.path().join("backup"));
+    let links = folder.path().join("links of steps");
+    let backup = folder.path().join("backup");
     let _consumers = ["pass", "see"].map(|node| start_standalone(&with_items(0), node, folder.path()));
     let send_up_to = async |last: i64| {
         let producer = start_standalone(&with_items(last), "steps", folder.path());

@@ -225,7 +225,8 @@ name: stock
 nodes:
   read: { type: JSONLinesReader, config: { file_path: in.jsonl } }
   add: { type: EdgeData, from: read, config: { action: add, collection: stock, key: bolt, data: "{{ item }}" } }
-  write: { type: JSONLinesWriter, from: add.data, config: { file_path: out.jsonl, append: true } }
+  total: { type: EdgeData, from: add.key, config: { collection: stock, key: "{{ item }}" } }
+  write: { type: JSONLinesWriter, from: total.data, config: { file_path: out.jsonl, append: true } }
 "#;
     let folder = Folder::with("flow.yaml", document);
     for count in ["5\n", "7\n"] {

@@ -204,7 +204,7 @@ impl ClientConnection {
         self.0.entry.ends
     }
 
-    /// Records that the server trusts whoever owns the connection, which spares the check at further requests.
+    /// Records that the server trusts the owner of the connection, which spares the check at further requests.
     pub fn set_trusted(&self) {
         self.0.entry.is_trusted.store(true, Ordering::Relaxed);
     }

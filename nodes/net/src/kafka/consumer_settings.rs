@@ -21,7 +21,7 @@ const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 pub(super) const MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);
 /// Kilobytes that the client fetches ahead.
 const PREFETCH_KB: u32 = 4096;
-/// How soon the client fetches again after it has found those full. It is not told when they have room, and its default
+/// How soon the client fetches again after it has found those full. It is not notified when they have room, and its default
 /// of a second is much longer than a flow needs to empty them.
 const PREFETCH_BACKOFF_MS: u32 = 10;
 /// The least that the client asks for in one fetch.

@@ -1,6 +1,6 @@
 //! The packets between the client and its broker: cuts off oversized messages, and translates for MQTT 3.1.1.
 //!
-//! The broker is never told the size limit. One of MQTT 5 would drop a larger message without a word.
+//! The client does not announce its size limit, because a broker of MQTT 5 would silently drop a larger message.
 
 use std::io;
 

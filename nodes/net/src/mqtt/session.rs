@@ -3,7 +3,7 @@
 //! ```text
 //! store the client id ──> connect ──> unsubscribe from removed topics ──> subscribe ──> store the topics
 //! ```
-//! The id is on disk before the broker learns of it, so no crash leaves a session that nobody knows.
+//! The id is on disk before the broker learns of it, so no crash leaves a session that the flow does not know.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ impl StoredSession {
         Ok(())
     }
 
-    /// Returns whether nobody else can want the session. A copied state has that of another device, and a config with
+    /// Returns whether the session belongs to this source alone. A copied state has that of another device, and a config with
     /// `persistent: true` names one that outlives its flow.
     fn is_owned_by(&self, request: &SubscriberSettings) -> bool {
         let is_configured = request.settings.client_id.as_ref() == Some(&self.client_id);

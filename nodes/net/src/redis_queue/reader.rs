@@ -270,7 +270,7 @@ impl Source for QueueSource {
             && let Some(mut redis) = self.connections.take()
             && let Err(error) = self.acknowledge(&mut redis).await
         {
-            tracing::warn!(%error, "cannot acknowledge the last entries of Redis; they may come again");
+            tracing::warn!(target: "kailash_nodes::redis_queue::reader", %error, "cannot acknowledge the last entries of Redis; they may come again");
         }
         Ok(Outputs::default())
     }

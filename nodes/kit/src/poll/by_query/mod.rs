@@ -172,8 +172,7 @@ impl QueryTracker {
         } else {
             return None;
         };
-        let hint =
-            "if the table has begun anew, raise the node's `flow.state_version` to read it from `start`";
+        let hint = "if the table has restarted its ids, raise the node's `flow.state_version` to read it from `start`";
         Some(Error::invalid("poll.ahead", message).with_hint(hint))
     }
 }
