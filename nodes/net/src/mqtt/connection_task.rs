@@ -53,6 +53,8 @@ pub(super) struct ConnectionTask {
     is_subscribed: bool,
     /// Consecutive connection attempts without a stable connection.
     attempts: u32,
+    /// Whether the last connection that was lost had not become stable.
+    was_unstable: bool,
     /// When the current connection was established.
     connected_at: Option<Instant>,
     /// The capabilities of the broker, held here until the connection is ready.
@@ -90,6 +92,7 @@ impl ConnectionTask {
             is_negotiating: version == ProtocolVersion::Auto,
             is_subscribed: false,
             attempts: 0,
+            was_unstable: false,
             connected_at: None,
             pending_capabilities: None,
             linger: LingerPolicy::new(Instant::now().into_std()),
@@ -324,8 +327,8 @@ impl ConnectionTask {
         } else if uptime.is_none() && may_be_refusal {
             error = error.with_hint("if the broker lacks MQTT 5, set `protocol_version` to 3.1.1");
         }
-        if uptime.is_some_and(|uptime| uptime >= MIN_STABLE_UPTIME) {
-            self.attempts = 0;
+        if let Some(uptime) = uptime {
+            self.record_uptime(uptime);
         }
         self.attempts = (self.attempts + 1).min(999);
         let policy =
@@ -350,6 +353,24 @@ impl ConnectionTask {
         self.transport.socket.resume();
         self.set_status(ConnectionStatus::Connecting(Some(error)));
         Ok(wait)
+    }
+
+    /// Records how long a lost connection has lasted.
+    fn record_uptime(&mut self, uptime: Duration) {
+        let is_unstable = uptime < MIN_STABLE_UPTIME;
+        if !is_unstable {
+            self.attempts = 0;
+        }
+
+        // Two clients with one id disconnect each other in turn. Between those times, the node would look healthy.
+        if let Some(subscription) = &self.subscription
+            && self.persistent
+            && self.was_unstable
+            && is_unstable
+        {
+            subscription.record_loss(error::session_contested().at(self.broker.clone()));
+        }
+        self.was_unstable = is_unstable;
     }
 
     /// Returns a number from 0 to 1 that differs for each client and attempt.

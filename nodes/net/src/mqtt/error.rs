@@ -183,6 +183,13 @@ pub(super) fn session_refused() -> Error {
         .with_hint("allow persistent sessions at the broker, or accept the loss with `persistent: false`")
 }
 
+/// Returns the error for a session whose connections keep ending as soon as they are made.
+pub(super) fn session_contested() -> Error {
+    let message = "the connection keeps ending at once, so another client may have taken over the session and its messages";
+    Error::new(ErrorKind::Conflict, "mqtt.client_id", message)
+        .with_hint("give each client its own `client_id`; enrol a copied device, and restart its flows")
+}
+
 /// Returns the error for a message that exceeds `max_bytes`.
 pub(super) fn oversized(max_bytes: u32) -> Error {
     Error::new(ErrorKind::Limit, "mqtt.too_large", format!("a message has more than {max_bytes} bytes"))

@@ -186,6 +186,22 @@ mod needs_mosquitto {
     }
 
     #[tokio::test]
+    async fn session_that_another_client_keeps_taking_over_is_reported() {
+        let broker = TestBroker::start().await;
+        // This version gives no reason for closing a connection.
+        let config = subscriber(&broker, "3.1.1", value!({}));
+        let mut flow = DurableFlow::default();
+        let mut source = flow.start(&config).await;
+
+        let _twin = flow.clone().start(&config).await;
+        while flow.losses.is_empty() {
+            source.pull(&context(1), &mut flow).await.unwrap();
+        }
+
+        assert_eq!(flow.loss_codes(), ["mqtt.client_id"]);
+    }
+
+    #[tokio::test]
     async fn retained_message_is_emitted_only_if_it_is_new() {
         for version in VERSIONS {
             let broker = TestBroker::start().await;
