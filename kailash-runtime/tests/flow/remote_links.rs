@@ -278,7 +278,6 @@ async fn sync_interval_of_standalone_parts_does_not_hold_up_their_link() {
     assert_eq!(sums.get("sums").and_then(|sums| sums.get("out")), Some(&expected_sums(2000)));
 }
 
-/// Returns the size of the ledgers below `folder`.
 fn copy_folder(from: &Path, to: &Path) {
     std::fs::create_dir(to).expect("a folder");
     for path in readable_paths(from) {
@@ -305,11 +304,14 @@ async fn restored_producer_repeats_only_the_items_after_its_backup() {
     let folder = tempfile::tempdir().expect("a folder");
     let links = folder.path().join("links of steps");
     let backup = folder.path().join("backup");
-    let _consumers = ["pass", "see"].map(|node| start_standalone(&with_items(0), node, folder.path()));
     let send_up_to = async |last: i64| {
-        let producer = start_standalone(&with_items(last), "steps", folder.path());
+        let parts =
+            ["steps", "pass", "see"].map(|node| start_standalone(&with_items(last), node, folder.path()));
         wait_until("the last item has arrived", || seen.numbers().last() == Some(&last)).await;
-        stop(producer).await;
+        // The consumers stop too, because that commits their offsets.
+        for part in parts {
+            stop(part).await;
+        }
     };
 
     send_up_to(5).await;
@@ -323,6 +325,7 @@ async fn restored_producer_repeats_only_the_items_after_its_backup() {
     assert_eq!(seen.numbers(), [1, 2, 3, 4, 5, 6, 7, 8, 6, 7, 8, 9]);
 }
 
+/// Returns the size of the ledgers below `folder`.
 fn ledger_bytes(folder: &Path) -> u64 {
     let size = |path: PathBuf| match path.metadata() {
         Ok(file) if file.is_file() => file.len(),

@@ -252,7 +252,8 @@ async fn an_input_that_replaces_a_configured_one_is_closed_too() {
         },
     });
     let (server, key, _) = host_with_keys(REQUIRE_KEY, &[document]).await;
-    for (node, name, replaced) in [("list", "pattern", "`file_patterns`"), ("publish", "messages", "`topic`")]
+    for (node, name, replaced) in
+        [("list", "pattern", "`file_patterns`"), ("publish", "messages", "the topic")]
     {
         let body = json!({ "inputs": { node: { name: ["x"] } } });
         let (status, response) = execute(&server, &key, "replaced", &body).await;
