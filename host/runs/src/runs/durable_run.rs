@@ -1,6 +1,5 @@
 //! Runs that outlive their caller, and that a program finds again by an id of its own.
 
-use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, IntoValue, Map, Result, RunId, RunStatus, Text, Value, exec::Priority, locks::MutexExt,
     node::BoxFuture,
@@ -63,7 +62,6 @@ impl DurableRun {
     }
 
     async fn send(&self, signal: RunSignal) -> Result<()> {
-        self.wait_for_quorum().await?;
         self.runs.signal(self.run, signal).await.map_err(|error| self.named(error))
     }
 
@@ -72,7 +70,6 @@ impl DurableRun {
     /// # Errors
     /// As [`Runs::cancel`]; the error of a compensation that has failed, whose step therefore stays in effect.
     pub async fn cancel(&self) -> Result<()> {
-        self.wait_for_quorum().await?;
         let outcome = self.runs.cancel(self.run).await.map_err(|error| self.named(error))?;
         match (outcome.status, &outcome.error) {
             (RunStatus::Failed, Some(error)) => Err(self.named(error.clone())),
@@ -89,7 +86,6 @@ impl DurableRun {
     /// # Errors
     /// As [`Runs::terminate`].
     pub async fn terminate(&self) -> Result<()> {
-        self.wait_for_quorum().await?;
         self.runs.terminate(self.run).await.map(drop).map_err(|error| self.named(error))
     }
 
@@ -107,14 +103,6 @@ impl DurableRun {
 
     fn named(&self, error: Error) -> Error {
         error.about(&self.subject)
-    }
-
-    /// Keeps a change of the cluster's leader, as at each upgrade, from failing a request.
-    async fn wait_for_quorum(&self) -> Result<()> {
-        match self.runs.0.store.cluster_storage() {
-            Some(cluster) => cluster.wait_for_quorum().boxed().await.map_err(|error| self.named(error)),
-            None => Ok(()),
-        }
     }
 }
 

@@ -1,6 +1,8 @@
 //! Hosts that the same few lines make members of one cluster.
 
 use kailash_core::{RunStatus, testing::reserve_address, value};
+use kailash_runtime::RunSignal;
+use kailash_test_support::wait::Wait;
 
 use super::orders::{Orders, host_in, run_with};
 
@@ -40,6 +42,28 @@ async fn member_that_lacks_a_function_passes_a_signal_on() {
 
     a.run("order", "o-17").await.unwrap().signal("approve", ()).await.unwrap();
 
+    run.result().await.unwrap();
+    assert_eq!(orders.charges(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn signal_waits_until_the_cluster_has_a_leader_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let orders = Orders::with_approval();
+    let members = ["a", "b"].map(|id| (id, reserve_address()));
+    let start = |id| host_in(&folder, id).members(members).workflow(&orders.workflow).start();
+    let (a, b) = tokio::try_join!(start("a"), start("b")).unwrap();
+    let run = b.submit("order", "o-17", value!({"charge": {"item": 5}})).await.unwrap();
+    run_with(&b, RunStatus::Suspended).await;
+    a.stop().await;
+    drop(a);
+    Wait::new("no quorum").value(async || b.cluster.has_quorum(), |quorum| *quorum == Some(false)).await;
+
+    let approve = b.runs.signal(run.id(), RunSignal::new("approve", value!(null)));
+    let (approved, restarted) = tokio::join!(approve, start("a"));
+
+    let _a = restarted.unwrap();
+    approved.unwrap();
     run.result().await.unwrap();
     assert_eq!(orders.charges(), 1);
 }

@@ -17,7 +17,7 @@ use super::{
 use crate::runs::{RunStore, WeakRuns, cancel::StopMode, outcome::OutcomeParts, stopping, unknown};
 
 /// How often a request follows a run that changes its owner.
-const MAX_REDIRECTS: u32 = 30;
+const MAX_ATTEMPTS: u32 = 30;
 
 impl ClusterStorage {
     /// Makes this host the owner of a run, before the run resumes here.
@@ -111,34 +111,35 @@ pub(in crate::runs) async fn run_on_owner<T>(
     Err(refusal)
 }
 
-/// Calls `local`, or sends `request` to the owner of the run, for as long as that changes.
+/// Calls `local`, or sends `request` to the owner of the run. Waits out a change of that owner or of the cluster's
+/// leader, as at each upgrade.
 async fn follow_owner<T>(
     store: &RunStore,
     run: RunId,
     request: &RunRequest,
     local: impl Fn() -> BoxFuture<'static, Result<T>>,
 ) -> Result<Option<T>> {
-    let mut redirects = 0;
-    loop {
-        let moved = match local().await {
-            Err(error) if error.code() == TAKEN_OVER => error,
-            result => return result.map(Some),
+    let Some(cluster) = store.cluster_storage() else { return local().await.map(Some) };
+
+    for attempt in 1..=MAX_ATTEMPTS {
+        let mut error = match local().await {
+            Ok(result) => return Ok(Some(result)),
+            Err(error) => error,
         };
-        let Some(cluster) = store.cluster_storage() else { return Err(moved) };
-        if redirects == MAX_REDIRECTS {
-            return Err(owner_unreachable(format!(
-                "run {run} is moving between hosts, and none drives it yet"
-            )));
+        if error.code() == TAKEN_OVER {
+            let Err(refusal) = cluster.journals.relay(run, request.clone()).await else { return Ok(None) };
+            error = refusal;
         }
-        match cluster.journals.relay(run, request.clone()).await {
-            Err(error) if error.code() == TAKEN_OVER => {}
-            response => return response.map(|()| None),
+        // Both are refusals before the first write, so the request can be repeated.
+        if ![TAKEN_OVER, NO_QUORUM].contains(&error.code()) {
+            return Err(error);
         }
-        // The run is changing its owner.
-        redirects += 1;
+
+        cluster.wait_for_quorum().await?;
         store.cluster().refresh_now(store, run).await?;
-        tokio::time::sleep(BATCH_DELAY * redirects).await;
+        tokio::time::sleep(BATCH_DELAY * attempt).await;
     }
+    Err(owner_unreachable(format!("run {run} is moving between hosts, and none drives it yet")))
 }
 
 /// Adjusts the local outcome of a run. A run that another host took over counts as suspended, not failed.

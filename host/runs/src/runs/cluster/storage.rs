@@ -35,7 +35,7 @@ impl ClusterStorage {
     }
 
     /// Waits out an election, if this member has no quorum.
-    pub(in crate::runs) async fn wait_for_quorum(&self) -> Result<()> {
+    pub(super) async fn wait_for_quorum(&self) -> Result<()> {
         if !self.journals.has_quorum() && self.journals.catch_up().await.is_err() {
             return Err(no_quorum());
         }
