@@ -12,11 +12,16 @@ def names(errors):
     return sorted(re.sub(r"(#\d+|\[\d+\])", "", error.get("node") or "the run") for error in errors)
 
 
+def causes(report):
+    """The errors of a run, without those of the sagas that another failure happened to interrupt."""
+    return [error for error in report["errors"] if not re.match(r"step `[^`]*` was interrupted: ", error["message"])]
+
+
 def compare(expected, report, files):
     """Describes the difference from the model, if there is one."""
     if report.get("status") not in ("completed", "failed"):
         return "status", json.dumps(report)[:700]
-    reported, results, skipped = names(report["errors"]), report["results"], report["skipped"]
+    reported, results, skipped = names(causes(report)), report["results"], report["skipped"]
     if report["status"] != expected.status:
         return "status", f"{report['status']} {report['errors']}, not {expected.status} {expected.errors}"
     known = {name for group in expected.errors for name in group}
@@ -110,7 +115,7 @@ def essence(report):
     """The part of a report that must be equal across runtimes."""
     if report.get("status") not in ("completed", "failed"):
         return report.get("status")
-    errors = sorted((names([e])[0], e["code"]) for e in report["errors"])
+    errors = sorted((names([e])[0], e["code"]) for e in causes(report))
     return json.dumps([report["status"], report["results"], errors, report["skipped"]], ensure_ascii=False)
 
 
