@@ -10,7 +10,7 @@
 use std::{sync::Arc, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Result};
-use rumqttc::AsyncClient;
+use rumqttc::{AsyncClient, ConnAck};
 use tokio::{
     sync::{oneshot, watch},
     task::JoinHandle,
@@ -18,7 +18,8 @@ use tokio::{
 };
 
 use super::{
-    connection_task::{ConnectionTask, DISCONNECT_TIMEOUT, PACKET_BATCH},
+    closing::DISCONNECT_TIMEOUT,
+    connection_task::{ConnectionTask, PACKET_BATCH},
     inbox::SubscriptionInbox,
     session_store::EmptySessionStore,
     settings::ConnectOptions,
@@ -50,6 +51,18 @@ pub(super) struct BrokerCapabilities {
     pub(super) max_qos: u8,
     pub(super) retain: bool,
     pub(super) is_v311: bool,
+}
+
+impl BrokerCapabilities {
+    pub(super) fn of(ack: &ConnAck, is_v311: bool) -> Self {
+        let properties = ack.properties.as_ref();
+        Self {
+            max_packet_bytes: properties.and_then(|p| p.max_packet_size),
+            max_qos: properties.and_then(|p| p.max_qos).unwrap_or(2),
+            retain: properties.and_then(|p| p.retain_available) != Some(0),
+            is_v311,
+        }
+    }
 }
 
 /// How the broker stores the session.

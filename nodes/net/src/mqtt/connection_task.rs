@@ -1,29 +1,25 @@
 //! The task behind an [`MqttConnection`](super::connection::MqttConnection): polls rumqttc's event loop, subscribes,
 //! and reconnects.
 
-use std::{
-    hash::{DefaultHasher, Hash, Hasher},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use kailash_core::{Error, Result, Retry, exec::RetryPolicy};
-use rumqttc::{
-    AsyncClient, ConnAck, ConnectionError, DisconnectProperties, DisconnectReasonCode, Event, EventLoop,
-    Outgoing, Packet,
-};
+use kailash_core::{Error, Result, Retry};
+use rumqttc::{AsyncClient, ConnAck, ConnectionError, Event, EventLoop, Packet};
 use tokio::{
     sync::{oneshot, watch},
-    time::{Instant, timeout},
+    time::Instant,
 };
 
 use super::{
+    backoff::Backoff,
+    closing::ClosingConnection,
     connection::{BrokerCapabilities, ConnectionStatus, SessionOptions},
     error,
     inbox::SubscriptionInbox,
     linger::LingerPolicy,
     presence::{PresenceMessage, PresenceMessages, warn_of_rejection},
+    session_watch::SessionWatch,
     transport::BrokerTransport,
     version::{self, ProtocolVersion},
 };
@@ -31,10 +27,6 @@ use super::{
 /// How many packets rumqttc reads or writes at a time. At every acknowledgement it scans the packets that wait for the
 /// broker's Receive Maximum, so a larger batch would be slower.
 pub(super) const PACKET_BATCH: usize = 64;
-/// How long a DISCONNECT may take.
-pub(super) const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// A connection that is lost sooner than this counts as a failed attempt: the backoff keeps growing.
-const MIN_STABLE_UPTIME: Duration = Duration::from_secs(5);
 
 /// The task that maintains a connection to a broker.
 pub(super) struct ConnectionTask {
@@ -51,10 +43,8 @@ pub(super) struct ConnectionTask {
     is_negotiating: bool,
     /// Whether the broker has granted the subscription in its current session.
     is_subscribed: bool,
-    /// Consecutive connection attempts without a stable connection.
-    attempts: u32,
-    /// Whether the last connection that was lost had not become stable.
-    was_unstable: bool,
+    backoff: Backoff,
+    session_watch: SessionWatch,
     /// When the current connection was established.
     connected_at: Option<Instant>,
     /// The capabilities of the broker, held here until the connection is ready.
@@ -91,8 +81,8 @@ impl ConnectionTask {
             is_v311,
             is_negotiating: version == ProtocolVersion::Auto,
             is_subscribed: false,
-            attempts: 0,
-            was_unstable: false,
+            backoff: Backoff::default(),
+            session_watch: SessionWatch::new(session.persistent),
             connected_at: None,
             pending_capabilities: None,
             linger: LingerPolicy::new(Instant::now().into_std()),
@@ -226,47 +216,7 @@ impl ConnectionTask {
 
     fn handle_event(&mut self, event: Event) -> Result<()> {
         match (event, &self.subscription) {
-            (Event::Incoming(Packet::ConnAck(ack)), subscription) => {
-                self.connected_at = Some(Instant::now());
-                self.keep_alive_s = keep_alive_s(&self.events);
-                self.is_negotiating = false;
-                // From now on the broker resumes the session after a connection is lost. A session of 3.1.1 has no
-                // expiry, so each crash would leave one that collects messages for ever.
-                self.events.options.set_clean_start(self.is_v311 && !self.persistent);
-                self.events.options.clear_session_store();
-                let capabilities = broker_capabilities(&ack, self.is_v311);
-                let broker = &self.broker;
-                let session_present = ack.session_present;
-                if self.attempts > 0 {
-                    tracing::info!(
-                        target: "kailash_nodes::mqtt::connection_task",
-                        broker,
-                        session_present,
-                        "reconnected to an MQTT broker"
-                    );
-                } else {
-                    tracing::debug!(
-                        target: "kailash_nodes::mqtt::connection_task",
-                        broker,
-                        session_present,
-                        version = if self.is_v311 { "3.1.1" } else { "5" },
-                        "connected to an MQTT broker"
-                    );
-                }
-                if let Some(subscription) = subscription {
-                    self.record_session(subscription, &ack);
-                }
-                self.is_subscribed &= session_present;
-                // In 3.1.1 each SUBSCRIBE repeats the retained messages.
-                match subscription.as_ref().filter(|_| !(self.is_v311 && self.is_subscribed)) {
-                    Some(subscription) => {
-                        self.subscribe(subscription)?;
-                        self.pending_capabilities = Some(capabilities);
-                    }
-                    None => self.become_ready(capabilities),
-                }
-                Ok(())
-            }
+            (Event::Incoming(Packet::ConnAck(ack)), _) => self.handle_connack(&ack),
             (Event::Incoming(Packet::SubAck(ack)), Some(subscription)) => {
                 subscription
                     .check_suback(&ack.return_codes)
@@ -295,15 +245,53 @@ impl ConnectionTask {
         }
     }
 
-    /// Tells the `subscription` what has become of its session.
-    fn record_session(&self, subscription: &SubscriptionInbox, ack: &ConnAck) {
-        let is_lost = subscription.on_connected(ack.session_present);
-        let granted_expiry =
-            ack.properties.as_ref().and_then(|properties| properties.session_expiry_interval);
-        if self.persistent && granted_expiry == Some(0) {
-            subscription.record_loss(error::session_refused().at(self.broker.clone()));
-        } else if is_lost {
-            subscription.record_loss(error::session_lost(self.persistent).at(self.broker.clone()));
+    fn handle_connack(&mut self, ack: &ConnAck) -> Result<()> {
+        self.connected_at = Some(Instant::now());
+        self.keep_alive_s = keep_alive_s(&self.events);
+        self.is_negotiating = false;
+        self.log_connection(ack.session_present);
+
+        // From now on the broker resumes the session after a connection is lost. A session of 3.1.1 has no expiry, so each
+        // crash would leave one that collects messages for ever.
+        self.events.options.set_clean_start(self.is_v311 && !self.persistent);
+        self.events.options.clear_session_store();
+
+        if let Some(subscription) = &self.subscription {
+            let is_missing = subscription.on_connected(ack.session_present);
+            if let Some(loss) = self.session_watch.on_connected(ack, is_missing) {
+                subscription.record_loss(loss.at(self.broker.clone()));
+            }
+        }
+
+        let capabilities = BrokerCapabilities::of(ack, self.is_v311);
+        self.is_subscribed &= ack.session_present;
+        // In 3.1.1 each SUBSCRIBE repeats the retained messages.
+        match self.subscription.as_ref().filter(|_| !(self.is_v311 && self.is_subscribed)) {
+            Some(subscription) => {
+                self.subscribe(subscription)?;
+                self.pending_capabilities = Some(capabilities);
+            }
+            None => self.become_ready(capabilities),
+        }
+        Ok(())
+    }
+
+    fn log_connection(&self, session_present: bool) {
+        if self.backoff.attempts > 0 {
+            tracing::info!(
+                target: "kailash_nodes::mqtt::connection_task",
+                broker = self.broker,
+                session_present,
+                "reconnected to an MQTT broker"
+            );
+        } else {
+            tracing::debug!(
+                target: "kailash_nodes::mqtt::connection_task",
+                broker = self.broker,
+                session_present,
+                version = if self.is_v311 { "3.1.1" } else { "5" },
+                "connected to an MQTT broker"
+            );
         }
     }
 
@@ -327,17 +315,19 @@ impl ConnectionTask {
         } else if uptime.is_none() && may_be_refusal {
             error = error.with_hint("if the broker lacks MQTT 5, set `protocol_version` to 3.1.1");
         }
-        if let Some(uptime) = uptime {
-            self.record_uptime(uptime);
+
+        if let Some(subscription) = &self.subscription
+            && let Some(uptime) = uptime
+            && let Some(loss) = self.session_watch.on_disconnected(uptime)
+        {
+            subscription.record_loss(loss.at(self.broker.clone()));
         }
-        self.attempts = (self.attempts + 1).min(999);
-        let policy =
-            RetryPolicy { max_attempts: 1000, delay_ms: 100, max_delay_ms: 5000, ..RetryPolicy::default() };
-        let Some(wait) = policy.next_delay(self.attempts, &error, self.jitter()) else {
+
+        let client_id = self.events.options.client_id();
+        let Some(wait) = self.backoff.next_delay(&error, uptime, &client_id) else {
             return Err(error.with_retry(Retry::Never));
         };
-        if uptime.is_some() || self.attempts.is_power_of_two() {
-            let client_id = self.events.options.client_id();
+        if uptime.is_some() || self.backoff.attempts.is_power_of_two() {
             let hint = error.hint();
             tracing::warn!(
                 target: "kailash_nodes::mqtt::connection_task",
@@ -355,96 +345,24 @@ impl ConnectionTask {
         Ok(wait)
     }
 
-    /// Records how long a lost connection has lasted.
-    fn record_uptime(&mut self, uptime: Duration) {
-        let is_unstable = uptime < MIN_STABLE_UPTIME;
-        if !is_unstable {
-            self.attempts = 0;
-        }
-
-        // Two clients with one id disconnect each other in turn. Between those times, the node would look healthy.
-        if let Some(subscription) = &self.subscription
-            && self.persistent
-            && self.was_unstable
-            && is_unstable
-        {
-            subscription.record_loss(error::session_contested().at(self.broker.clone()));
-        }
-        self.was_unstable = is_unstable;
-    }
-
-    /// Returns a number from 0 to 1 that differs for each client and attempt.
-    fn jitter(&self) -> f64 {
-        let mut hasher = DefaultHasher::new();
-        (self.events.options.client_id(), self.attempts).hash(&mut hasher);
-        f64::from(u32::try_from(hasher.finish() >> 32).unwrap_or(0)) / (f64::from(u32::MAX) + 1.0)
-    }
-
-    /// Publishes the will, which a broker discards at a DISCONNECT. Returns whether the broker has it, or there is none.
-    async fn publish_will(&mut self) -> bool {
-        let Some(will) = &self.presence.will else { return true };
-        let Some(notice) = will.try_publish(&self.client) else { return false };
-
-        // A subscriber with a backlog has stopped reading, and would miss the acknowledgement.
-        self.transport.socket.resume();
-        let poll = async { while self.events.poll().await.is_ok() {} };
-        tokio::select! {
-            biased;
-            () = warn_of_rejection(notice, self.broker.clone()) => true,
-            _ = timeout(DISCONNECT_TIMEOUT, poll) => false,
-        }
-    }
-
-    async fn disconnect(mut self) {
+    async fn disconnect(self) {
         // The messages that arrive from now on stay with the broker.
-        let closing = self.subscription.clone().filter(|_| self.connected_at.is_some());
-        let closing = closing.map(|subscription| (subscription.now(), subscription));
+        let is_connected = self.connected_at.is_some();
+        let subscription = self.subscription.filter(|_| is_connected);
+        let began = subscription.as_ref().map(|subscription| subscription.now());
 
-        let _write_through = self.transport.socket.write_through();
-        if self.connected_at.is_some() && !self.publish_will().await {
-            // If the connection ends without a DISCONNECT, the broker publishes the will itself.
-            return;
-        }
-
-        // A session that is not persistent expires immediately.
-        let session_expiry_interval = (!self.persistent).then_some(0);
-        let properties = DisconnectProperties {
-            session_expiry_interval,
-            reason_string: None,
-            user_properties: Vec::new(),
-            server_reference: None,
+        let closing = ClosingConnection {
+            events: self.events,
+            client: self.client,
+            socket: self.transport.socket,
+            broker: self.broker,
+            will: self.presence.will,
+            is_connected,
+            is_persistent: self.persistent,
         };
-        let normal = DisconnectReasonCode::NormalDisconnection;
-        let requested = if self.connected_at.is_some() {
-            // Pending acknowledgements are sent first.
-            self.client.try_disconnect_with_properties_timeout(normal, properties, DISCONNECT_TIMEOUT)
-        } else {
-            self.client.try_disconnect_now_with_properties(normal, properties)
-        };
-        if requested.is_err() {
-            return;
-        }
-        if self.connected_at.is_some() {
-            self.transport.socket.begin_closing();
-        }
-        let mut events = self.events;
-        let socket = self.transport.socket;
-        let closed = async move {
-            while let Ok(event) = events.poll().await {
-                if event == Event::Outgoing(Outgoing::Disconnect) {
-                    break;
-                }
-            }
-            drop(events);
-            socket.closed_by_broker().await
-        };
-        if !matches!(timeout(DISCONNECT_TIMEOUT, closed).await, Ok(Ok(()))) {
-            tracing::debug!(
-                target: "kailash_nodes::mqtt::connection_task",
-                broker = self.broker,
-                "an MQTT broker did not close the connection in time after a DISCONNECT"
-            );
-        } else if let Some((began, subscription)) = closing {
+        if closing.close().await
+            && let Some((subscription, began)) = subscription.zip(began)
+        {
             subscription.on_closed(began);
         }
     }
@@ -452,14 +370,4 @@ impl ConnectionTask {
 
 fn keep_alive_s(events: &EventLoop) -> u16 {
     u16::try_from(events.options.keep_alive().as_secs()).unwrap_or(u16::MAX)
-}
-
-fn broker_capabilities(ack: &ConnAck, is_v311: bool) -> BrokerCapabilities {
-    let properties = ack.properties.as_ref();
-    BrokerCapabilities {
-        max_packet_bytes: properties.and_then(|p| p.max_packet_size),
-        max_qos: properties.and_then(|p| p.max_qos).unwrap_or(2),
-        retain: properties.and_then(|p| p.retain_available) != Some(0),
-        is_v311,
-    }
 }

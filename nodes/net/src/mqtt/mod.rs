@@ -2,7 +2,9 @@
 
 mod address;
 mod backlog;
+mod backoff;
 mod clients;
+mod closing;
 mod codec;
 mod config;
 mod connection;
@@ -21,6 +23,7 @@ mod received;
 mod reply;
 mod session;
 mod session_store;
+mod session_watch;
 mod settings;
 mod socket;
 mod source;
