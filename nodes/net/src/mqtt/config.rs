@@ -73,14 +73,6 @@ impl MqttCommonConfig<'_> {
                 setup.issues.push(Issue::from_error(&error).at(format!("config.{key}")));
             }
         }
-
-        // Only under the same id does a broker end the old connection, and publish its will, before it accepts the new one.
-        if self.birth.is_some() && self.will.is_some() && self.client_id.is_none() {
-            let message =
-                "after a quick restart, the will of the old connection may follow the new birth message";
-            let issue = Issue::warning("mqtt.will", message).at("config.will");
-            setup.issues.push(issue.hint("set a `client_id` that no other client uses"));
-        }
     }
 
     /// Returns the connection settings.

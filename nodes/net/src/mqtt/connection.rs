@@ -91,7 +91,7 @@ impl MqttConnection {
         session: SessionOptions,
         subscription: Option<Arc<SubscriptionInbox>>,
     ) -> Self {
-        let ConnectOptions { mut options, transport, version, presence } = connect;
+        let ConnectOptions { mut options, transport, version, announcer } = connect;
         let broker = transport.address.to_string();
         let socket = Arc::clone(&transport.socket);
         // A subscriber publishes only its birth message and its will.
@@ -117,7 +117,7 @@ impl MqttConnection {
             session,
             transport,
             version,
-            presence,
+            announcer,
         );
         let task = tokio::spawn(connection_task.run(stopped));
         Self { client, broker, socket, status, stop: Some(stop), task: Some(task) }

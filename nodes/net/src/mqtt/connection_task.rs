@@ -12,13 +12,13 @@ use tokio::{
 };
 
 use super::{
+    announcer::Announcer,
     backoff::Backoff,
     closing::ClosingConnection,
     connection::{BrokerCapabilities, ConnectionStatus, SessionOptions},
     error,
     inbox::SubscriptionInbox,
     linger::LingerPolicy,
-    presence::{PresenceMessage, PresenceMessages, warn_of_rejection},
     session_watch::SessionWatch,
     transport::BrokerTransport,
     version::{self, ProtocolVersion},
@@ -52,9 +52,7 @@ pub(super) struct ConnectionTask {
     linger: LingerPolicy,
     /// The keep-alive time of the present connection in seconds, which the broker may have chosen.
     keep_alive_s: u16,
-    presence: PresenceMessages,
-    /// The birth message of the present connection, until the request queue has room for it.
-    due_birth: Option<PresenceMessage>,
+    announcer: Announcer,
 }
 
 impl ConnectionTask {
@@ -65,7 +63,7 @@ impl ConnectionTask {
         session: SessionOptions,
         transport: BrokerTransport,
         version: ProtocolVersion,
-        presence: PresenceMessages,
+        announcer: Announcer,
     ) -> Self {
         let is_v311 = version == ProtocolVersion::V311;
         transport.install(&mut events.options, is_v311);
@@ -86,8 +84,7 @@ impl ConnectionTask {
             connected_at: None,
             pending_capabilities: None,
             linger: LingerPolicy::new(Instant::now().into_std()),
-            presence,
-            due_birth: None,
+            announcer,
         }
     }
 
@@ -100,7 +97,7 @@ impl ConnectionTask {
                 tokio::task::yield_now().await;
             }
             self.assign_keep_alive();
-            self.queue_birth();
+            self.announcer.queue_due(&self.client);
             let event = tokio::select! {
                 event = self.next_event() => event,
                 _ = &mut stopped => return self.disconnect().await,
@@ -170,20 +167,8 @@ impl ConnectionTask {
     /// Lets the nodes use the connection. The birth message precedes their messages and follows the subscription, so that no
     /// reaction to it is missed.
     fn become_ready(&mut self, broker: BrokerCapabilities) {
-        if let Some(birth) = &self.presence.birth {
-            self.due_birth = Some(birth.within(broker.max_qos, broker.retain));
-            self.queue_birth();
-        }
+        self.announcer.on_ready(&self.client, broker, self.keep_alive_s);
         self.set_status(ConnectionStatus::Ready(broker));
-    }
-
-    fn queue_birth(&mut self) {
-        if let Some(birth) = &self.due_birth
-            && let Some(notice) = birth.try_publish(&self.client)
-        {
-            self.due_birth = None;
-            drop(tokio::spawn(warn_of_rejection(notice, self.broker.clone())));
-        }
     }
 
     /// Handles `first`, and the other events of its batch.
@@ -339,7 +324,7 @@ impl ConnectionTask {
             );
         }
         self.pending_capabilities = None;
-        self.due_birth = None;
+        self.announcer.on_disconnected();
         self.transport.socket.resume();
         self.set_status(ConnectionStatus::Connecting(Some(error)));
         Ok(wait)
@@ -356,7 +341,7 @@ impl ConnectionTask {
             client: self.client,
             socket: self.transport.socket,
             broker: self.broker,
-            will: self.presence.will,
+            will: self.announcer.into_will(),
             is_connected,
             is_persistent: self.persistent,
         };

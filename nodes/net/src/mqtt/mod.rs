@@ -1,6 +1,7 @@
 //! MQTT nodes: `MQTTPublish` and `MQTTSubscribe`.
 
 mod address;
+mod announcer;
 mod backlog;
 mod backoff;
 mod clients;

@@ -63,7 +63,7 @@ pub(super) struct PresenceMessage {
 }
 
 /// The messages of one connection.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct PresenceMessages {
     pub(super) birth: Option<PresenceMessage>,
     pub(super) will: Option<PresenceMessage>,

@@ -171,7 +171,7 @@ pub(super) async fn end(request: &SubscriberSettings, state: &mut StageState, cx
     // A clean start discards the session, in both versions of MQTT.
     let settings = MqttSettings {
         client_id: Some(stored.client_id),
-        presence: PresenceMessages { birth: None, will: None },
+        presence: PresenceMessages::default(),
         ..request.settings.clone()
     };
     let clean = SessionOptions { expiry: Duration::ZERO, persistent: false };

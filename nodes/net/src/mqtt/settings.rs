@@ -12,7 +12,8 @@ use kailash_nodes_kit::{
 use rumqttc::{AckMode, Broker, MqttOptions, tokio_rustls::TlsConnector};
 
 use super::{
-    address::BrokerAddress, presence::PresenceMessages, transport::BrokerTransport, version::ProtocolVersion,
+    address::BrokerAddress, announcer::Announcer, presence::PresenceMessages, transport::BrokerTransport,
+    version::ProtocolVersion,
 };
 
 /// How long a broker stores the session of a disconnected client by default.
@@ -41,7 +42,7 @@ pub(super) struct ConnectOptions {
     pub(super) options: MqttOptions,
     pub(super) transport: BrokerTransport,
     pub(super) version: ProtocolVersion,
-    pub(super) presence: PresenceMessages,
+    pub(super) announcer: Announcer,
 }
 
 impl MqttSettings {
@@ -82,7 +83,9 @@ impl MqttSettings {
             socket: Arc::default(),
             max_message_bytes: None,
         };
-        Ok(ConnectOptions { options, transport, version: self.version, presence: self.presence.clone() })
+        let announcer =
+            Announcer::new(self.presence.clone(), self.address.to_string(), self.client_id.is_none());
+        Ok(ConnectOptions { options, transport, version: self.version, announcer })
     }
 
     /// Checks the secret, the CA file and the broker address against the node policy.

@@ -61,6 +61,28 @@ mod needs_mosquitto {
     }
 
     #[tokio::test]
+    async fn birth_outlasts_the_late_will_of_a_former_process() {
+        let broker = TestBroker::start().await;
+        let mut config = with_presence("5", 1).into_map().unwrap();
+        config.remove("client_id");
+        config.extend([("topics".into(), "status".into()), ("keep_alive_s".into(), 2.into())]);
+        let mut source =
+            node::<MqttSubscribe>(&broker, config.into()).unwrap().source(&flow_context()).unwrap();
+        let mut out = FlowOutput::default();
+        while out.items.is_empty() {
+            source.pull(&flow_context(), &mut out).await.unwrap();
+        }
+
+        let will = value!({"topic": "status", "payload": "offline"});
+        publish(&broker, value!({"retain": true}), will).await.unwrap();
+        while out.items.len() < 3 {
+            source.pull(&flow_context(), &mut out).await.unwrap();
+        }
+
+        assert_eq!(retained_status(&broker).await, [value!("online")]);
+    }
+
+    #[tokio::test]
     async fn subscriber_is_born_after_its_subscription_and_leaves_its_will_at_a_clean_stop() {
         for (version, qos) in VERSIONS.into_iter().flat_map(|version| [0, 1, 2].map(|qos| (version, qos))) {
             let broker = TestBroker::start().await;
