@@ -76,10 +76,6 @@ pub trait RunScope: Send + Sync {
     fn flow_name(&self) -> Option<Text> {
         None
     }
-    /// See [`Context::discards`].
-    fn discards(&self, _unit: UnitKey, _output: &str) -> bool {
-        false
-    }
     /// See [`Context::is_unread`].
     fn is_unread(&self, _unit: UnitKey, _output: &str) -> bool {
         false
@@ -318,21 +314,19 @@ impl Context {
         self.run.flow_name()
     }
 
-    /// Returns whether values of `output` are discarded. A flow discards them if no link carries them. A run retains
-    /// them as its results, but those of a node that works on items count as discarded, so that an item fails as it
-    /// does in a flow. `output` names an output or a field in it, such as `response.status_code`.
-    #[must_use]
-    pub fn discards(&self, output: &str) -> bool {
-        self.is_for_item && self.flow_start().is_none() || self.run.discards(self.unit, output)
-    }
-
-    /// Returns whether the workflow does not read `output`: it is [discarded](Self::discards), or no connection and no
-    /// declared output takes it, so that only the results of the run hold it.
+    /// Returns whether the workflow does not read `output`, which names an output or a field in it, such as
+    /// `response.status_code`. In a flow a link reads it, and in a run a connection or a declared output. Nothing reads
+    /// the outputs of a node that a run calls for each item, so that an item fails as it does in a flow.
     ///
     /// A node that [reports](super::Spec::reports_in) a failure in an output returns an error instead if that is unread.
     #[must_use]
     pub fn is_unread(&self, output: &str) -> bool {
-        self.discards(output) || self.run.is_unread(self.unit, output)
+        self.is_for_item && self.flow_start().is_none() || self.run.is_unread(self.unit, output)
+    }
+
+    /// Returns whether the outputs of this call become results of a run.
+    pub(super) fn has_results(&self) -> bool {
+        !self.is_for_item && self.flow_start().is_none()
     }
 
     /// Returns the clock of the run.

@@ -55,8 +55,8 @@ impl ReportCheck {
 
         match self.fail_on_error {
             Some(true) => false,
-            Some(false) => reporting.any(|output| !cx.discards(output)),
-            None => reporting.any(|output| !cx.is_unread(output)),
+            Some(false) if cx.has_results() => reporting.next().is_some(),
+            Some(false) | None => reporting.any(|output| !cx.is_unread(output)),
         }
     }
 }

@@ -61,8 +61,8 @@ pub trait NodeType: DeserializeOwned + JsonSchema + Send + Sync + 'static {
     }
 
     /// Returns the setting of a type that [reports failures](Spec::reports_failures). Without one, a failure fails the
-    /// node unless the workflow reads its report. With true it always does. With false it does only if the report would
-    /// be [discarded](super::Context::discards), so the results of a run count as a reader.
+    /// node unless the workflow reads its report. With true it always does. With false, the results of a run count as
+    /// a reader too.
     fn fail_on_error(&self) -> Option<bool> {
         None
     }

@@ -244,7 +244,7 @@ impl RunScope for FlowScope {
         Some(reached.any(|node| self.plan.members[node].spec_name == type_name))
     }
 
-    fn discards(&self, unit: UnitKey, output: &str) -> bool {
+    fn is_unread(&self, unit: UnitKey, output: &str) -> bool {
         let index = self.node_index(unit);
         let carries = |link: &FlowLink| {
             let path = link.path.iter().flat_map(|path| path.segments());

@@ -117,8 +117,8 @@ impl RunScope for SourceScope {
         flow.leads_to(unit, type_name)
     }
 
-    fn discards(&self, unit: UnitKey, output: &str) -> bool {
-        self.resolve(unit).is_some_and(|(flow, unit)| flow.discards(unit, output))
+    fn is_unread(&self, unit: UnitKey, output: &str) -> bool {
+        self.resolve(unit).is_some_and(|(flow, unit)| flow.is_unread(unit, output))
     }
 
     fn emit(&self, unit: UnitKey, attempt: u32, kind: EventKind) {

@@ -22,7 +22,7 @@ use super::{
 fn report_leftovers(output: &str, count: usize, cause: Option<&str>, cx: &Context) {
     // A node in a run cannot tell whether the output is linked.
     let is_in_run = cx.flow_start().is_none();
-    if !is_in_run && !cx.discards(output) {
+    if !is_in_run && !cx.is_unread(output) {
         return;
     }
 

@@ -30,7 +30,6 @@ mod s3;
 mod sdk_config;
 mod sdk_outputs;
 mod send;
-mod status_check;
 #[cfg(test)]
 mod tests;
 pub mod throttling;

@@ -27,7 +27,6 @@ use super::{
     prepared_request::PreparedRequest,
     response::BufferedResponse,
     sdk_config::{format_bools_as_python, sdk_request},
-    status_check::StatusCheck,
 };
 
 request_config! {
@@ -49,8 +48,6 @@ request_config! {
         /// Whether a status other than 2xx fails the node. If omitted, it does unless the workflow reads the status.
         #[serde(default)]
         raise_for_status: Option<bool>,
-        #[serde(skip)]
-        status_check: StatusCheck,
         #[serde(skip)]
         secret_url: Option<SecretRef>,
         /// The delay before the request in seconds.
@@ -122,12 +119,11 @@ impl NodeType for HttpRequest {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.honours_key = self.idempotent;
-        self.status_check = StatusCheck::from_config(self.raise_for_status);
         if let Some(poll) = &self.poll {
             self.checked_poll = Some(poll.configure(setup)?);
             // A poll only reads, whatever its method, and the page of an error holds no items.
             self.idempotent = true;
-            self.status_check = StatusCheck::Always;
+            self.raise_for_status = Some(true);
         }
         self.send_options().validate(setup);
         check_url(setup);
@@ -156,7 +152,7 @@ impl NodeType for HttpRequest {
         let runner = RequestRunner {
             executor: self.send_options().executor(cx.services)?,
             format: self.response_format,
-            status_check: self.status_check,
+            raise_for_status: self.raise_for_status,
             idempotent: self.idempotent,
             auth: self.send_options().input_auth(In::LEN)?,
             form: self.outputs,
@@ -189,7 +185,7 @@ impl NodeType for HttpRequest {
 pub(super) struct RequestRunner {
     pub(super) executor: RequestExecutor,
     pub(super) format: ResponseFormat,
-    pub(super) status_check: StatusCheck,
+    pub(super) raise_for_status: Option<bool>,
     pub(super) idempotent: bool,
     /// The authentication that reads its secrets from inputs, if any.
     pub(super) auth: Option<InputAuth>,
@@ -246,7 +242,8 @@ impl RequestRunner {
             self.executor.send(request, cx).await?
         };
         let status = received.status;
-        if !status.is_success() && self.status_check.fails(STATUS_REPORTS, cx) {
+        let is_unread = || STATUS_REPORTS.iter().all(|report| cx.is_unread(report));
+        if !status.is_success() && self.raise_for_status.unwrap_or_else(is_unread) {
             return Err(received.status_error(idempotent, cx));
         }
         received.warn_of_unparsed_json(self.format, cx);

@@ -20,7 +20,6 @@ use crate::http::{
     config::{bind_auth, check_seconds, check_url, duration, request_config, secret_url},
     parts::parse_method,
     request::{In, Out, RequestRunner, STATUS_REPORTS, checked_reference},
-    status_check::StatusCheck,
 };
 
 /// The upper bound of `max_requests` and `burst_limit`.
@@ -59,8 +58,6 @@ request_config! {
         /// Whether a status other than 2xx fails the node. If omitted, it does unless the workflow reads the status.
         #[serde(default)]
         raise_for_status: Option<bool>,
-        #[serde(skip)]
-        status_check: StatusCheck,
         #[serde(skip)]
         secret_url: Option<SecretRef>,
     }
@@ -105,7 +102,6 @@ impl NodeType for RateLimitedApi {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.honours_key = self.idempotent;
-        self.status_check = StatusCheck::from_config(self.raise_for_status);
         self.send_options().validate(setup);
         check_url(setup);
         self.secret_url = secret_url(setup);
@@ -159,13 +155,20 @@ impl NodeType for RateLimitedApi {
             max_wait: duration(self.max_wait_s)?,
         });
         let format = self.response_format;
-        let status_check = self.status_check;
+        let raise_for_status = self.raise_for_status;
         let idempotent = self.idempotent;
         let auth = self.send_options().input_auth(In::LEN)?;
         let form = OutputForm::Own;
         let secret_url = checked_reference(self.secret_url.as_ref(), cx)?;
-        let runner =
-            Arc::new(RequestRunner { executor, format, status_check, idempotent, auth, form, secret_url });
+        let runner = Arc::new(RequestRunner {
+            executor,
+            format,
+            raise_for_status,
+            idempotent,
+            auth,
+            form,
+            secret_url,
+        });
         Ok(Body::future(move |inputs, cx| {
             let runner = Arc::clone(&runner);
             async move {

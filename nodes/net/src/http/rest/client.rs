@@ -34,7 +34,6 @@ use crate::http::{
     parts::{add_params, encode_body, header_map, parse_method},
     prepared_request::PreparedRequest,
     sdk_config::{format_bools_as_python, rewrite_pagination, sdk_request},
-    status_check::StatusCheck,
 };
 
 /// The input that supplies the base URL if the config has none.
@@ -64,8 +63,6 @@ request_config! {
         /// With pagination or over a stream, it always does.
         #[serde(default)]
         raise_for_status: Option<bool>,
-        #[serde(skip)]
-        status_check: StatusCheck,
         /// The pagination of the service. Without it, the node sends a single request.
         #[serde(default)]
         pagination: Option<Pagination>,
@@ -128,7 +125,6 @@ impl NodeType for RestClient {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.honours_key = self.idempotent;
-        self.status_check = StatusCheck::from_config(self.raise_for_status);
         self.send_options().validate(setup);
         if self.base_url.is_none() && self.outputs.is_sdk() {
             let input = Input::required(BASE_URL, Kind::Text, "The base URL of all resources.");
@@ -178,7 +174,7 @@ impl NodeType for RestClient {
                 .map(|index| (index, self.clone())),
             headers: self.headers()?,
             format: self.response_format,
-            status_check: self.status_check,
+            raise_for_status: self.raise_for_status,
             idempotent: self.idempotent,
             pagination: self.pagination.clone(),
             auth: self.send_options().input_auth(Self::spec().ports.inputs.len())?,
@@ -243,7 +239,7 @@ struct RestService {
     base_url_input: Option<(usize, RestClient)>,
     headers: HeaderMap,
     format: ResponseFormat,
-    status_check: StatusCheck,
+    raise_for_status: Option<bool>,
     idempotent: bool,
     pagination: Option<Pagination>,
     /// The authentication that reads its secrets from inputs, if any.
@@ -330,7 +326,8 @@ impl RestService {
         }
         let response = self.executor.send(request.clone(), cx).await?;
         let status = response.status;
-        if !status.is_success() && self.status_check.fails(&["status_code", "success"], cx) {
+        let is_unread = || cx.is_unread("status_code") && cx.is_unread("success");
+        if !status.is_success() && self.raise_for_status.unwrap_or_else(is_unread) {
             return Err(response.status_error(request.idempotent, cx));
         }
         response.warn_of_unparsed_json(self.format, cx);
