@@ -118,9 +118,7 @@ pub mod code {
 ///
 /// See [`kailash_nodes_data`].
 pub mod data {
-    #[doc(hidden)]
-    pub use kailash_nodes_data::needs_formula_escape;
-    pub use kailash_nodes_data::{register_data_types as register, table};
+    pub use kailash_nodes_data::{needs_formula_escape, register_data_types as register, table};
     pub use kailash_nodes_kit::{atomic::AtomicFile, compare, files::WorkDir, temporary::TemporaryFolder};
 }
 

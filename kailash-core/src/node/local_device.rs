@@ -6,7 +6,7 @@ use crate::Text;
 
 const ENV_VAR: &str = "KAILASH_NODE_DEVICE";
 
-/// The name under which this host is enrolled at a hub. Not a stable interface.
+/// The name under which this host is enrolled at a hub.
 ///
 /// The card of a device is copied with the state of its flows, so whatever must be unique to a device includes this name.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -32,7 +32,6 @@ pub use failure_report::FailureReport;
 pub use inputs::Inputs;
 pub use item::{Item, Origin};
 pub use keyed_state::{KeyState, KeyedState};
-#[doc(hidden)]
 pub use local_device::LocalDevice;
 pub use outcome::{Outcome, Wake, Woken};
 pub use outputs::Outputs;

@@ -36,8 +36,7 @@ pub trait Emit: Send {
     }
 
     /// Returns whether the flow stores checkpoints of the source, and has none yet. An empty state does not show that,
-    /// because a source may remove its entries. Not a stable interface.
-    #[doc(hidden)]
+    /// because a source may remove its entries.
     fn is_before_first_checkpoint(&self) -> bool {
         false
     }

@@ -85,7 +85,6 @@ impl Journal {
     ///
     /// # Errors
     /// Kind `Conflict`, code `signal.key`, if its key belongs to another name or value; those of [`Journal::history`].
-    #[doc(hidden)]
     pub async fn has_signal(&self, run: RunId, signal: &RunSignal) -> Result<bool> {
         if signal.key.is_none() {
             return Ok(false);

@@ -33,7 +33,6 @@ mod transfer;
 mod xml;
 
 pub use data_types::register as register_data_types;
-#[doc(hidden)]
 pub use formula::needs_formula_escape;
 use kailash_core::{Registry, Result};
 

@@ -91,7 +91,7 @@ impl Runs {
     }
 
     /// Returns the time that `run` is for, if it was given one.
-    #[doc(hidden)]
+    #[must_use]
     pub fn time_of(&self, run: RunId) -> Option<Timestamp> {
         self.0.store.state.locked().table.facts_mut(run)?.logical_time
     }

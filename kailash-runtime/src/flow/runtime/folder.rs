@@ -53,21 +53,19 @@ impl FlowRuntime {
     }
 
     /// Removes the [retained](Self::retain_ledgers) ledgers of the flow in `folder`, which has ended. Its dead letters
-    /// stay, and can still be sent again. Not a stable interface. Blocks.
+    /// stay, and can still be sent again. Blocks.
     ///
     /// # Errors
     /// Storage errors.
-    #[doc(hidden)]
     pub fn remove_ended(folder: &Path) -> Result<()> {
         LedgerStore::remove_all(folder)
     }
 
     /// Records that the stopped flow in `folder` has just been restored from a backup. Its consumers on other hosts then
-    /// do not get the items again that the backup has. Not a stable interface. Blocks.
+    /// do not get the items again that the backup has. Blocks.
     ///
     /// # Errors
     /// Code `log.locked` while the flow runs; storage errors.
-    #[doc(hidden)]
     pub fn mark_restored(folder: &Path) -> Result<()> {
         match LedgerStore::find(folder)? {
             Some(store) => RestorePoints::record(&store),
