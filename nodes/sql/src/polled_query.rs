@@ -17,7 +17,6 @@ use kailash_nodes_kit::{
     column_names::number_repeats,
     poll::{Fetch, Position, query_answer},
 };
-use tokio::sync::Mutex;
 
 use crate::{
     comparisons::Operand,
@@ -38,8 +37,6 @@ pub(crate) struct PolledQuery {
     executor: Arc<QueryExecutor>,
     /// The columns of the cursor. Without any, the query is sent as it is.
     cursor: Vec<String>,
-    /// The columns of the query. They are read again after a failure, because a table may have changed.
-    described: Mutex<Option<ResultColumns>>,
 }
 
 /// The columns of the result of a query.
@@ -79,11 +76,8 @@ impl Fetch for PolledQuery {
             return Ok(query_answer(rows, false));
         };
 
-        let described = self.described.lock().await.take();
-        let columns = match described {
-            Some(columns) => columns,
-            None => self.describe(&pool, statement, &cx).await?,
-        };
+        // A column may have changed its type since the last page.
+        let columns = self.describe(&pool, statement, &cx).await?;
         let page = self.page_statement(&query, parameters, &columns, &position, dialect)?;
         let (rows, summary, _) = self.executor.execute(&pool, &page, &cx).await?;
         // PostgreSQL accepts too few names, which would then belong to other columns.
@@ -95,7 +89,6 @@ impl Fetch for PolledQuery {
 
         let first_type = columns.type_of(first_field);
         let is_typed = TIME_TYPES.contains(&first_type) || DECIMAL_TYPES.contains(&first_type);
-        *self.described.lock().await = Some(columns);
         // SQLite has neither kind of type, whatever a column declares.
         Ok(query_answer(rows, dialect == Dialect::Sqlite || !is_typed))
     }
@@ -103,7 +96,7 @@ impl Fetch for PolledQuery {
 
 impl PolledQuery {
     pub(crate) fn new(executor: Arc<QueryExecutor>, cursor: Vec<String>) -> Self {
-        Self { executor, cursor, described: Mutex::default() }
+        Self { executor, cursor }
     }
 
     async fn describe(

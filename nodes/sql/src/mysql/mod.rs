@@ -42,7 +42,7 @@ const SESSION_SETTINGS: &str = "SET SESSION autocommit = 1, completion_type = 0,
 const FIND_DIRTY_READS: &str = "SHOW SESSION VARIABLES WHERE Value = 'READ-UNCOMMITTED' \
                                 AND Variable_name IN ('transaction_isolation', 'tx_isolation')";
 
-/// The first words of statements after which the cached descriptions of tables and results may be wrong.
+/// The first words of statements after which the cached descriptions of results may be wrong.
 const SCHEMA_VERBS: [&str; 4] = ["create", "alter", "drop", "rename"];
 
 /// A connection to MySQL or MariaDB. Dropping it ends its running statement on the server.
@@ -119,7 +119,6 @@ impl MySqlSession {
         let changed = self.conclude(outcome)?;
 
         if SCHEMA_VERBS.contains(&statement.first_word.as_str()) {
-            self.tables.clear();
             self.driver()?.clear_cached_statements().await.map_err(|error| to_failure(&error))?;
         }
         Ok(changed)
@@ -161,7 +160,6 @@ impl MySqlSession {
             }
             Err(failure) => {
                 self.is_running = !failure.usable;
-                self.tables.clear();
                 Err(if self.is_read_only { failure.for_read_only_node() } else { failure })
             }
         }

@@ -1,19 +1,14 @@
-//! Reads the columns and the unique keys of tables, and caches them briefly.
+//! Reads the columns and the unique keys of tables.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
-    time::Duration,
 };
 
 use sqlx::{AssertSqlSafe, Executor, Row, mysql::MySqlRow};
-use tokio::time::Instant;
 
 use super::{MySqlSession, column_kind::ColumnKind, error::to_failure};
 use crate::error::SqlResult;
-
-/// How long another client's change of a table may stay unnoticed. A busy connection reads a table once in this time.
-const CACHE_LIFETIME: Duration = Duration::from_secs(2);
 
 /// A column of a table.
 pub(super) struct ColumnDescription {
@@ -25,50 +20,22 @@ pub(super) struct ColumnDescription {
     pub(super) is_invisible: bool,
 }
 
-/// The columns of each unique index, in lower case.
-type UniqueKeys = Vec<BTreeSet<String>>;
-
-/// What a connection has read about tables, by their quoted names.
-#[derive(Default)]
-pub(super) struct TableCache {
-    columns: HashMap<String, Arc<[ColumnDescription]>>,
-    unique_keys: HashMap<String, UniqueKeys>,
-    expires: Option<Instant>,
-}
-
-impl TableCache {
-    pub(super) fn clear(&mut self) {
-        *self = Self::default();
-    }
-
-    fn drop_expired(&mut self) {
-        let now = Instant::now();
-        if self.expires.is_none_or(|expires| expires <= now) {
-            *self = Self { expires: Some(now + CACHE_LIFETIME), ..Self::default() };
-        }
-    }
-}
+/// The columns that a connection has read, by the quoted name of their table, each with the definition that they had.
+pub(super) type TableCache = HashMap<String, (String, Arc<[ColumnDescription]>)>;
 
 impl MySqlSession {
-    /// Returns the columns of the table at `path`. It has none if the server does not show it to this user.
+    /// Returns the present columns of the table at `path`. It has none if the server does not show it to this user.
     pub(super) async fn columns_of(&mut self, path: &[String]) -> SqlResult<Arc<[ColumnDescription]>> {
         let table = quote_path(path);
-        self.tables.drop_expired();
-        if let Some(columns) = self.tables.columns.get(&table) {
+        // `SHOW COLUMNS` fills a temporary table, and so takes several times as long as reading the definition.
+        let definition = self.definition_of(&table).await?;
+        if let Some((known, columns)) = self.tables.get(&table)
+            && definition.as_ref() == Some(known)
+        {
             return Ok(Arc::clone(columns));
         }
 
-        let rows = match self.show(format!("SHOW COLUMNS FROM {table}")).await {
-            Ok(rows) => rows,
-            // The name may belong to no table. If it must, the statement itself has the better error.
-            Err(failure)
-                if matches!(failure.error.code(), "sql.missing" | "sql.denied" | "sql.statement") =>
-            {
-                Vec::new()
-            }
-            Err(failure) => return Err(failure),
-        };
-
+        let rows = self.show_if_visible(format!("SHOW COLUMNS FROM {table}")).await?;
         let describe = |row: &MySqlRow| ColumnDescription {
             name: cell(row, "Field"),
             kind: ColumnKind::parse(&cell(row, "Type")),
@@ -76,18 +43,24 @@ impl MySqlSession {
             is_invisible: cell(row, "Extra").contains("invisible"),
         };
         let columns: Arc<[_]> = rows.iter().map(describe).collect();
-        self.tables.columns.insert(table, Arc::clone(&columns));
+        if let Some(definition) = definition {
+            self.tables.insert(table, (definition, Arc::clone(&columns)));
+        }
         Ok(columns)
+    }
+
+    /// Returns the statement that would create the columns of `table`. A view has none, because it follows its tables.
+    async fn definition_of(&mut self, table: &str) -> SqlResult<Option<String>> {
+        let rows = self.show_if_visible(format!("SHOW CREATE TABLE {table}")).await?;
+        let statement = rows.first().map(|row| cell(row, "Create Table")).unwrap_or_default();
+        // The options after the columns have the next value of `AUTO_INCREMENT`.
+        Ok(statement.split_once("\n)").map(|(columns, _)| columns.to_owned()))
     }
 
     /// Returns whether the table at `path` has a unique index of exactly the columns `keys`.
     pub(super) async fn has_unique_key(&mut self, path: &[String], keys: &[String]) -> SqlResult<bool> {
         let table = quote_path(path);
         let keys: BTreeSet<String> = keys.iter().map(|key| key.to_lowercase()).collect();
-        self.tables.drop_expired();
-        if let Some(unique_keys) = self.tables.unique_keys.get(&table) {
-            return Ok(unique_keys.contains(&keys));
-        }
 
         let mut indexes = BTreeMap::<String, BTreeSet<String>>::new();
         for row in self.show(format!("SHOW INDEX FROM {table}")).await? {
@@ -96,10 +69,19 @@ impl MySqlSession {
             }
         }
 
-        let unique_keys: UniqueKeys = indexes.into_values().collect();
-        let is_unique = unique_keys.contains(&keys);
-        self.tables.unique_keys.insert(table, unique_keys);
-        Ok(is_unique)
+        Ok(indexes.values().any(|index| *index == keys))
+    }
+
+    /// Returns no rows for a name that belongs to no table. If it must, the statement itself has the better error.
+    async fn show_if_visible(&mut self, sql: String) -> SqlResult<Vec<MySqlRow>> {
+        match self.show(sql).await {
+            Err(failure)
+                if matches!(failure.error.code(), "sql.missing" | "sql.denied" | "sql.statement") =>
+            {
+                Ok(Vec::new())
+            }
+            outcome => outcome,
+        }
     }
 
     async fn show(&mut self, sql: String) -> SqlResult<Vec<MySqlRow>> {

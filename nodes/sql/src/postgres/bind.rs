@@ -125,7 +125,7 @@ pub(super) fn type_name(type_info: &PgTypeInfo) -> String {
 }
 
 /// Returns the base type of a domain, or any other type unchanged.
-pub(super) fn base_type(type_info: &PgTypeInfo) -> &PgTypeInfo {
+fn base_type(type_info: &PgTypeInfo) -> &PgTypeInfo {
     match type_info.kind() {
         PgTypeKind::Domain(inner) => base_type(inner),
         _ => type_info,

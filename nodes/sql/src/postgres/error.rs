@@ -30,7 +30,7 @@ pub(super) fn to_failure(
     };
     // After a failover only a new connection finds the new primary.
     let usable = !is_fatal(database.code()) && database.code() != READ_ONLY;
-    // A type mismatch may mean that the column changed after the driver cached the statement.
+    // A type mismatch may mean that the column changed after the server named its type.
     let stale = database.code() == "42804" || translated.code() == "sql.stale";
     let error = match location {
         Some(location) => translated.at(location),

@@ -15,17 +15,15 @@ mod rejected_row;
 mod time;
 mod transport;
 
-use std::time::Instant;
-
 use futures_util::{FutureExt, TryStreamExt};
 use kailash_core::{Result, Text, Value};
 use sqlx::{
     AssertSqlSafe, Column, ConnectOptions, Connection as _, Either, Executor, PgConnection, Row, SqlSafeStr,
     Statement as _,
-    postgres::{PgArguments, PgConnectOptions, PgTypeInfo},
+    postgres::{PgArguments, PgConnectOptions},
 };
 
-use self::error::to_failure;
+use self::{error::to_failure, parameter_types::append_types};
 use crate::{
     error::{SqlFailure, SqlResult, from_connect, result_error},
     row_batcher::RowBatcher,
@@ -52,10 +50,6 @@ pub(crate) fn configure(options: PgConnectOptions) -> PgConnectOptions {
 /// A connection to PostgreSQL.
 pub(crate) struct PostgresConnection {
     connection: Box<PgConnection>,
-    /// The types of the parameters of the last statement that was prepared.
-    types: Vec<PgTypeInfo>,
-    /// When the cached types that may drop a part of a value must be read again.
-    types_expire_at: Instant,
     /// Whether the connection goes through a pooler.
     pooled: bool,
     /// Whether the server can check during a statement that its client is still connected.
@@ -98,7 +92,7 @@ impl PostgresConnection {
             );
             checks_client = false;
         }
-        Ok(Self { connection, types: Vec::new(), types_expire_at: Instant::now(), pooled, checks_client })
+        Ok(Self { connection, pooled, checks_client })
     }
 
     /// Returns whether the server still responds.
@@ -114,26 +108,12 @@ impl PostgresConnection {
         batcher: &mut RowBatcher<'_>,
     ) -> SqlResult<u64> {
         let outcome = match self.run_once(statement, read_only, batcher).await {
-            Err(failure)
-                if failure.usable
-                    && (failure.stale || self.parameter_types_changed(&failure, statement).await) =>
-            {
+            Err(failure) if failure.usable && failure.stale => {
                 self.run_once(statement, read_only, batcher).await
             }
             outcome => outcome,
         };
         if read_only { outcome.map_err(SqlFailure::for_read_only_node) } else { outcome }
-    }
-
-    /// Returns whether `failure` may come from parameter types cached before a schema change. A failed statement has
-    /// had no effect.
-    async fn parameter_types_changed(&mut self, failure: &SqlFailure, statement: &SqlStatement) -> bool {
-        // No types are cached through a pooler.
-        if self.pooled || failure.error.code() != "sql.value" || statement.values.is_empty() {
-            return false;
-        }
-        let before = std::mem::take(&mut self.types);
-        self.prepare(statement).await.is_ok() && self.types != before
     }
 
     async fn run_once(
@@ -196,10 +176,6 @@ impl PostgresConnection {
         statement: &SqlStatement,
         batcher: &mut RowBatcher<'_>,
     ) -> SqlResult<u64> {
-        if matches!(statement.first_word.as_str(), "alter" | "drop") {
-            self.types_expire_at = Instant::now();
-        }
-
         let (rendered, arguments) = self.prepare(statement).await?;
         let failed = |error: sqlx::Error| to_failure(&error, Some((statement, &rendered)));
         if statement.is_described {
@@ -248,9 +224,9 @@ impl PostgresConnection {
             let types: Vec<_> = statement.values.iter().map(bind::type_of).collect();
             return Ok((uncast, bind::arguments(bind::encode_parameters(&types, &statement.values)?)?));
         }
+
         let types = self.parameter_types(&uncast.sql).await;
-        self.types = types.map_err(|error| to_failure(&error, Some((statement, &uncast))))?;
-        let types = &self.types;
+        let types = types.map_err(|error| to_failure(&error, Some((statement, &uncast))))?;
         let mut values = statement.values.clone();
         for assignment in &statement.assignments.columns {
             let index = assignment.parameter;
@@ -258,12 +234,14 @@ impl PostgresConnection {
                 values[index] = Value::Null;
             }
         }
-        let parameters = bind::encode_parameters(types, &values)?;
-        let rendered = if parameters.iter().any(bind::BoundParameter::is_text) {
+
+        let parameters = bind::encode_parameters(&types, &values)?;
+        let mut rendered = if parameters.iter().any(bind::BoundParameter::is_text) {
             statement.render(|index, sql| bind::write_placeholder(index, parameters.get(index), sql))
         } else {
             uncast
         };
+        append_types(&mut rendered.sql, &types);
         Ok((rendered, bind::arguments(parameters)?))
     }
 }

@@ -1,40 +1,37 @@
-//! Asks the server for the types of a statement's parameters.
+//! Keeps the parameters of a statement at the present types of their columns.
 //!
-//! The driver caches them with the statement. After a column has changed its type, most values fail with the former
-//! one, and the statement is prepared again. But some types accept a value and drop a part of it.
+//! A prepared statement keeps the types with which it was parsed. After a column has changed, the server would convert
+//! a value to the former type first, and drop its zone or its last digits. So the server is asked before each statement,
+//! which takes one round trip. The driver caches statements by their text, so a comment decides whether one is reused.
 
-use std::time::{Duration, Instant};
+use std::hash::{BuildHasher, RandomState};
 
-use sqlx::{
-    AssertSqlSafe, Connection, Either, Executor, SqlSafeStr, Statement, TypeInfo, postgres::PgTypeInfo,
-};
+use sqlx::{AssertSqlSafe, Connection, Either, Executor, SqlSafeStr, Statement, postgres::PgTypeInfo};
 
-use super::{PostgresConnection, bind::base_type};
+use super::PostgresConnection;
+use crate::statement::write;
 
-/// How long such a type is taken from the cache. Preparing a statement again takes three round trips.
-const CACHE_LIFETIME: Duration = Duration::from_secs(1);
+/// Each question leaves a prepared statement on the server. Closing takes a round trip, so it waits for this many.
+const MAX_OPEN_STATEMENTS: usize = 32;
 
 impl PostgresConnection {
+    /// Returns the types that the server infers now for the parameters of `sql`.
     pub(super) async fn parameter_types(&mut self, sql: &str) -> sqlx::Result<Vec<PgTypeInfo>> {
-        let types = self.cached_parameter_types(sql).await?;
-        // Through a pooler, no statement outlives its transaction.
-        if self.pooled || Instant::now() < self.types_expire_at || !types.iter().any(drops_detail) {
-            return Ok(types);
+        if self.connection.cached_statements_size() >= MAX_OPEN_STATEMENTS {
+            self.connection.clear_cached_statements().await?;
         }
 
-        self.connection.clear_cached_statements().await?;
-        self.types_expire_at = Instant::now() + CACHE_LIFETIME;
-        self.cached_parameter_types(sql).await
-    }
-
-    async fn cached_parameter_types(&mut self, sql: &str) -> sqlx::Result<Vec<PgTypeInfo>> {
-        let prepared = self.connection.prepare(AssertSqlSafe(sql).into_sql_str()).await?;
+        // A counter would repeat in other clients, with which a pooler shares its statements.
+        let unique = format!("{sql}\n-- {:x}", RandomState::new().hash_one(0));
+        let prepared = self.connection.prepare(AssertSqlSafe(unique).into_sql_str()).await?;
         Ok(prepared.parameters().and_then(Either::left).unwrap_or_default().to_vec())
     }
 }
 
-/// Returns whether the type ignores the zone, the time of day or the last digits of a value.
-fn drops_detail(type_info: &PgTypeInfo) -> bool {
-    let name = base_type(type_info).name().trim_end_matches("[]");
-    matches!(name, "DATE" | "TIME" | "TIMESTAMP" | "FLOAT4" | "MONEY")
+/// Adds `types` to the text of a statement, so that it is prepared again when they change.
+pub(super) fn append_types(sql: &mut String, types: &[PgTypeInfo]) {
+    sql.push_str("\n--");
+    for oid in types.iter().filter_map(PgTypeInfo::oid) {
+        write(sql, format_args!(" {}", oid.0));
+    }
 }

@@ -170,6 +170,13 @@ impl TestDatabase {
             self.sql(query, Value::Null).await.unwrap();
         }
     }
+
+    /// Like [`Self::execute_all`], on a connection that no other node uses.
+    pub(super) async fn execute_elsewhere<const N: usize>(&self, queries: [&str; N]) {
+        for query in queries {
+            self.node(value!({"pool_size": 2})).run(value!({"query": query})).await.unwrap();
+        }
+    }
 }
 
 /// Returns a SQLite, a PostgreSQL and a MariaDB database.

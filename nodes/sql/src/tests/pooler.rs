@@ -128,9 +128,13 @@ mod needs_postgres {
     }
 
     #[tokio::test]
-    async fn a_direct_connection_keeps_its_prepared_statements() {
+    async fn a_direct_connection_keeps_a_few_prepared_statements() {
         let db = TestDatabase::postgres().await;
-        db.sql("SELECT ?::int", value!([1])).await.unwrap();
-        assert_eq!(db.rows("SELECT count(*) FROM pg_prepared_statements", Value::Null).await, value!([[2]]));
+        for number in 0..200 {
+            db.sql("SELECT ?::int", value!([number])).await.unwrap();
+        }
+
+        let query = "SELECT count(*) BETWEEN 2 AND 40 FROM pg_prepared_statements";
+        assert_eq!(db.rows(query, Value::Null).await, value!([[true]]));
     }
 }

@@ -136,12 +136,14 @@ mod needs_database_servers {
     }
 
     #[tokio::test]
-    async fn a_column_that_gains_a_zone_or_digits_gets_them() {
+    async fn value_gets_the_type_that_another_client_has_just_given_its_column() {
         let db = TestDatabase::postgres().await;
         for (before, after, input, expected) in [
             ("timestamp", "timestamptz", value!("2024-05-01T12:00:00+02:00"), value!("2024-05-01T10:00:00Z")),
             ("date", "timestamp", value!("2024-05-01T12:00:00"), value!("2024-05-01T12:00:00")),
             ("float4", "float8", value!(0.123_456_789_012), value!(0.123_456_789_012)),
+            ("int4", "text", value!("007"), value!("007")),
+            ("float8", "int8", value!(7), value!(7)),
         ] {
             let bulk = db.bulk(value!({"table": "t", "on_conflict": "error"}));
             let write = async || {
@@ -151,7 +153,7 @@ mod needs_database_servers {
             db.execute_all(["DROP TABLE IF EXISTS t", &format!("CREATE TABLE t (x {before})")]).await;
             write().await;
 
-            db.execute_all(["DELETE FROM t", &format!("ALTER TABLE t ALTER x TYPE {after}")]).await;
+            db.execute_elsewhere(["DELETE FROM t", &format!("ALTER TABLE t ALTER x TYPE {after}")]).await;
             write().await;
 
             let rows = db.rows(&format!("SELECT x::{after} FROM t"), Value::Null).await;

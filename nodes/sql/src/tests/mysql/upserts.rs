@@ -18,6 +18,26 @@ mod needs_mariadb {
     }
 
     #[tokio::test]
+    async fn value_gets_the_type_that_another_client_has_just_given_its_column() {
+        let db = TestDatabase::mariadb().await;
+        db.execute_all(["CREATE TABLE t (x DATE)", "CREATE VIEW v AS SELECT x FROM t"]).await;
+        let time = "2026-03-02T14:30:00Z";
+        let write = async || {
+            for table in ["t", "v"] {
+                db.sql(&format!("INSERT INTO {table} VALUES (?)"), value!([time])).await.unwrap();
+                let bulk = db.bulk(value!({"table": table, "on_conflict": "error"}));
+                bulk.run(value!({"rows": [{"x": time}]})).await.unwrap();
+            }
+        };
+        write().await;
+
+        db.execute_elsewhere(["DELETE FROM t", "ALTER TABLE t MODIFY x DATETIME"]).await;
+        write().await;
+
+        assert_eq!(db.rows("SELECT DISTINCT x FROM t", Value::Null).await, value!([["2026-03-02T14:30:00"]]));
+    }
+
+    #[tokio::test]
     async fn conflict_in_another_index_changes_no_row() {
         let db = TestDatabase::mariadb().await;
         db.execute_all([

@@ -156,6 +156,29 @@ mod needs_database_servers {
     }
 
     #[tokio::test]
+    async fn cursor_follows_a_change_of_its_type() {
+        let db = TestDatabase::mariadb().await;
+        db.execute_all(["CREATE TABLE t (id INT, c FLOAT)", "INSERT INTO t VALUES (1, 0.5)"]).await;
+        let cx = flow_context();
+        let poll = value!({"every": 0.01, "cursor": "c", "page_size": 1, "overlap": 0});
+        let mut source = db.node(value!({"query": "SELECT * FROM t", "poll": poll})).source(&cx).unwrap();
+        let mut out = FlowOutput::default();
+        while out.items.is_empty() {
+            source.pull(&cx, &mut out).await.unwrap();
+        }
+
+        // As a `FLOAT`, 0.6 is 0.60000002, which lies behind the next rows.
+        let rows =
+            "INSERT INTO t VALUES (2, 0.6), (3, 0.600000001), (4, 0.600000002), (5, 0.600000003), (6, 1)";
+        db.execute_elsewhere(["ALTER TABLE t MODIFY c DOUBLE", rows]).await;
+        while out.items.last().and_then(|row| row.get("id")) != Some(&value!(6)) {
+            source.pull(&cx, &mut out).await.unwrap();
+        }
+
+        assert_eq!(out.items.len(), 6);
+    }
+
+    #[tokio::test]
     async fn zero_date_and_uncommitted_row_are_not_read() {
         let server = MariaDbServer::with_options(&["--transaction-isolation=READ-UNCOMMITTED"]);
         let db = TestDatabase::with_secret(&server.address(DATABASE));
