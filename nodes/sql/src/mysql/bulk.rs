@@ -1,8 +1,8 @@
 //! Bulk inserts into MySQL, with `ON DUPLICATE KEY UPDATE`.
 //!
 //! That clause names no key: it applies to every unique index, and to none if there is none. So the keys are checked
-//! first, and the statement fails if a row meets another row through a different index. `INSERT IGNORE` is not used,
-//! because it also ignores values that do not fit.
+//! first, and the statement fails if a row meets a row with another key: through a different index, or because the
+//! default collations equate `Tür` and `tur`. `INSERT IGNORE` is not used, because it also ignores values that do not fit.
 
 use kailash_core::{Error, Text, Value};
 use sqlx::{AssertSqlSafe, Executor, Row};
@@ -140,13 +140,18 @@ fn insert_sql(table: &UpsertTable, columns: &[Text], rows: usize) -> String {
 
     // An assignment that changes nothing carries the check of the keys and the count of skipped rows.
     let carrier = quote(table.keys.first().map_or(columns[0].as_str(), String::as_str));
+    let updated = table.updated_columns(columns);
     let mut conditions = Vec::new();
-    for key in table.keys.iter().map(|key| quote(key)) {
+    for name in &table.keys {
+        let key = quote(name);
+        let mut is_same = format!("{key} <=> VALUES({key})");
+        if !updated.contains(&name.as_str()) {
+            is_same = format!("{is_same} AND CAST({key} AS BINARY) <=> CAST(VALUES({key}) AS BINARY)");
+        }
         // It names the column, so that the server does not evaluate it in advance.
         let two_rows = format!("(SELECT {key} IS NULL UNION ALL SELECT TRUE)");
-        conditions.push(format!("({key} <=> VALUES({key}) OR {two_rows})"));
+        conditions.push(format!("({is_same} OR {two_rows})"));
     }
-    let updated = table.updated_columns(columns);
     if updated.is_empty() {
         conditions.push("(@kailash_skipped := @kailash_skipped + 1)".into());
     }
@@ -162,8 +167,12 @@ fn rejected_rows(error: &sqlx::Error, columns: &[Text], rows: &[Vec<Value>], fir
     let Some(server) = error::server_error(error) else { return failure };
     let location = match server.number() {
         SUBQUERY_HAS_TWO_ROWS => {
-            let message = "a row has the same value in a unique index as a row with another key";
-            failure.error = constraint(message.into()).with_hint("correct the row, or check `key_columns`");
+            let message = "a row has the same value in a unique index as a row with another key, or with another \
+                           spelling of its key";
+            failure.error = constraint(message.into()).with_hint(
+                "check the row and `key_columns`; to keep `Pump` and `pump` apart, give the column \
+                 `COLLATE utf8mb4_bin`, and to merge them, list it in `update_columns`",
+            );
             None
         }
         NULL_IS_FORBIDDEN => locate_null(server.message(), columns, rows, first),

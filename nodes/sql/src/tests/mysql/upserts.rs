@@ -56,6 +56,30 @@ mod needs_mariadb {
     }
 
     #[tokio::test]
+    async fn key_in_another_spelling_replaces_a_row_only_on_request() {
+        let db = TestDatabase::mariadb().await;
+        db.execute_all(["CREATE TABLE t (name VARCHAR(9) PRIMARY KEY, x INT) CHARACTER SET utf8mb4"]).await;
+        let rows =
+            value!({"rows": [{"name": "Tür", "x": 1}, {"name": "Tür", "x": 2}, {"name": "tur", "x": 3}]});
+
+        for on_conflict in ["update", "ignore"] {
+            let node = db.bulk(value!({"table": "t", "key_columns": ["name"], "on_conflict": on_conflict}));
+            assert_blames_item(&node.run(rows.clone()).await.unwrap_err(), "sql.constraint");
+        }
+
+        let node = db.bulk(value!({"table": "t", "key_columns": ["name"], "update_columns": ["name", "x"]}));
+        node.run(rows.clone()).await.unwrap();
+        assert_eq!(db.rows("SELECT * FROM t", Value::Null).await, value!([["tur", 3]]));
+
+        db.execute_all(["ALTER TABLE t MODIFY name VARCHAR(9) COLLATE utf8mb4_bin"]).await;
+        db.bulk(value!({"table": "t", "key_columns": ["name"]})).run(rows).await.unwrap();
+        assert_eq!(
+            db.rows("SELECT * FROM t ORDER BY x", Value::Null).await,
+            value!([["Tür", 2], ["tur", 3]])
+        );
+    }
+
+    #[tokio::test]
     async fn readings_are_keyed_by_their_time_beside_a_generated_id() {
         let db = TestDatabase::mariadb().await;
         db.execute_all([
