@@ -13,7 +13,8 @@ use super::{
     recent::{EARLIER_ITEMS, RecentItems},
 };
 
-/// The state key that says that the poll follows the order of the answers.
+/// The state key that says that the poll follows the order of the answers. It holds a copy of the cursor, which differs
+/// after a rollback to a release that has moved the cursor, and has forgotten the items before it.
 pub(super) const FOLLOWS_ANSWERS: &str = "follows_answers";
 
 pub(super) struct SequenceTracker {
@@ -38,9 +39,9 @@ impl SequenceTracker {
         texts.len() >= MIN_SUSPECT_PAGE && texts.is_sorted_by(|one, next| one > next)
     }
 
-    /// Returns how many items at the start of the first page in this order were emitted and forgotten before.
+    /// Returns how many items at the start of a page were emitted and forgotten by a poll that ordered them by rank.
     fn forgotten_items(&self, cursors: &[Value], state: &StageState) -> usize {
-        if state.get(FOLLOWS_ANSWERS).is_some() {
+        if state.get(FOLLOWS_ANSWERS) == state.get(CURSOR) {
             return 0;
         }
         let rank = |cursor: &Value| Rank::of(cursor, self.poll.overlap);
@@ -95,15 +96,16 @@ impl Tracker for SequenceTracker {
         };
 
         let forgotten = self.forgotten_items(&cursors, state);
-        if state.get(FOLLOWS_ANSWERS).is_none() {
-            state.set(FOLLOWS_ANSWERS, true);
+        if state.get(FOLLOWS_ANSWERS) != Some(&next) {
+            state.set(FOLLOWS_ANSWERS, next.clone());
         }
         if items.len() as u64 > largest_page {
             state.set(LARGEST_PAGE, items.len());
         }
         let mut new_items = Vec::new();
-        for (index, ((entry, cursor), item)) in entries.iter().zip(&cursors).zip(items).enumerate() {
-            entry.store(cursor, state);
+        for (index, (entry, item)) in entries.iter().zip(items).enumerate() {
+            // Without its cursor the entry has no rank, so an earlier release heeds it and never forgets it.
+            entry.store(&Value::Bool(true), state);
             if entry.is_new && index >= forgotten {
                 new_items.push(item);
             }

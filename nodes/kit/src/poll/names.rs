@@ -1,7 +1,7 @@
 //! The names under which a poll remembers the items that it has emitted.
 //!
 //! ```text
-//! seen/HASH.1      the cursor of the first item with this identity
+//! seen/HASH.1      the cursor of the first item with this identity, or true if the poll does not order them
 //! seen/HASH.2      that of a second one
 //! content/HASH.1   a hash of all fields of the first, if its identity has only some
 //! ```
@@ -44,9 +44,9 @@ impl Entry {
         self.content.is_none()
     }
 
-    /// Stores the entry with `value`, or the present content of a known one.
+    /// Stores the entry with `value`, and the present content of its item.
     pub(super) fn store(&self, value: &Value, state: &mut StageState) {
-        if self.is_new {
+        if state.get(&self.name) != Some(value) {
             state.set(self.name.clone(), value.clone());
         }
         if let Some(content) = self.content

@@ -1,6 +1,7 @@
 //! Polls of web services.
 
 use super::*;
+use crate::poll::names::stored;
 
 #[test]
 fn items_with_one_time_at_the_border_of_a_page_arrive_once() {
@@ -271,4 +272,29 @@ fn reading_that_returns_to_an_earlier_value_comes_again() {
         }
         assert_eq!(reader.ids(), [1, 2, 1], "{id}");
     }
+}
+
+#[test]
+fn rollback_and_second_upgrade_repeat_nothing_of_a_service_that_ignores_its_cursor() {
+    let items = with_keys(&["m", "A", "n", "o", "p", "q"]);
+    let settings = || poll(value!({"cursor": "key"}));
+    let mut reader = Reader::new(settings());
+    reader.catch_up(|_| Value::list(items[..3].to_vec())).unwrap();
+
+    // The earlier release emits `o` and `p`, moves the cursor to `p`, and forgets the entries whose value is before it.
+    let mut state = reader.state;
+    let is_before = |value: &Value| value.as_str().is_some_and(|text| text < "p");
+    let forgotten: Vec<_> =
+        stored(&state).filter(|(_, value)| is_before(value)).map(|(name, _)| name.clone()).collect();
+    for name in forgotten {
+        state.remove(&name);
+    }
+    state.set("cursor", "p");
+    state.set(name_in_state(&value!(["p", {"key": "p"}])), "p");
+
+    let mut reader = Reader::resume(settings(), state);
+    for _ in 0..3 {
+        reader.catch_up(|_| Value::list(items.clone())).unwrap();
+    }
+    assert_eq!(reader.emitted, items[5..]);
 }
