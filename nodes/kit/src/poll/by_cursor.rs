@@ -25,7 +25,7 @@ use super::{
 
 /// The state key of the number of items in the largest page so far.
 pub(super) const LARGEST_PAGE: &str = "largest_page";
-/// Without `page_size`, a smaller page of equal cursors is more likely all there is than a full one.
+/// Without `page_size`, a smaller page is more likely all there is than a full one.
 pub(super) const MIN_SUSPECT_PAGE: usize = 10;
 
 /// A cursor with its place among the others.
@@ -175,13 +175,8 @@ impl CursorTracker {
             return Ok(Continuation::Again);
         }
 
-        if rows.len() > 1 && before_last.is_none() {
-            if self.poll.page_size.is_some() {
-                return Err(stuck(&last.value, rows.len()));
-            }
-            if rows.len() >= MIN_SUSPECT_PAGE {
-                data_warnings::record("poll.stuck", || stuck(&last.value, rows.len()));
-            }
+        if before_last.is_none() {
+            check_page_of_one_cursor(&self.poll, &last.value, rows.len())?;
         }
         if is_ahead(last) {
             return Ok(Continuation::From(last.clone()));
@@ -239,27 +234,45 @@ impl CursorTracker {
     }
 }
 
-/// Checks that a page which is not in the order of its cursors cannot have left out earlier items.
-pub(super) fn check_unordered_page(poll: &Poll, is_full: bool) -> Result<()> {
+/// Checks that a page of `count` items which is not in the order of its cursors cannot have left out earlier items.
+pub(super) fn check_unordered_page(poll: &Poll, count: usize, is_full: bool, has_known: bool) -> Result<()> {
     let message = format!("the items do not come in the order of `{}`", poll.cursor.join("`, `"));
     let error = Error::invalid("poll.order", message);
-    if poll.page_size.is_none() {
-        let hint = "if an answer can leave items out, ask for the oldest first; set `poll.page_size` to have that checked";
-        data_warnings::record("poll.order", || error.with_hint(hint));
-    } else if is_full {
-        return Err(error.with_hint("ask for the oldest first, because this page is full and may lack some"));
+    if poll.page_size.is_some() {
+        if is_full {
+            return Err(
+                error.with_hint("ask for the oldest first, because this page is full and may lack some")
+            );
+        }
+        return Ok(());
     }
+
+    let error = error.with_hint(
+        "ask for the oldest first, or set `poll.page_size` to the most items that an answer can have; \
+         for a service that only sends its latest items, replace `poll.cursor` with `poll.id`",
+    );
+    // The newest items leave no gap if they reach back to a known one.
+    if is_full && count >= MIN_SUSPECT_PAGE && !has_known {
+        return Err(error);
+    }
+    data_warnings::record("poll.order", || error);
     Ok(())
 }
 
-pub(super) fn stuck(cursor: &Value, count: usize) -> Error {
+/// Checks that the poll may pass a full page of `count` items which all have this `cursor`.
+pub(super) fn check_page_of_one_cursor(poll: &Poll, cursor: &Value, count: usize) -> Result<()> {
+    if count <= 1 || poll.page_size.is_none() && count < MIN_SUSPECT_PAGE {
+        return Ok(());
+    }
+
     let cursor = display_value(cursor);
     let message = format!(
         "a whole page of {count} items has the cursor {cursor}, so further ones with it are out of reach"
     );
-    Error::invalid("poll.stuck", message).with_hint(
-        "ask for `{{ limit }}` items, raise the size of a page, or add a field such as `id` to `poll.cursor`",
-    )
+    Err(Error::invalid("poll.stuck", message).with_hint(
+        "ask for `{{ limit }}` items, set `poll.page_size` if a page holds more, or add a field such as `id` to \
+         `poll.cursor`",
+    ))
 }
 
 impl Tracker for CursorTracker {
@@ -301,7 +314,7 @@ impl Tracker for CursorTracker {
         let mut rows = self.rows_of(items, marks, state)?;
         let is_full = self.is_full(rows.len());
         if !rows.is_sorted_by_key(|row| &row.mark.rank) {
-            check_unordered_page(&self.poll, is_full)?;
+            check_unordered_page(&self.poll, rows.len(), is_full, rows.iter().any(|row| !row.is_new))?;
         }
         self.check_room(rows.iter().filter(|row| row.is_new).count())?;
         rows.sort_by(|one, other| one.mark.rank.cmp(&other.mark.rank));

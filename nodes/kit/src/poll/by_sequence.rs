@@ -7,7 +7,7 @@ use kailash_core::{Result, Value, node::StageState};
 
 use super::{
     CURSOR, Poll, Position, Step, Time, Tracker,
-    by_cursor::{LARGEST_PAGE, MIN_SUSPECT_PAGE, check_unordered_page, stuck},
+    by_cursor::{LARGEST_PAGE, MIN_SUSPECT_PAGE, check_page_of_one_cursor, check_unordered_page},
     names,
     rank::{Rank, is_future},
     recent::{EARLIER_ITEMS, RecentItems},
@@ -76,7 +76,8 @@ impl Tracker for SequenceTracker {
             None => items.len() as u64 >= largest_page,
         };
         if Self::is_newest_first(&cursors) {
-            check_unordered_page(&self.poll, is_full)?;
+            let has_known = entries.iter().any(|entry| !entry.is_new);
+            check_unordered_page(&self.poll, items.len(), is_full, has_known)?;
         }
 
         // The page may end among items with one cursor, and a service may answer only with those after the cursor.
@@ -87,8 +88,8 @@ impl Tracker for SequenceTracker {
         let next = match (before_last.filter(|cursor| **cursor != self.cursor), last) {
             (Some(cursor), _) => cursor.clone(),
             (None, Some(last)) if is_full && !has_new => {
-                if self.poll.page_size.is_some() && before_last.is_none() && items.len() > 1 {
-                    return Err(stuck(last, items.len()));
+                if before_last.is_none() {
+                    check_page_of_one_cursor(&self.poll, last, items.len())?;
                 }
                 last.clone()
             }

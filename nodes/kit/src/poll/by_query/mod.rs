@@ -14,7 +14,7 @@ mod settling;
 
 use std::{sync::Arc, time::Duration};
 
-use kailash_core::{Error, Map, Result, Value, comparison::display_value, data_warnings, node::StageState};
+use kailash_core::{Error, Map, Result, Value, comparison::display_value, node::StageState};
 
 use self::{
     groups::{Groups, Page, Row},
@@ -219,9 +219,6 @@ impl Tracker for QueryTracker {
         self.pass.begin(time.started);
         for row in self.groups.take(page, self.head.as_ref(), &mut self.pass, time.started, state) {
             warn_of_future(&row.cursor, poll.overlap, time.wall);
-            if is_text {
-                warn_of_number_in_text(&row.cursor);
-            }
             new_items.push(row.item);
         }
 
@@ -245,20 +242,5 @@ impl Tracker for QueryTracker {
             }
         }
         Ok(Step { new_items, has_more: true })
-    }
-}
-
-fn warn_of_number_in_text(cursor: &Value) {
-    let is_unpadded_number = |text: &str| {
-        !text.is_empty() && !text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit())
-    };
-    if cursor.as_str().is_some_and(is_unpadded_number) {
-        data_warnings::record("poll.order", || {
-            Error::invalid(
-                "poll.order",
-                "the cursor is a number in a text, and a database puts '10' before '9'",
-            )
-            .with_hint("convert it in the query, as in `cast(id as integer) as id`")
-        });
     }
 }

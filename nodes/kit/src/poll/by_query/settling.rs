@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
-use kailash_core::{Result, Value, exec::Timestamp};
+use kailash_core::{Error, Result, Value, comparison::display_value, exec::Timestamp};
 use tokio::time::Instant;
 
 use crate::{
     poll::{
         Poll,
-        rank::{Rank, first_field, is_future, number_as_time, text_as_time},
+        rank::{Rank, first_field, is_future, is_serial_number, number_as_time, text_as_time},
     },
     seconds::{Micros, SECOND},
     timetable::is_set,
@@ -34,8 +34,18 @@ pub(super) struct Settling<'a> {
 }
 
 impl Settling<'_> {
-    /// Checks that the poll's `overlap` can be measured from `cursor`.
+    /// Checks that later rows will be sorted behind `cursor`, and that the poll's `overlap` can be measured from it.
     pub(super) fn check(&self, cursor: &Value) -> Result<()> {
+        if self.is_text && first_field(cursor).as_str().is_some_and(is_misordered_as_text) {
+            let message = format!(
+                "the cursor {} is a text, and the database puts '10' before '9' and '01.01.2027' before '31.12.2026'",
+                display_value(cursor)
+            );
+            return Err(Error::invalid("poll.order", message).with_hint(
+                "convert it to a number or to ISO 8601 in the query, as in `cast(id as integer) as id`",
+            ));
+        }
+
         let is_endless = || self.is_future(cursor) || first_field(cursor).as_str() == Some("-infinity");
         if self.poll.overlap.amount == 0 || self.before_overlap(cursor).is_some() || is_endless() {
             return Ok(());
@@ -96,4 +106,16 @@ impl Settling<'_> {
     fn before_overlap(&self, cursor: &Value) -> Option<Rank> {
         self.rank(cursor)?.less(self.poll.overlap)
     }
+}
+
+/// Returns whether `text` is a number that will gain a digit, or a date that ends with its year.
+fn is_misordered_as_text(text: &str) -> bool {
+    if let Ok(number) = text.parse::<u32>() {
+        return !text.starts_with('0') && is_serial_number(&number.into());
+    }
+
+    let date = text.split(' ').next().unwrap_or_default();
+    let digits: Vec<Option<usize>> =
+        date.split(['.', '/', '-']).map(|part| part.parse::<u16>().ok().map(|_| part.len())).collect();
+    matches!(digits[..], [Some(1 | 2), Some(1 | 2), Some(4)])
 }

@@ -176,12 +176,20 @@ fn stored_cursor_at_infinity_is_reported() {
 }
 
 #[test]
-fn number_in_a_column_of_texts_is_reported() {
-    for (id, is_text, expected) in [("9", true, 1), ("009", true, 0), ("9", false, 0)] {
+fn text_whose_order_would_hide_later_rows_is_refused() {
+    for (id, is_text, expected) in [
+        ("9", true, Some("poll.order")),
+        ("31.12.2026 08:00", true, Some("poll.order")),
+        ("3/2/2026", true, Some("poll.order")),
+        ("009", true, None),
+        ("20260302080000", true, None),
+        ("2026-03-02", true, None),
+        ("9", false, None),
+    ] {
         let mut reader = query(value!({"cursor": "id"}));
 
-        let warnings = warnings_of(&mut reader, |_| query_answer(vec![value!({"id": id})], is_text));
-        assert_eq!(warnings.len(), expected, "{id} {is_text}");
+        let outcome = reader.catch_up(|_| query_answer(vec![value!({"id": id})], is_text));
+        assert_eq!(outcome.as_ref().err().map(kailash_core::Error::code), expected, "{id} {is_text}");
     }
 }
 

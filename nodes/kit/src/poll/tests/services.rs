@@ -298,3 +298,19 @@ fn rollback_and_second_upgrade_repeat_nothing_of_a_service_that_ignores_its_curs
     }
     assert_eq!(reader.emitted, items[5..]);
 }
+
+#[test]
+fn page_of_unknown_size_that_may_hide_items_is_an_error() {
+    let newest = |last: i64| -> Value { (last - 9..=last).rev().map(|id| value!({"id": id})).collect() };
+    let mut reader = Reader::new(poll(value!({"cursor": "id"})));
+    reader.catch_up(|_| value!([{"id": 1}])).unwrap();
+
+    reader.catch_up(|_| newest(10)).unwrap();
+    assert_eq!(reader.catch_up(|_| newest(25)).unwrap_err().code(), "poll.order");
+    assert_eq!(reader.ids(), Vec::from_iter(1..=10));
+
+    let table = rows([2; 15].into_iter().chain([3]));
+    let mut reader = Reader::new(poll(value!({"cursor": "at"})));
+    let error = reader.catch_up(|position| page(&table, "at", position, false, 10)).unwrap_err();
+    assert_eq!(error.code(), "poll.stuck");
+}
