@@ -1,6 +1,7 @@
 //! The node contract: what a node type declares, the inputs and outputs of its body, and its execution context.
 
 mod body;
+mod claim;
 mod context;
 mod failure_report;
 #[doc(hidden)]
@@ -26,7 +27,8 @@ mod warmup;
 
 pub use body::{Body, BoxFuture, Restore, Run, RunAsync, StreamAdapter, Streaming, Whole};
 #[doc(hidden)]
-pub use body::{CallInputs, CallLimits};
+pub use body::{CallInputs, CallLimits, CallOutputs};
+pub use claim::Claim;
 pub use context::{Context, RunScope, StreamProgress, UnitKey};
 pub use failure_report::FailureReport;
 pub use inputs::Inputs;

@@ -91,8 +91,17 @@ pub trait Emit: Send {
         false
     }
 
+    /// Returns whether the flow is only tried out, as in a test or a recording. The real one may be deployed meanwhile, so
+    /// the source must leave alone what its peer keeps for that.
+    fn is_trial(&self) -> bool {
+        false
+    }
+
     /// Checkpoints the changes of a source's `state` together with the items that it has emitted, before its pull ends.
     /// [`Emit::flush`] waits until that is durable.
+    ///
+    /// A stage that writes files calls it to store where it is about to write. After a crash, it gets that state and the
+    /// same batch again, without further items.
     ///
     /// # Errors
     /// A storage failure.

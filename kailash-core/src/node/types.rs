@@ -5,7 +5,7 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
-use super::{Body, Effect, Ports, Role, Scope, Spec, TextSyntax};
+use super::{Body, Claim, Effect, Ports, Role, Scope, Spec, TextSyntax};
 use crate::{
     Map, Registry, Result, Services, Text,
     expr::{Expr, Variable},
@@ -70,6 +70,11 @@ pub trait NodeType: DeserializeOwned + JsonSchema + Send + Sync + 'static {
     /// Returns whether the config makes the node a source without a limit, which only a flow can keep running.
     fn is_endless(&self) -> bool {
         false
+    }
+
+    /// Returns what the node needs for itself at its peer. A flow is refused if two of its nodes claim the same.
+    fn claim(&self) -> Option<Claim> {
+        None
     }
 
     /// Returns the fields of its position, if the config makes the node a source that repeats a request. Its tags read
@@ -196,6 +201,11 @@ pub trait Configured: Send + Sync {
         false
     }
 
+    /// See [`NodeType::claim`].
+    fn claim(&self) -> Option<Claim> {
+        None
+    }
+
     /// See [`NodeType::poll_fields`].
     #[doc(hidden)]
     fn poll_fields(&self) -> Option<&'static [&'static str]> {
@@ -231,6 +241,10 @@ impl<T: NodeType> Configured for T {
 
     fn is_endless(&self) -> bool {
         NodeType::is_endless(self)
+    }
+
+    fn claim(&self) -> Option<Claim> {
+        NodeType::claim(self)
     }
 
     fn poll_fields(&self) -> Option<&'static [&'static str]> {

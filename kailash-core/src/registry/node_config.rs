@@ -88,6 +88,12 @@ impl NodeConfig {
         self.node.fail_on_error()
     }
 
+    /// See [`NodeType::claim`](crate::node::NodeType::claim).
+    #[must_use]
+    pub fn claim(&self) -> Option<crate::node::Claim> {
+        self.node.claim()
+    }
+
     /// Returns the nested workflow, if the node contains one.
     #[must_use]
     pub fn scope(&self) -> Option<&Scope> {

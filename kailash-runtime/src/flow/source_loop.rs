@@ -368,6 +368,10 @@ impl Emit for SourceEmitter<'_> {
         self.checkpoints.is_some() && self.outbox.has_durable_link() && !self.is_trial
     }
 
+    fn is_trial(&self) -> bool {
+        self.is_trial
+    }
+
     fn commit(&mut self, state: &mut StageState) -> Result<()> {
         let Some(checkpoints) = &mut self.checkpoints else {
             state.forget_changes();

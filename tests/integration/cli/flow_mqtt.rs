@@ -72,6 +72,55 @@ fn lost_connection_is_logged_with_a_hint_about_a_shared_client_id() {
     assert!(output.err.contains("another client has the same `client_id`"), "{output:?}");
 }
 
+#[test]
+fn nodes_of_a_flow_share_a_client_id_only_over_one_connection() {
+    let is_refused_with = |second: Value| {
+        let first = json!({"broker": "mqtt://127.0.0.1", "client_id": "hall", "topic": "a"});
+        let nodes = json!({
+            "clock": {"type": "Timer", "config": {"every": 1}},
+            "first": {"type": "MQTTPublish", "from": "clock", "config": first},
+            "second": second,
+        });
+        let folder = Folder::with("flow.json", json!({"format": "2.0", "nodes": nodes}).to_string());
+        let output = folder.kailash(&["validate", "--flow", "flow.json", "--json"]);
+        assert_eq!(output.code != 0, output.out.contains("flow.claim"), "{output:?}");
+        output.code != 0
+    };
+    let publisher = |broker: &str, keep_alive_s: u32| {
+        let config =
+            json!({"broker": broker, "client_id": "hall", "topic": "b", "keep_alive_s": keep_alive_s});
+        json!({"type": "MQTTPublish", "from": "clock", "config": config})
+    };
+
+    assert!(!is_refused_with(publisher("mqtt://127.0.0.1:1883", 30)));
+    assert!(!is_refused_with(publisher("mqtt://127.0.0.1:1884", 10)));
+    assert!(is_refused_with(publisher("mqtt://127.0.0.1", 10)));
+}
+
+#[test]
+fn instances_with_one_client_id_are_refused() {
+    let part = |client_id: &str| {
+        let config =
+            json!({"broker": "mqtt://127.0.0.1", "topics": "{{ vars.name }}", "client_id": client_id});
+        let nodes = json!({
+            "read": {"type": "MQTTSubscribe", "config": config},
+            "log": {"type": "JSONLinesLog", "from": "read", "config": {"folder": "{{ vars.name }}"}},
+        });
+        json!({"format": "2.0", "vars": {"name": "north"}, "nodes": nodes}).to_string()
+    };
+    let nodes =
+        json!({"presses": {"type": "Subflow", "config": {"file": "part.json", "each": ["north", "south"]}}});
+    let folder = Folder::with("flow.json", json!({"format": "2.0", "nodes": nodes}).to_string());
+
+    folder.write("part.json", part("hall"));
+    let refused = folder.kailash(&["validate", "--flow", "flow.json", "--json"]);
+    assert!(refused.out.contains("flow.claim"), "{refused:?}");
+
+    folder.write("part.json", part("hall-{{ vars.name }}"));
+    let accepted = folder.kailash(&["validate", "--flow", "flow.json"]);
+    assert_eq!(accepted.code, 0, "{accepted:?}");
+}
+
 mod needs_amqtt {
     use std::{net::TcpStream, path::Path, process::Command};
 

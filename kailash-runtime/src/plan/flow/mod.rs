@@ -9,6 +9,7 @@
 //! ```
 //! An ordinary connection carries the same values as in a run, one after the other.
 
+mod claims;
 mod cycles;
 mod join;
 mod links;
@@ -125,6 +126,10 @@ impl FlowPlan {
             missing_services(workflow, services, &|node| environment.interceptor.is_none() && is_local(node));
         if !missing.is_empty() {
             return Err(Issues(missing));
+        }
+        // A plan without local nodes may describe a stored version that is about to be replaced.
+        if workflow.nodes().iter().any(|node| is_local(&node.id)) {
+            claims::check_claims(workflow)?;
         }
         let mut cycles = cycle_membership(workflow, &is_local)?;
         let links = links::links_of(workflow, &cycles, environment.has_storage)?;

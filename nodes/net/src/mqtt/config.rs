@@ -1,8 +1,15 @@
 //! Validates the config fields that both MQTT node types share.
 
-use std::path::PathBuf;
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    path::PathBuf,
+};
 
-use kailash_core::{Result, Services, node::Setup, validate::Issue};
+use kailash_core::{
+    Result, Services,
+    node::{Claim, Setup},
+    validate::Issue,
+};
 use kailash_nodes_kit::{
     client_certificate::CertificateFiles,
     policy::{NodePolicy, is_loopback},
@@ -73,6 +80,22 @@ impl MqttCommonConfig<'_> {
                 setup.issues.push(Issue::from_error(&error).at(format!("config.{key}")));
             }
         }
+    }
+
+    /// Returns the claim to the client id of the config, if it has one.
+    pub(super) fn claim(&self) -> Option<Claim> {
+        let id = self.client_id.as_ref()?;
+        let address = BrokerAddress::parse(self.broker).ok()?;
+        Some(Claim::new(format!("the `client_id` `{id}` at {address}")))
+    }
+
+    /// Like [`claim`](Self::claim), for a node that shares its connection with those of equal settings.
+    pub(super) fn shared_claim(&self) -> Option<Claim> {
+        let mut claim = self.claim()?;
+        let mut hasher = DefaultHasher::new();
+        self.settings(&Services::default()).ok()?.hash(&mut hasher);
+        claim.connection = Some(hasher.finish());
+        Some(claim)
     }
 
     /// Returns the connection settings.

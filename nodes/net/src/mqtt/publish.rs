@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use kailash_core::{
     Kind, Result, Value,
     node::{
-        Body, BuildContext, Context, Effect, Inputs, Item, NodeType, Outcome, Outputs, Role, Setup, Spec,
-        Stage,
+        Body, BuildContext, Claim, Context, Effect, Inputs, Item, NodeType, Outcome, Outputs, Role, Setup,
+        Spec, Stage,
     },
     ports,
     validate::Issue,
@@ -191,6 +191,10 @@ impl NodeType for MqttPublish {
             Some(topic) => topic::validate_name(topic).map_err(|error| error.at("topic")),
             None => Ok(()),
         }
+    }
+
+    fn claim(&self) -> Option<Claim> {
+        self.common().shared_claim()
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

@@ -69,6 +69,7 @@ impl StoredSession {
 pub(super) struct SessionStart {
     /// `None` generates a unique id.
     pub(super) client_id: Option<String>,
+    pub(super) presence: PresenceMessages,
     pub(super) options: SessionOptions,
     /// The filters that the session may still have, and the node no longer names.
     pub(super) removed_filters: Vec<String>,
@@ -85,11 +86,31 @@ impl SessionStart {
         let expiry = if persistent { request.session_expiry } else { SESSION_EXPIRY };
         Self {
             client_id: request.settings.client_id.clone(),
+            presence: request.settings.presence.clone(),
             options: SessionOptions { expiry, persistent },
             removed_filters: Vec::new(),
             is_expected: false,
             complete_until: None,
         }
+    }
+
+    /// Returns the start of a source in a run or, with `is_trial`, in a flow that is only tried out.
+    ///
+    /// The client id of the config is that of the real flow. Connecting with it would disconnect that flow, and discard or
+    /// empty its session. The birth message and the will would speak for that flow too.
+    pub(super) fn beside_flow(request: &SubscriberSettings, is_trial: bool) -> Self {
+        let start = Self::from_config(request);
+        let may_take_id = match request.persistent {
+            None => false,
+            Some(true) => !is_trial,
+            Some(false) => true,
+        };
+        if start.client_id.is_none() || may_take_id {
+            return start;
+        }
+
+        let options = SessionOptions { expiry: SESSION_EXPIRY, persistent: false };
+        Self { client_id: None, presence: PresenceMessages::default(), options, ..start }
     }
 
     /// Returns the start of a source whose `state` the flow keeps, and records its session there. Ends a session that the
@@ -129,6 +150,7 @@ impl SessionStart {
         let complete_until = state.get(COMPLETE_UNTIL_KEY).and_then(Value::as_i64);
         Ok(Self {
             client_id: Some(client_id),
+            presence: request.settings.presence.clone(),
             options: SessionOptions { expiry: request.session_expiry, persistent: true },
             removed_filters,
             is_expected,

@@ -78,7 +78,7 @@ impl MqttSource {
         let end = Instant::now() + self.request.timeout;
         let max_messages = self.request.max_messages.unwrap_or_default();
         self.receive_maximum = u16::try_from(max_messages).unwrap_or(u16::MAX).max(RECEIVE_MAXIMUM);
-        let start = SessionStart::from_config(&self.request);
+        let start = SessionStart::beside_flow(&self.request, false);
         let broker = self.open(&start, end, cx).await?;
         // A broker of 3.1.1 stops at a limit of its own, and redelivers only in a persistent session.
         let max_held = if broker.is_v311 && !start.options.persistent { 1 } else { self.receive_maximum };
@@ -117,12 +117,16 @@ impl MqttSource {
             Some(_) => LastMessages::remove_from(&mut self.state),
         }
 
-        let mut start = SessionStart::from_config(&self.request);
-        if keeps_state {
-            start = SessionStart::from_state(&self.request, &self.filters, &mut self.state, cx).await?;
+        let start = if keeps_state {
+            let start = SessionStart::from_state(&self.request, &self.filters, &mut self.state, cx).await?;
             out.commit(&mut self.state)?;
             out.flush().await?;
-        }
+            start
+        } else if out.is_trial() || cx.flow_start().is_none() {
+            SessionStart::beside_flow(&self.request, out.is_trial())
+        } else {
+            SessionStart::from_config(&self.request)
+        };
 
         self.open(&start, Instant::now() + self.request.timeout, cx).await?;
         session::record_granted(&mut self.state, &self.filters)?;
@@ -135,7 +139,11 @@ impl MqttSource {
         deadline: Instant,
         cx: &Context,
     ) -> Result<BrokerCapabilities> {
-        let settings = MqttSettings { client_id: start.client_id.clone(), ..self.request.settings.clone() };
+        let settings = MqttSettings {
+            client_id: start.client_id.clone(),
+            presence: start.presence.clone(),
+            ..self.request.settings.clone()
+        };
         let mut connect = settings.connect_options(cx).await?;
         connect.options.set_receive_maximum(Some(self.receive_maximum));
         connect.transport.max_message_bytes = Some(self.request.max_message_bytes);

@@ -5,8 +5,8 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use kailash_core::{
     Error, Kind, Result, Value,
     node::{
-        Body, BuildContext, Context, Effect, Inputs, LocalDevice, NodeType, Outcome, Role, Setup, Source,
-        Spec,
+        Body, BuildContext, Claim, Context, Effect, Inputs, LocalDevice, NodeType, Outcome, Role, Setup,
+        Source, Spec,
     },
     ports,
     validate::Issue,
@@ -48,7 +48,8 @@ pub struct MqttSubscribe {
     /// The broker: `mqtt://host:port`, or `mqtts://host:port` for TLS. The default port is 1883, or 8883 with TLS.
     #[schemars(transform = Role::Server)]
     broker: String,
-    /// The client id. Default: a unique id, which a flow stores. A broker disconnects a client when another one connects with the same id.
+    /// The client id in a flow. A run takes it only if `persistent` is set, so that it leaves the flow's session alone.
+    /// Default: a unique id, which a flow stores. A broker disconnects a client when another one connects with the same id.
     #[serde(default)]
     #[schemars(transform = Role::Data)]
     client_id: Option<String>,
@@ -263,6 +264,10 @@ impl NodeType for MqttSubscribe {
             setup.effect = Effect::Effectful;
         }
         Ok(())
+    }
+
+    fn claim(&self) -> Option<Claim> {
+        self.common().claim()
     }
 
     fn is_endless(&self) -> bool {

@@ -100,7 +100,7 @@ mod needs_mosquitto {
     async fn idle_connection_is_kept_by_its_pings() {
         let broker = TestBroker::start().await;
         let idle = async |version: &str| {
-            let config = value!({"protocol_version": version, "client_id": version, "keep_alive_s": 2});
+            let config = value!({"protocol_version": version, "client_id": version, "persistent": false, "keep_alive_s": 2});
             let answer = format!("Sending PINGRESP to {version}");
             tokio::select! {
                 ended = collect(&broker, config, "t") => panic!("{ended:?}"),

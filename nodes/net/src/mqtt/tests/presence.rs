@@ -52,7 +52,13 @@ mod needs_mosquitto {
             let subscriptions = broker.count_log_lines("Sending SUBACK");
             let take_over = async {
                 broker.wait_for_new_log("Sending SUBACK", subscriptions).await;
-                collect(&broker, value!({"client_id": "gateway", "duration_s": 0.01}), "t").await.unwrap();
+                collect(
+                    &broker,
+                    value!({"client_id": "gateway", "persistent": false, "duration_s": 0.01}),
+                    "t",
+                )
+                .await
+                .unwrap();
             };
             let watch = collect(&broker, value!({"max_messages": 1, "skip_retained": true}), "status");
             let (seen, ()) = tokio::join!(watch, take_over);

@@ -15,6 +15,7 @@ use super::{peer::scripted_peer, *};
 #[derive(Clone, Default)]
 struct DurableFlow {
     device: Option<&'static str>,
+    is_trial: bool,
     committed: StageState,
     items: Vec<Item>,
     failures: Vec<Error>,
@@ -38,7 +39,11 @@ impl Emit for DurableFlow {
     }
 
     fn keeps_state(&self) -> bool {
-        true
+        !self.is_trial
+    }
+
+    fn is_trial(&self) -> bool {
+        self.is_trial
     }
 
     fn commit(&mut self, state: &mut StageState) -> Result<()> {
@@ -183,6 +188,49 @@ mod needs_mosquitto {
         assert_ne!(copy.client_id(), original.client_id());
         let mut source = original.start(&config).await;
         assert_eq!(payloads_of(&original.receive(&mut source, "waiting").await), ["waiting"]);
+    }
+
+    #[tokio::test]
+    async fn run_leaves_the_session_of_its_client_id_to_the_flow() {
+        for version in VERSIONS {
+            let broker = TestBroker::start().await;
+            let config = subscriber(&broker, version, value!({"client_id": "hall"}));
+            let mut flow = DurableFlow::default();
+            flow.subscribe(&config).await;
+            send(&broker, "t/1", &["waiting"]).await;
+
+            let brief = subscriber(&broker, version, value!({"client_id": "hall", "duration_s": 0.01}));
+            let run = node::<MqttSubscribe>(&broker, brief).unwrap();
+            run.run(value!({})).await.unwrap();
+            run.stream(value!({}), vec![]).await.unwrap();
+
+            let mut source = flow.start(&config).await;
+            send(&broker, "t/1", &["end"]).await;
+            assert_eq!(payloads_of(&flow.receive(&mut source, "end").await), ["waiting", "end"], "{version}");
+        }
+    }
+
+    #[tokio::test]
+    async fn trial_takes_nothing_from_the_session_of_its_client_id() {
+        for settings in [value!({"client_id": "hall"}), value!({"client_id": "hall", "persistent": true})] {
+            let broker = TestBroker::start().await;
+            let config = subscriber(&broker, "5", settings.clone());
+            let mut flow = DurableFlow::default();
+            flow.subscribe(&config).await;
+            send(&broker, "t/1", &["waiting"]).await;
+
+            let mut trial = DurableFlow { is_trial: true, ..DurableFlow::default() };
+            let mut source = trial.start(&config).await;
+            send(&broker, "t/1", &["end"]).await;
+            assert_eq!(payloads_of(&trial.receive(&mut source, "end").await), ["end"], "{settings:?}");
+
+            let mut source = flow.start(&config).await;
+            assert_eq!(
+                payloads_of(&flow.receive(&mut source, "end").await),
+                ["waiting", "end"],
+                "{settings:?}"
+            );
+        }
     }
 
     #[tokio::test]

@@ -57,7 +57,7 @@ mod needs_mosquitto {
     #[tokio::test]
     async fn stream_ends_after_its_duration_and_disconnects() {
         let broker = TestBroker::start().await;
-        let config = value!({"duration_s": 0.2, "client_id": "sub-1"});
+        let config = value!({"duration_s": 0.2, "client_id": "sub-1", "persistent": false});
         let node = node::<MqttSubscribe>(&broker, config).unwrap();
         let collected = node.stream(value!({"topics": "a"}), vec![]).await.unwrap();
         assert!(collected.items[0].is_empty());
@@ -68,7 +68,8 @@ mod needs_mosquitto {
     #[tokio::test]
     async fn cancelled_subscriber_disconnects() {
         let broker = TestBroker::start().await;
-        let node = node::<MqttSubscribe>(&broker, value!({"client_id": "sub-2"})).unwrap();
+        let node =
+            node::<MqttSubscribe>(&broker, value!({"client_id": "sub-2", "persistent": false})).unwrap();
         {
             let running = node.run(value!({"topics": "a"}));
             let subscribed = broker.wait_for_log("Sending SUBACK to sub-2");
@@ -192,7 +193,8 @@ mod needs_mosquitto {
     async fn source_takes_more_messages_while_it_waits_to_acknowledge() {
         let broker = TestBroker::start().await;
         publish(&broker, value!({"retain": true}), value!({"topic": "k", "payload": "first"})).await.unwrap();
-        let Streaming::Source(source) = streaming::<MqttSubscribe>(&broker, value!({"client_id": "pairs"}))
+        let Streaming::Source(source) =
+            streaming::<MqttSubscribe>(&broker, value!({"client_id": "pairs", "persistent": false}))
         else {
             panic!("expected a source")
         };
@@ -270,7 +272,8 @@ mod needs_mosquitto {
     async fn a_burst_of_qos_0_waits_for_a_busy_consumer() {
         const BURST: usize = 5000;
         let broker = TestBroker::start_with(|_| "allow_anonymous true\nmax_queued_messages 0\n".into()).await;
-        let config = value!({"max_messages": (BURST + 1), "duration_s": 20, "client_id": "busy"});
+        let config =
+            value!({"max_messages": (BURST + 1), "duration_s": 20, "client_id": "busy", "persistent": false});
         let Streaming::Source(source) = streaming::<MqttSubscribe>(&broker, config) else {
             panic!("expected a source")
         };
