@@ -52,6 +52,9 @@ fn graph() -> impl Strategy<Value = Vec<GeneratedNode>> {
             if index == 0 {
                 node.edges.clear();
             }
+            // Several numbers for one input would fail the node before its body runs.
+            node.edges.sort_by_key(|edge| edge.input);
+            node.edges.dedup_by_key(|edge| edge.input);
             // Mostly nodes nearby, so that the graph is deep, but some far away.
             for edge in &mut node.edges {
                 edge.from =
@@ -89,7 +92,7 @@ fn reference(nodes: &[GeneratedNode], policy: FailurePolicy) -> Vec<(NodeStatus,
         }
         let mut inputs = [None; 3];
         for edge in &node.edges {
-            inputs[edge.input] = done[edge.from].1[edge.output].or(inputs[edge.input]);
+            inputs[edge.input] = done[edge.from].1[edge.output];
         }
         let alive = |edge: &GeneratedEdge| done[edge.from].1[edge.output].is_some() || failed(edge);
         let missing_input = (0..INPUTS.len()).any(|input| node.required[input] && inputs[input].is_none());

@@ -131,7 +131,7 @@ fn workflow_of(nodes: Vec<Node>, edges: Vec<Edge>) -> Workflow {
 }
 
 fn edge((from, output): (usize, usize), (to, input): (usize, usize)) -> Edge {
-    Edge { from, output, path: None, to, input, cycle: None, stream: None }
+    Edge { from, output, path: None, to, input, cycle: None, stream: None, joins: false }
 }
 
 fn feed(outer: usize, node: &str, input: &Text) -> Feed {

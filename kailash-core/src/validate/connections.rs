@@ -10,12 +10,16 @@ use super::{
     validator::Validator,
 };
 use crate::{
-    Kind, Path, Text,
+    Kind, Path, Text, Value,
     expr::Expr,
     import::sets_order,
     nearest,
-    workflow::{ConnectionDraft, ConnectionField, Cycle, CycleDraft, CycleLimits, Edge, Node},
+    workflow::{AFTER, ConnectionDraft, ConnectionField, Cycle, CycleDraft, CycleLimits, Edge, Node},
 };
+
+/// The code of the warning about a connection into a misspelt input. Stored flows and open runs must still build, so
+/// only a new run and a registration refuse it.
+pub const MISSPELT_INPUT: &str = "connection.misspelt";
 
 impl Validator<'_> {
     /// Checks all connections and returns the edges of the valid ones.
@@ -30,8 +34,10 @@ impl Validator<'_> {
                     self.warn_order_only(index, draft, nodes[edge.to].as_ref(), edge.input);
                     self.warn_unknown_names(index, &edge);
                     if let (Some(source), Some(target)) = (&nodes[edge.from], &nodes[edge.to]) {
-                        let issues =
-                            [check_list_items(source, target, &edge), misspelt_input_warning(target, &edge)];
+                        let issues = [
+                            check_list_items(source, target, &edge),
+                            misspelt_input_warning(target, &edge, self.is_translated),
+                        ];
                         for issue in issues.into_iter().flatten() {
                             self.issues.push(issue.at(document.connection_place(index)));
                         }
@@ -138,7 +144,12 @@ impl Validator<'_> {
             Err(issue) if !collects_items(&issue) => return Err(vec![issue]),
             _ => {}
         }
-        Ok(Some(Edge { from, output, path, to, input, cycle, stream: draft.stream }))
+        let joins = match draft.field {
+            ConnectionField::From => true,
+            ConnectionField::After => false,
+            ConnectionField::Connections => !self.is_translated && draft.input != AFTER,
+        };
+        Ok(Some(Edge { from, output, path, to, input, cycle, stream: draft.stream, joins }))
     }
 
     fn resolve_node(&mut self, id: &str) -> Result<usize, Issue> {
@@ -171,11 +182,12 @@ impl Validator<'_> {
         let convergence = compile(&cycle.convergence)?;
         let condition = compile(&cycle.condition)?;
         let max_iterations = cycle.max_iterations;
+        let fails_at_limit = !self.is_translated && omits_max_iterations(cycle, draft);
         let parent = cycle.parent.clone();
         let next = self.cycles.len();
         let index = *self.cycle_positions.entry(id.clone()).or_insert(next);
         if index == next {
-            self.cycles.push(Cycle { id, max_iterations, convergence, condition, parent });
+            self.cycles.push(Cycle { id, max_iterations, fails_at_limit, convergence, condition, parent });
             return Ok(index);
         }
         // Several connections close the same cycle. Each may set what the others omit.
@@ -190,6 +202,7 @@ impl Validator<'_> {
             return Err(Issue::error("cycle.conflict", message)
                 .hint("set them on only one connection, or identically on all"));
         }
+        existing.fails_at_limit &= fails_at_limit;
         let default_iterations = CycleDraft::default().max_iterations;
         if existing.max_iterations == default_iterations {
             existing.max_iterations = max_iterations;
@@ -237,13 +250,20 @@ impl Validator<'_> {
     }
 }
 
-/// Warns about a connection into a misspelt input that `target` would ignore. It is no error, because earlier releases
-/// stored such documents.
-fn misspelt_input_warning(target: &Node, edge: &Edge) -> Option<Issue> {
+/// Returns whether the document leaves the limit of `cycle` to the default. `extra` then has the cycle as it was written.
+fn omits_max_iterations(cycle: &CycleDraft, draft: &ConnectionDraft) -> bool {
+    let written = draft.extra.get("cycle").and_then(Value::as_map);
+    cycle.max_iterations == CycleDraft::default().max_iterations
+        && written.is_some_and(|written| !written.contains_key("max_iterations"))
+}
+
+/// Warns about a connection into a misspelt input that `target` would ignore, as the SDK does.
+fn misspelt_input_warning(target: &Node, edge: &Edge, is_translated: bool) -> Option<Issue> {
     let name = &target.inputs[edge.input];
     let intended = target.registered.misspelt_input(name)?;
-    let message = format!("`{}` has no input `{name}`: the connection only sets the order", target.id);
-    Some(Issue::warning("connection.order", message).hint(format!("did you mean `{intended}`?")))
+    let message = format!("`{}` has no input `{name}`, and would ignore its value", target.id);
+    let code = if is_translated { "connection.order" } else { MISSPELT_INPUT };
+    Some(Issue::warning(code, message).hint(format!("did you mean `{intended}`?")))
 }
 
 /// Checks that output `output` of `source` can be connected to input `input` of `target`.

@@ -17,6 +17,7 @@ mod signal_links;
 mod tests;
 mod validator;
 
+pub use connections::MISSPELT_INPUT;
 pub use issue::{Issue, Issues, Severity};
 pub use nesting::Nesting;
 pub(crate) use validator::{MAX_ID_BYTES, validate};

@@ -28,6 +28,8 @@ pub struct Nesting {
     budget: Rc<Cell<usize>>,
     pub(super) vars: Rc<Vars>,
     is_short_form: bool,
+    /// Whether this document or one around it was translated from the SDK, whose rules it then keeps.
+    pub(super) is_translated: bool,
     folder: Rc<Path>,
     /// The documents from files, which all levels share.
     pub(crate) files: Rc<RefCell<DocumentFiles>>,
@@ -45,6 +47,7 @@ impl Default for Nesting {
             budget: Rc::new(Cell::new(MAX_NESTED_SIZE)),
             vars: Rc::default(),
             is_short_form: false,
+            is_translated: false,
             folder: Path::new("").into(),
             files: Rc::default(),
             constants: Rc::default(),
@@ -87,6 +90,7 @@ impl Nesting {
     /// Returns this level as the nodes of `document` see it. Adds an issue for each of its vars without a valid value.
     pub(crate) fn within(&self, document: &Document, registry: &Registry, issues: &mut Vec<Issue>) -> Self {
         let mut level = Self { is_short_form: document.short_form, ..self.clone() };
+        level.is_translated |= document.is_translated();
         if !document.vars.is_empty() {
             level.vars = Rc::new(self.vars.with(&document.vars, registry, issues));
         }

@@ -227,15 +227,14 @@ fn static_parameter_cannot_be_connected() {
 }
 
 #[test]
-fn multiple_connections_to_an_input_warn_once() {
+fn multiple_connections_to_an_input_are_joined() {
     let workflow = build_with_nodes(4, |builder| {
         builder.connect("a.result", "d.data").connect("b.result", "d.data").connect("c.result", "d.data");
         builder.connect("a.result", "d.text");
     })
     .unwrap();
-    let warnings: Vec<_> =
-        workflow.warnings().iter().map(|issue| (&*issue.code, issue.node.as_deref())).collect();
-    assert_eq!(warnings, [("connection.several", Some("d"))]);
+    assert!(workflow.warnings().is_empty());
+    assert!(workflow.edges().iter().all(|edge| edge.joins));
     let with_back_edge = build_with_nodes(2, |builder| {
         builder.connect("a.result", "b.data").connect("b.result", "b.data").cycle(CycleDraft::new(2));
     });

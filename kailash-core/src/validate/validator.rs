@@ -51,6 +51,7 @@ pub(crate) fn validate(
     let nesting = &nesting.within(document, registry, &mut issues);
     let mut validator = Validator {
         document,
+        is_translated: nesting.is_translated,
         issues,
         positions: HashMap::new(),
         cycles: Vec::new(),
@@ -164,6 +165,8 @@ fn configure_short(
 
 pub(super) struct Validator<'d> {
     pub(super) document: &'d Document,
+    /// Whether the document keeps the rules of the SDK.
+    pub(super) is_translated: bool,
     pub(super) issues: Vec<Issue>,
     /// The position of each node id, or [`AMBIGUOUS`] for a duplicate id.
     pub(super) positions: HashMap<&'d str, usize>,
@@ -277,9 +280,13 @@ impl<'d> Validator<'d> {
         }
     }
 
-    /// Warns about inputs with several entries in `connections`. That is correct for mutually exclusive branches, and
-    /// otherwise a mistake. The sources in a `from` are joined instead.
+    /// Warns about inputs of an SDK document with several entries in `connections`, of which the last value wins. That
+    /// is correct for mutually exclusive branches, and otherwise a mistake.
     fn warn_multiple_connections(&mut self, nodes: &[Option<Node>], edges: &[Edge]) {
+        if !self.is_translated {
+            return;
+        }
+
         let mut inputs = 0;
         let first_input: Vec<usize> = nodes
             .iter()

@@ -74,6 +74,8 @@ pub struct Edge {
     pub cycle: Option<usize>,
     /// The link settings, if the edge carries a stream.
     pub stream: Option<Link>,
+    /// Whether a run joins its value with those of the other edges into its input. Otherwise the last value wins.
+    pub joins: bool,
 }
 
 /// A cycle of a validated workflow.
@@ -83,6 +85,8 @@ pub struct Cycle {
     pub id: Text,
     /// The maximum number of iterations.
     pub max_iterations: u32,
+    /// Whether reaching `max_iterations` fails the cycle, because its document has not asked for that limit.
+    pub fails_at_limit: bool,
     /// An expression that ends the cycle when it is true.
     pub convergence: Option<Arc<Expr>>,
     /// An expression that ends the cycle when it is false.

@@ -54,7 +54,8 @@ impl Workflow {
             let is_whole_list =
                 edge.stream.is_none() && (output.streams || input.is_some_and(|input| input.streams));
             let would_be_split = output.kind == Kind::List && !self.emits_items(edge.from, edge.output);
-            let would_be_joined = !connected.insert((edge.to, edge.input)) && edge.stream.is_none();
+            let is_further_source = !connected.insert((edge.to, edge.input)) && edge.stream.is_none();
+            let would_be_joined = is_further_source && !edge.joins;
             *links[edge.to].get_or_insert(edge.stream) != edge.stream
                 || would_be_joined
                 || connection.extra.contains_key(crate::import::SDK_RECORD)

@@ -7,7 +7,7 @@ use std::{
 
 use kailash_core::{
     Text, Value, Workflow, nearest,
-    validate::{Issue, Issues},
+    validate::{Issue, Issues, MISSPELT_INPUT, Severity},
     workflow::{DeclaredInput, Node, Params},
 };
 
@@ -26,8 +26,9 @@ pub(crate) struct BoundParams {
     extra: ExtraParams,
     /// The positions in `values` that override the value of a connection.
     overrides: Vec<u32>,
-    /// Whether no input joins its sources, which is the rule of a run that an earlier release began.
-    pub(crate) takes_last_source: bool,
+    /// Whether the run keeps two rules of earlier releases: no input joins its sources, and a cycle ends quietly at the
+    /// default limit.
+    pub(crate) began_before_0_3: bool,
 }
 
 impl BoundParams {
@@ -60,6 +61,11 @@ impl Plan {
         if bound.extra.is_some() {
             issues.extend(misspelt_params(&self.workflow, params));
         }
+        let misspelt = self.workflow.warnings().iter().filter(|issue| issue.code == MISSPELT_INPUT);
+        for mut issue in misspelt.cloned() {
+            issue.severity = Severity::Error;
+            issues.push(issue);
+        }
         // A rejected parameter may be the one that a variable lacks.
         let checks_variables = issues.is_empty();
         issues.extend(self.check_supplied(&bound.values));
@@ -77,7 +83,7 @@ impl Plan {
         began_before_0_3: bool,
     ) -> Result<BoundParams, Issues> {
         let (mut bound, mut issues) = self.resolve(params);
-        bound.takes_last_source = began_before_0_3;
+        bound.began_before_0_3 = began_before_0_3;
         issues.extend(self.check_supplied(&bound.values));
         if issues.is_empty() { Ok(bound) } else { Err(Issues(issues)) }
     }
@@ -87,7 +93,7 @@ impl Plan {
             let values = Arc::clone(&self.template);
             let extra = self.extra.clone();
             return (
-                BoundParams { values, extra, overrides: Vec::new(), takes_last_source: false },
+                BoundParams { values, extra, overrides: Vec::new(), began_before_0_3: false },
                 Vec::new(),
             );
         }
@@ -97,7 +103,7 @@ impl Plan {
         binder.overrides = Some(&mut overrides);
         binder.extend_extra(&self.extra);
         let (extra, issues) = binder.bind(params);
-        (BoundParams { values: values.into(), extra, overrides, takes_last_source: false }, issues)
+        (BoundParams { values: values.into(), extra, overrides, began_before_0_3: false }, issues)
     }
 
     fn check_supplied(&self, values: &[Option<Value>]) -> Vec<Issue> {

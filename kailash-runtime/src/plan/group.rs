@@ -166,7 +166,7 @@ mod tests {
 
     fn edge(from: usize, to: usize, cycle: Option<usize>, stream: bool) -> Edge {
         let stream = stream.then(kailash_core::workflow::Link::default);
-        Edge { from, output: 0, path: None, to, input: 0, cycle, stream }
+        Edge { from, output: 0, path: None, to, input: 0, cycle, stream, joins: false }
     }
 
     fn grouped(count: usize, edges: &[Edge]) -> Result<Vec<NodeGroup>, usize> {

@@ -150,6 +150,8 @@ impl UnitWork {
 pub(crate) struct CyclePlan {
     pub(crate) scope: u32,
     pub(crate) max_iterations: u32,
+    /// Whether `max_iterations` is only the default, so that reaching it is a failure.
+    pub(crate) fails_at_limit: bool,
     pub(crate) limits: CycleLimits,
     pub(crate) checks: Vec<CycleCheck>,
     /// Each member's output names, for the conditions.
@@ -299,6 +301,11 @@ impl WireSource {
     /// Returns whether this is a branch connection. A node whose branch connections are all dead is skipped.
     pub(crate) fn is_branch(self) -> bool {
         matches!(self, Self::Slot(_) | Self::Outer(_))
+    }
+
+    /// Returns whether both values are of the same iteration, so that neither is meant to replace the other.
+    pub(crate) fn is_sibling_of(self, other: Self) -> bool {
+        self.is_branch() && other.is_branch() || matches!((self, other), (Self::Back(_), Self::Back(_)))
     }
 }
 

@@ -9,7 +9,7 @@ use kailash_core::{
     Error, Result, Text, Workflow,
     exec::NodeOptions,
     node::{Body, Effect, Whole},
-    workflow::{ConnectionField, CycleLimits, Edge, Node},
+    workflow::{CycleLimits, Edge, Node},
 };
 
 use super::{
@@ -114,7 +114,7 @@ impl PlanCompiler<'_> {
         }
         let mut builder = ScopeBuilder::new(count, source.outermost);
         for (mut incoming, group) in incoming.into_iter().zip(&order) {
-            // The last connection into an input wins: a back edge if there is one, otherwise the last in the document.
+            // Values are joined in the order of the document, and those of back edges replace the others.
             incoming.sort_unstable_by_key(|(index, role)| (role.is_back(), *index));
             self.compile_unit(source, &mut builder, &groups[*group], &incoming, scoped_edges, &inner)?;
         }
@@ -243,7 +243,7 @@ impl PlanCompiler<'_> {
                 node: edge.from,
                 output: edge.output,
                 path: None,
-                is_in_from: false,
+                joins: false,
             };
             builder.add_passthrough(&workflow.nodes()[edge.to].inputs[edge.input], wire);
             scoped_edges.push((*edge_index, role.in_cycle(index)));
@@ -270,11 +270,15 @@ impl PlanCompiler<'_> {
         };
         let mut checks: Vec<(usize, CycleCheck)> = Vec::new();
         let mut max_iterations = u32::MAX;
+        let mut max_written = u32::MAX;
         for edge in back() {
             let Some((number, cycle)) = edge.cycle.map(|number| (number, &workflow.cycles()[number])) else {
                 continue;
             };
             max_iterations = max_iterations.min(cycle.max_iterations);
+            if !cycle.fails_at_limit {
+                max_written = max_written.min(cycle.max_iterations);
+            }
             let member = member_of(edge.from);
             if let Some((_, check)) = checks.iter_mut().find(|(existing, _)| *existing == number) {
                 check.members.push(member);
@@ -299,7 +303,15 @@ impl PlanCompiler<'_> {
             builder.add_member(workflow, member.node as usize);
         }
         self.scopes[scope as usize] = plan;
-        Ok(UnitWork::Cycle(Box::new(CyclePlan { scope, max_iterations, limits, checks, names, back_slots })))
+        Ok(UnitWork::Cycle(Box::new(CyclePlan {
+            scope,
+            max_iterations,
+            fails_at_limit: max_iterations < max_written,
+            limits,
+            checks,
+            names,
+            back_slots,
+        })))
     }
 }
 
@@ -363,14 +375,12 @@ fn add_inputs(source: &WorkflowSource<'_>, builder: &mut ScopeBuilder, node: usi
         if edge.to == node {
             let from = role.wire_source();
             let path = edge.path.clone();
-            let draft = source.workflow.document().connections.get(*index);
-            let is_in_from = draft.is_some_and(|draft| draft.field == ConnectionField::From);
             wires[edge.input].push(PendingWire {
                 from,
                 node: edge.from,
                 output: edge.output,
                 path,
-                is_in_from,
+                joins: edge.joins,
             });
         }
     }

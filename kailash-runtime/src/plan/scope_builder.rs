@@ -14,14 +14,14 @@ pub(super) struct PendingWire {
     pub(super) node: usize,
     pub(super) output: usize,
     pub(super) path: Option<Path>,
-    /// Whether the target names the source in its `from`.
-    pub(super) is_in_from: bool,
+    /// See [`Edge::joins`](kailash_core::workflow::Edge::joins).
+    pub(super) joins: bool,
 }
 
 impl PendingWire {
     /// Creates a wire for a value that the enclosing scope passes in.
     pub(super) fn from_outer(from: WireSource) -> Self {
-        Self { from, node: 0, output: 0, path: None, is_in_from: false }
+        Self { from, node: 0, output: 0, path: None, joins: false }
     }
 }
 
@@ -61,7 +61,7 @@ impl ScopeBuilder {
             bound,
             kind: node.accepted_kind(input),
             required: declared.is_some_and(|declared| declared.required),
-            joins: is_read && wires.iter().any(|wire| wire.is_in_from),
+            joins: is_read && wires.iter().any(|wire| wire.joins),
         });
         self.plan.input_names.push(node.inputs[input].clone());
         self.pending.push(wires);

@@ -40,7 +40,12 @@ impl Schedule {
         if frame.status.iter().any(|status| *status != MemberStatus::Skipped) {
             self.record_event(|| SchedulerEvent::Iterated { unit, iteration, converged });
         }
-        if !converged && !exited && !frame.failed && iteration + 1 < cycle.max_iterations {
+        let would_continue = !converged && !exited && !frame.failed;
+        let is_at_limit = iteration + 1 >= cycle.max_iterations;
+        if would_continue && is_at_limit && cycle.fails_at_limit && !self.bound.began_before_0_3 {
+            return self.fail(unit, unfinished_error(cycle.max_iterations));
+        }
+        if would_continue && !is_at_limit {
             if let Some(slot) = find_too_deep_slot(cycle, &frame) {
                 let owner = scope.members.iter().find(|member| member.slots.contains(&slot));
                 let node = owner.map_or("", |member| member.id.as_str());
@@ -100,6 +105,14 @@ impl Schedule {
             parent.status[member as usize] = status;
         }
     }
+}
+
+fn unfinished_error(iterations: u32) -> Error {
+    let message =
+        format!("the cycle has not ended after {iterations} iterations, which is the default limit");
+    Error::new(ErrorKind::Limit, "cycle.unfinished", message)
+        .with_retry(Retry::Never)
+        .with_hint("write `max_iterations`; the run then continues with the results of the last iteration")
 }
 
 /// Returns a back-edge slot whose value is nested too deeply for the stack. Each iteration may wrap the value of the

@@ -79,7 +79,7 @@ pub(super) fn gather_any(
             }
             InputSources::One(wire) => read(frame, plan, wire, name, &mut alive)?,
             InputSources::Many(wires) => {
-                let joins = input.joins && !bound.takes_last_source;
+                let joins = input.joins && !bound.began_before_0_3;
                 read_several(frame, plan, plan.wires(wires), joins, name, &mut alive)?
             }
         };
@@ -106,8 +106,8 @@ pub(super) fn gather_any(
     Ok(GatherResult { alive, missing_required })
 }
 
-/// Reads several connections into one input. With `joins`, the values of its source nodes become one list. Any other
-/// value, such as that of a cycle's previous iteration, replaces those before it.
+/// Reads several connections into one input. With `joins`, the values of its source nodes become one list, and so
+/// do those of its back edges, which replace them.
 fn read_several(
     frame: &mut Frame,
     plan: &ScopePlan,
@@ -117,15 +117,14 @@ fn read_several(
     alive: &mut bool,
 ) -> Result<Option<Value>> {
     let mut values = Vec::new();
-    let mut continues_list = false;
+    let mut last_source: Option<WireSource> = None;
     for wire in wires {
         let Some(value) = read(frame, plan, wire, name, alive)? else { continue };
-        let is_joined = joins && matches!(wire.from, WireSource::Slot(_) | WireSource::Outer(_));
-        if !(is_joined && continues_list) {
+        if !(joins && last_source.is_some_and(|last| last.is_sibling_of(wire.from))) {
             values.clear();
         }
         values.push(value);
-        continues_list = is_joined;
+        last_source = Some(wire.from);
     }
     if values.len() < 2 {
         return Ok(values.pop());
@@ -141,7 +140,7 @@ fn read_several(
 fn cannot_join_error(input: &Text, value: &Value) -> Error {
     let message = format!("input `{input}` has several sources, and one gives {}, not a list", value.kind());
     Error::invalid("connection.several", message)
-        .with_hint("a run joins only lists; combine other values with `Merge`, or run the document as a flow")
+        .with_hint("a run joins only lists; combine other values with `Merge`, or use `after` to only wait")
 }
 
 /// Reads connections whose value a run parameter replaces. They still decide whether a branch leads to the node.

@@ -183,7 +183,7 @@ suite! {
         missing_path_fails_the_consuming_node,
         missing_path_into_a_cycle_fails_the_consuming_node,
         value_of_the_wrong_kind_fails_its_node,
-        last_connection_with_a_value_wins,
+        connections_with_a_value_are_joined,
         more_outputs_than_declared_are_an_internal_error,
         node_error_arrives_unchanged,
     }

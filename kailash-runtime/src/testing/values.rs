@@ -103,18 +103,18 @@ pub(super) async fn value_of_the_wrong_kind_fails_its_node(make: RuntimeFactory)
     assert!(ended.error.message().contains(Kind::Text.as_str()), "{}", ended.error);
 }
 
-pub(super) async fn last_connection_with_a_value_wins(make: RuntimeFactory) {
+pub(super) async fn connections_with_a_value_are_joined(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
     harness
-        .node("one", TestNode::constant(1))
-        .node("two", TestNode::constant(2))
+        .node("one", TestNode::constant(value!([1])))
+        .node("two", TestNode::constant(value!([2])))
         .node("none", TestNode::inline(|_, _| no_output()));
     harness
         .node("node", TestNode::pass())
         .wire("one.out", "node.x")
         .wire("two.out", "node.x")
         .wire("none.out", "node.x");
-    assert_eq!(*out(&harness.ok().await, "node"), value!(2));
+    assert_eq!(*out(&harness.ok().await, "node"), value!([1, 2]));
 }
 
 fn no_output() -> kailash_core::Result<kailash_core::node::Outcome> {

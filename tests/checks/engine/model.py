@@ -226,20 +226,25 @@ class Flow:
             alive = not into
             for name in self.named_inputs(node):
                 value, cut = self.fed.get((node, name), ABSENT), False
-                # Of several connections into an input, the last one with a value wins; back edges have priority.
+                # The values of several connections into an input are joined. Those of back edges replace the others.
+                values = []
                 for e, state in sorted(into.items(), key=lambda pair: pair[0].at):
                     if e.input == name:
                         came = self.value(e, state)
                         # A failed node does not count as an untaken branch.
                         alive |= came is not ABSENT or state.status == "failed"
                         cut |= came is ABSENT
-                        value = came if came is not ABSENT else value
+                        values += [] if came is ABSENT else [came]
                         streamed = name if e.stream else streamed
                 for e, state in ways.items():
                     if e.input == name:
                         came = self.value(e, state)
                         cut |= came is ABSENT
-                        value = came if came is not ABSENT else value
+                        values = values if came is ABSENT else [came]
+                if len(values) > 1 and not all(isinstance(came, list) for came in values):
+                    raise Fail(f"{name} has several sources")
+                if values:
+                    value = values[0] if len(values) == 1 else [item for came in values for item in came]
                 if value is ABSENT:
                     value = self.bound(node, name)
                     # With free input names, a connection without a value yields null.

@@ -189,7 +189,7 @@ fn nested_workflows_resolve_against_dir_and_errors_name_their_file() {
 
 #[test]
 fn events_flag_writes_only_events_to_stderr() {
-    let document = r#"{"format": "1.0", "nodes": {
+    let document = r#"{"nodes": {
         "a": {"type": "Expression", "config": {"expression": "1"}}, "b": {"type": "Expression", "config": {"expression": "2"}},
         "c": {"type": "Expression", "config": {"expression": "item"}}},
         "connections": [{"from": "a.result", "to": "c.item"}, {"from": "b.result", "to": "c.item"}]}"#;

@@ -52,7 +52,7 @@ fn json_issues_have_code_node_message_hint_and_location() {
 
 #[test]
 fn a_warning_does_not_make_a_document_invalid() {
-    let document = r#"{"format": "1.0", "nodes": {
+    let document = r#"{"nodes": {
         "a": {"type": "Expression", "config": {"expression": "1"}},
         "b": {"type": "Expression", "config": {"expression": "2"}},
         "c": {"type": "Expression", "config": {"expression": "item"}}},

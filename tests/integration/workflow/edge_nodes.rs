@@ -249,7 +249,7 @@ fn document_of_the_sdk_with_peers_fails_without_a_cluster() -> Result<()> {
 }
 
 #[test]
-fn connection_into_a_misspelt_input_is_a_warning() -> Result<()> {
+fn connection_into_a_misspelt_input_refuses_the_run() -> Result<()> {
     let mut builder = WorkflowBuilder::new("edge");
     builder.add_node("Expression", "limit", value!({"expression": "0.9"}));
     builder.add_node("EdgeWarming", "edge", value!({"operation": "predict"}));
@@ -258,5 +258,6 @@ fn connection_into_a_misspelt_input_is_a_warning() -> Result<()> {
     let workflow = builder.build(&catalog())?;
 
     assert_eq!(workflow.warnings()[0].hint.as_deref(), Some("did you mean `confidence_threshold`?"));
+    assert_eq!(run(&builder).unwrap_err().code(), "connection.misspelt");
     Ok(())
 }

@@ -1,7 +1,10 @@
-//! `from: [a, b]` in a run, which must lose no source.
+//! Several sources of one input in a run, which must lose none of them.
 
 use kailash::prelude::*;
-use kailash_core::format::{Syntax, read};
+use kailash_core::{
+    format::{Syntax, read, write},
+    workflow::Dialect,
+};
 
 use super::edge_nodes::resume_run_of;
 
@@ -46,18 +49,70 @@ fn nodes_to_wait_for_are_not_joined() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn short_form_of_a_document_with_several_connections_keeps_its_result() -> Result<()> {
-    let mut builder = WorkflowBuilder::new("last_wins");
-    builder.add_node("Expression", "a", value!({"expression": "[1]"}));
-    builder.add_node("Expression", "b", value!({"expression": "[2]"}));
-    builder.add_node("Filter", "all", value!({"condition": "true"}));
-    builder.connect("a.result", "all.data").connect("b.result", "all.data");
-    let short = WorkflowBuilder::from(builder.build(&catalog())?.to_short_form(&catalog()));
+/// Returns a document that starts with `head`, and whose `connections` lead two lists into one input.
+fn connecting(head: &str) -> String {
+    format!(
+        "{{ {head} nodes: {{
+            a: {{ type: Expression, config: {{ expression: '[1]' }} }},
+            b: {{ type: Expression, config: {{ expression: '[2]' }} }},
+            all: {{ type: Filter, config: {{ condition: 'true' }} }} }},
+        connections: [{{ from: a.result, to: all.data }}, {{ from: b.result, to: all.data }}] }}"
+    )
+}
 
-    assert_eq!(run(&builder)?, [2]);
-    assert_eq!(run(&short)?, [2]);
-    assert_eq!(short.build(&catalog())?.warnings()[0].code, "connection.several");
+fn builder_of(document: &str) -> Result<WorkflowBuilder> {
+    Ok(WorkflowBuilder::from(read(document, Syntax::Yaml)?))
+}
+
+#[test]
+fn entries_of_connections_are_joined() -> Result<()> {
+    let builder = builder_of(&connecting("format: '1.0',"))?;
+
+    assert_eq!(run(&builder)?, [1, 2]);
+    assert!(builder.build(&catalog())?.warnings().is_empty());
+    Ok(())
+}
+
+#[test]
+fn document_of_the_sdk_takes_the_last_value_in_every_form() -> Result<()> {
+    let builder = builder_of(&connecting(""))?;
+    let workflow = builder.build(&catalog())?;
+    let stored = builder_of(&write(workflow.document(), Dialect::Own)?.to_json()?)?;
+    let short = WorkflowBuilder::from(workflow.to_short_form(&catalog()));
+
+    for form in [builder, stored, short] {
+        assert_eq!(run(&form)?, [2]);
+        assert_eq!(form.build(&catalog())?.warnings()[0].code, "connection.several");
+    }
+    Ok(())
+}
+
+#[test]
+fn workflow_inside_a_document_of_the_sdk_takes_the_last_value() -> Result<()> {
+    let config =
+        format!("{{ workflow: {}, output_mapping: {{ filtered_data: all.filtered_data }} }}", connecting(""));
+    let outer = format!("{{ nodes: {{ all: {{ type: WorkflowNode, config: {config} }} }} }}");
+
+    assert_eq!(run(&builder_of(&outer)?)?, [2]);
+    Ok(())
+}
+
+#[test]
+fn back_edges_are_joined_and_replace_the_first_value() -> Result<()> {
+    let document = "format: '1.0'
+nodes:
+  start: { type: Expression, config: { expression: '[0]' } }
+  all: { type: Filter, config: { condition: 'true' } }
+  a: { type: Expression, config: { expression: '[x[0] + 1]' } }
+  b: { type: Expression, config: { expression: '[x[0] + 2]' } }
+connections:
+  - { from: start.result, to: all.data }
+  - { from: all.filtered_data, to: a.x }
+  - { from: all.filtered_data, to: b.x }
+  - { from: a.result, to: all.data, cycle: { id: ring, max_iterations: 2 } }
+  - { from: b.result, to: all.data, cycle: { id: ring } }";
+
+    assert_eq!(run(&builder_of(document)?)?, [1, 2]);
     Ok(())
 }
 

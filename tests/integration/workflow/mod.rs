@@ -5,6 +5,7 @@
 mod big_file;
 mod builder;
 mod columns;
+mod cycle_limit;
 mod diagnostics;
 mod edge_models;
 mod edge_nodes;
