@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kailash_core::{
-    Map, Result, Text, Value,
+    Map, Result, Text, Value, Workflow,
     artifact::ArtifactHash,
     format::{document_of, write},
-    from_value, to_ordered_value, value,
+    from_value, to_ordered_value,
     workflow::Dialect,
 };
 use kailash_host_fleet::{
@@ -40,6 +40,19 @@ impl MemberKind {
 pub(super) struct SetDocument {
     pub(super) kind: MemberKind,
     pub(super) document: Value,
+    /// The hash of the documents that its nodes read from files, so that an edit of one is a new version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) files: Option<Text>,
+}
+
+/// Returns [`SetDocument::files`] for `workflow`.
+pub(super) fn hash_of_files(workflow: &Workflow) -> Result<Option<Text>> {
+    if workflow.files().is_empty() {
+        return Ok(None);
+    }
+    let documents: Result<Vec<Value>> =
+        workflow.files().values().map(|file| write(file, Dialect::Own)).collect();
+    Ok(Some(SubjectVersion::of(Value::list(documents?))?.hash))
 }
 
 impl SetDocument {
@@ -143,11 +156,17 @@ impl SetContent {
     /// Returns the version of one document. It stays the same while others change, so that its flow keeps running.
     pub(super) fn member_version(&self, set: &str, member: &SetDocument) -> Result<SubjectVersion> {
         let document = self.with_vars(member)?;
+        let mut payload = Map::new();
+        payload.insert("document", document);
+        payload.insert("set", set);
         // The results of a workflow go to the hub that has assigned it, and name its version of the set.
-        SubjectVersion::of(match self.hub.as_ref().filter(|_| member.kind == MemberKind::Workflow) {
-            Some(hub) => value!({ "document": document, "set": set, "hub_version": (hub.version.clone()) }),
-            None => value!({ "document": document, "set": set }),
-        })
+        if let Some(hub) = self.hub.as_ref().filter(|_| member.kind == MemberKind::Workflow) {
+            payload.insert("hub_version", hub.version.clone());
+        }
+        if let Some(files) = &member.files {
+            payload.insert("files", files.clone());
+        }
+        SubjectVersion::of(payload.into())
     }
 
     pub(super) fn placed_flows(&self) -> Result<BTreeMap<Text, PlacedDefinition>> {

@@ -57,8 +57,8 @@ impl SetContent {
             if let Some(former) = former.filter(|_| kind != MemberKind::Workflow) {
                 next.documents.remove(former);
             }
-            next.documents
-                .insert(name.clone(), SetDocument { kind, document: write(&document, Dialect::Own)? });
+            let document = write(&document, Dialect::Own)?;
+            next.documents.insert(name.clone(), SetDocument { kind, document, files: None });
         }
         next.schedules.extend(request.schedules.clone());
         for (name, code) in &request.functions {

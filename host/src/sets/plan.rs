@@ -17,7 +17,7 @@ use kailash_runtime::FlowChange;
 
 use super::{
     ChangeAction, SetChange, SetRequest, Sets, conflict,
-    content::{MemberKind, SetContent, SetDocument, SetStep},
+    content::{MemberKind, SetContent, SetDocument, SetStep, hash_of_files},
     merge::within,
     subject::stateful_node,
 };
@@ -195,12 +195,14 @@ impl Planner<'_> {
         let workflow = versions.build(name, &self.next.member_version(self.name, &member)?).await?;
         versions.check_masks(&workflow)?;
         member.kind = self.kind_of(name, &workflow)?;
+        member.files = hash_of_files(&workflow)?;
         self.check_free(name, member.kind)?;
 
         let document = self.next.with_vars(&member)?;
         let former = self.former_name(name, &workflow, member.kind)?;
         let earlier = self.current.documents.get(former.as_ref().unwrap_or(name));
         let changes_kind = earlier.is_some_and(|earlier| earlier.kind != member.kind);
+        let changes_files = earlier.is_some_and(|earlier| earlier.files != member.files);
         let own = earlier.map(|own| self.current.with_vars(own)).transpose()?;
         let mut outside = sets
             .workflows
@@ -224,6 +226,10 @@ impl Planner<'_> {
         if changes_kind {
             change.action = ChangeAction::Change;
             change.details.push(format!("it becomes a {}", member.kind.name()));
+        }
+        if changes_files && change.action == ChangeAction::Unchanged {
+            change.action = ChangeAction::Change;
+            change.details.push("a `workflow_file` has changed".into());
         }
         if change.action != ChangeAction::Unchanged {
             if member.kind == MemberKind::Flow {

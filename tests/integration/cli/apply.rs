@@ -282,3 +282,27 @@ fn function_changes_and_leaves_with_its_set() {
     assert!(site.ok("apply plant --prune").contains("- function rate"));
     assert!(site.kailash("fn invoke rate [1]").err.contains("function.not_found"));
 }
+
+#[test]
+fn edited_workflow_file_changes_its_workflow() {
+    const OUTER: &str = r#"
+format: "2.0"
+outputs: { euros: inner.euros }
+nodes:
+  inner: { type: Workflow, config: { workflow_file: inner.yaml } }
+"#;
+    let site = plant();
+    site.folder.write("plant/kailash.yaml", "{}");
+    site.folder.write("inner.yaml", PRICE);
+    site.folder.write(
+        "plant/price.yaml",
+        &OUTER.replace("inner.yaml", &site.folder.path("inner.yaml").to_string_lossy()),
+    );
+    site.ok("apply plant");
+    assert!(site.ok("apply plant --dry-run").contains("= workflow price"));
+
+    site.folder.write("inner.yaml", &PRICE.replace("10 *", "20 *"));
+
+    assert!(site.ok("apply plant").contains("~ workflow price"));
+    assert_eq!(euros(&site), "20");
+}

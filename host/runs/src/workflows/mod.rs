@@ -62,8 +62,8 @@ struct Inner {
     deployed_version: DeployedVersion,
     /// Versions by name, the oldest first; never empty.
     names: RwLock<BTreeMap<Text, Vec<Version>>>,
-    /// Why a stored version did not build at startup, by its name and number.
-    skipped: HashMap<(Text, u32), Error>,
+    /// Why a stored version did not load at startup, by its name and number.
+    skipped: BTreeMap<(Text, u32), Error>,
     /// The highest version of each name since startup, so that no number is reused.
     highest: Mutex<HashMap<Text, u32>>,
     /// Serializes registrations and removals.
@@ -133,8 +133,8 @@ impl Workflows {
         task::compute_in_place(|| WorkflowBuilder::from(document).build(&self.0.registry))
     }
 
-    /// Registers a workflow under its name as a new version, unless it equals the newest one. Also returns whether the
-    /// version is new.
+    /// Registers a workflow under its name as a new version, unless it equals the newest one, with the documents that it
+    /// has read from files. Also returns whether the version is new.
     ///
     /// # Errors
     /// Kind `Invalid`, code `workflow.name`, for an invalid name, and `config.masked` if a mask would replace a stored
@@ -184,20 +184,23 @@ impl Workflows {
     fn append(&self, workflow: Workflow) -> Result<(Version, bool)> {
         let name = workflow.name().clone();
         name::check(&name)?;
-        let newest = {
+        {
             let names = self.read();
             if names.len() >= MAX_WORKFLOWS && !names.contains_key(&name) {
                 return Err(limit_error(format!("there are {MAX_WORKFLOWS} workflows already")));
             }
-            names.get(&name).and_then(|versions| versions.last()).cloned()
-        };
+        }
+        let newest = self.newest(&name).ok();
         if let Some(newest) = &newest
             && newest.workflow.document() == workflow.document()
+            && newest.workflow.files() == workflow.files()
         {
             return Ok((newest.clone(), false));
         }
-        let highest = self.highest().get(&name).copied().unwrap_or_default();
-        let highest = highest.max(newest.map_or(0, |newest| newest.number));
+
+        let stored =
+            newest.map(|newest| newest.number).max(self.last_skipped(&name).map(|(number, _)| number));
+        let highest = self.highest().get(&name).copied().max(stored).unwrap_or_default();
         let number = self.0.store.next_number(&name, highest);
         let registered = SystemClock::default().now();
         self.0.store.save(&name, number, registered, workflow.document())?;
@@ -263,10 +266,23 @@ impl Workflows {
     /// Returns the newest version of workflow `name`.
     ///
     /// # Errors
-    /// Kind `Missing`, code `workflow.unknown`.
+    /// Kind `Missing`, code `workflow.unknown`. Kind `Conflict`, code `workflow.unusable`, if that version did not load at
+    /// startup: an older one would do what its owner has since changed.
     pub fn newest(&self, name: &str) -> Result<Version> {
         let newest = self.read().get(name).and_then(|versions| versions.last()).cloned();
-        newest.ok_or_else(|| self.unknown(name))
+        let newest = newest.ok_or_else(|| self.unknown(name))?;
+
+        match self.last_skipped(name) {
+            Some((number, cause)) if number > newest.number => Err(unusable_error(name, number, cause)),
+            _ => Ok(newest),
+        }
+    }
+
+    /// Returns the highest version of `name` that did not load at startup, and the reason.
+    fn last_skipped(&self, name: &str) -> Option<(u32, &Error)> {
+        let name = Text::from(name);
+        let ((_, number), cause) = self.0.skipped.range((name.clone(), 0)..=(name, u32::MAX)).next_back()?;
+        Some((*number, cause))
     }
 
     /// Returns the newest version of the name of `workflow`, if it is the same workflow under the same `place`.
@@ -275,6 +291,7 @@ impl Workflows {
         self.newest(workflow.name()).ok().filter(|newest| {
             newest.workflow.fingerprint() == workflow.fingerprint()
                 && newest.workflow.document().place == workflow.document().place
+                && newest.workflow.files() == workflow.files()
         })
     }
 
@@ -293,7 +310,7 @@ impl Workflows {
     /// Returns the stored version that is deployed as a flow.
     ///
     /// # Errors
-    /// As [`Workflows::version`]; the problems of a stored version that no longer builds, as under a stricter policy.
+    /// As [`Workflows::version`]; the problems of a stored version that no longer loads, as under a stricter policy.
     pub(crate) fn deployed(&self, name: &str, number: u32) -> Result<Version> {
         match self.0.skipped.get(&(name.into(), number)) {
             Some(error) => Err(error.clone()),
@@ -386,7 +403,7 @@ fn store_of(config: &Config) -> WorkflowStore {
 /// The versions in the store of a host.
 struct StoredVersions {
     usable: BTreeMap<Text, Vec<Version>>,
-    skipped: HashMap<(Text, u32), Error>,
+    skipped: BTreeMap<(Text, u32), Error>,
 }
 
 fn stored_versions(
@@ -396,15 +413,14 @@ fn stored_versions(
     unusable: &UnusableFiles,
 ) -> StoredVersions {
     let mut names: BTreeMap<Text, Vec<Version>> = BTreeMap::new();
-    let mut skipped = HashMap::new();
+    let mut skipped = BTreeMap::new();
     for stored in store.load_all(unusable) {
-        match program.build(stored.document, registry) {
+        match stored.document.and_then(|document| Ok(program.build(document, registry)?)) {
             Ok(workflow) => {
                 let version = Version { number: stored.number, workflow, registered: stored.registered };
                 names.entry(stored.name).or_default().push(version);
             }
-            Err(issues) => {
-                let error = Error::from(issues);
+            Err(error) => {
                 unusable.report(&stored.file, "this version is skipped", error.clone());
                 skipped.insert((stored.name, stored.number), error);
             }
@@ -423,6 +439,14 @@ fn storage_error(error: &Error) -> Error {
     };
     Error::new(ErrorKind::Unavailable, "workflow.storage", message)
         .with_retry(Retry::After(std::time::Duration::from_secs(5)))
+}
+
+/// Gives only the code of `cause`, whose message may name files of the host.
+fn unusable_error(name: &str, number: u32, cause: &Error) -> Error {
+    let message = format!("the host could not load version {number} of workflow `{name}`: {}", cause.code());
+    Error::new(ErrorKind::Conflict, "workflow.unusable", message)
+        .with_retry(Retry::Never)
+        .with_hint("the host's log has the reason; deploy the workflow again, or ask for an earlier version")
 }
 
 fn limit_error(message: String) -> Error {

@@ -28,13 +28,13 @@ const SOURCE_FILE: &str = "source.yaml";
 /// A folder of workflows.
 pub(super) struct WorkflowStore(PathBuf);
 
-/// A version that was loaded from disk.
+/// A version on disk.
 pub(super) struct StoredVersion {
     pub(super) file: PathBuf,
     pub(super) name: Text,
     pub(super) number: u32,
     pub(super) registered: Timestamp,
-    pub(super) document: Document,
+    pub(super) document: Result<Document>,
 }
 
 impl WorkflowStore {
@@ -49,7 +49,7 @@ impl WorkflowStore {
         }
     }
 
-    /// Loads every readable version of every workflow.
+    /// Loads every version of every workflow.
     pub(super) fn load_all(&self, unusable: &UnusableFiles) -> Vec<StoredVersion> {
         let list = |folder: &Path| {
             list_entries(folder).unwrap_or_else(|error| {
@@ -159,7 +159,7 @@ fn load_version(folder: &Path, file: &Path) -> Result<Option<StoredVersion>> {
         name: name.into(),
         number,
         registered,
-        document: read_document(file)?,
+        document: read_document(file),
     }))
 }
 

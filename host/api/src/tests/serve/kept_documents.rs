@@ -1,4 +1,4 @@
-//! A run keeps the documents with which it began, whatever happens to their files.
+//! A run keeps the documents with which it began, whatever happens to their files. A deployment reads them again.
 
 use std::{fs, path::Path};
 
@@ -63,4 +63,41 @@ async fn waiting_runs_outlast_the_edit_and_the_removal_of_their_files() {
 
     assert_eq!(answer_of(&server, &second).await, "after");
     assert_eq!(server.probe.calls(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deployment_after_the_edit_of_a_file_is_a_new_version() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("steps.json");
+    let server = TestServer::new().await;
+    fs::write(&file, steps("book", "before")).unwrap();
+    deploy(&server, folder.path()).await;
+    deploy(&server, folder.path()).await;
+    assert_eq!(server.get("/workflows/order").await.1["version"], 1);
+
+    fs::write(&file, steps("book", "after")).unwrap();
+    deploy(&server, folder.path()).await;
+
+    let run = waiting_run(&server).await;
+    assert_eq!(answer_of(&server, &run).await, "after");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn older_version_does_not_stand_in_for_one_that_no_longer_loads() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = TestServer::new().await;
+    let count = json!({"type": "Count", "config": {"x": 1}});
+    let first = json!({"format": "2.0", "name": "order", "nodes": {"book": count}});
+    server.succeed(Method::PUT, "/workflows/order", &first).await;
+    fs::write(folder.path().join("steps.json"), steps("book", "second")).unwrap();
+    deploy(&server, folder.path()).await;
+
+    folder.close().unwrap();
+    let server = server.restarted(&[]).await;
+
+    assert_eq!(server.post("/workflows/order/execute", &json!({})).await.1["code"], "workflow.unusable");
+    assert_eq!(server.probe.calls(), 0);
+
+    assert_eq!(server.succeed(Method::PUT, "/workflows/order", &first).await["version"], 3);
+    assert_eq!(server.post("/workflows/order/execute", &json!({})).await.1["status"], "completed");
 }
