@@ -249,7 +249,7 @@ impl UpsertWriter {
             }
             let mut written = 0;
             for group in groups {
-                written += pooled.connection.insert(&settings.table, group, cx).await?;
+                written += pooled.connection.insert(&settings.table, group).await?;
             }
             if settings.scope == TransactionScope::Batch {
                 pooled.connection.end("COMMIT").await?;

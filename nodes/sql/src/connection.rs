@@ -8,9 +8,12 @@ use std::{
 
 use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, Result, SyncBox, node::Context};
-use kailash_nodes_kit::policy::{
-    NodePolicy,
-    database::{self, DatabaseLocation, invalid_address, mysql::MySqlOptions},
+use kailash_nodes_kit::{
+    output_form::OutputForm,
+    policy::{
+        NodePolicy,
+        database::{self, DatabaseLocation, invalid_address, mysql::MySqlOptions},
+    },
 };
 use sqlx::{
     ConnectOptions,
@@ -259,10 +262,11 @@ impl SqlConnection {
         statement: &SqlStatement,
         read_only: bool,
         batcher: &mut RowBatcher<'_>,
+        form: OutputForm,
         cx: &Context,
     ) -> SqlResult<u64> {
         let fitted = match self {
-            Self::Sqlite(connection) => connection.fit_statement(statement, cx).boxed().await?,
+            Self::Sqlite(connection) => connection.fit_statement(statement, form, cx).boxed().await?,
             // The server names the type of each parameter.
             Self::Postgres(_) => None,
             // It fits the values while it binds them.
@@ -272,14 +276,9 @@ impl SqlConnection {
     }
 
     /// Writes the rows of `group` to `table`, and returns the number of changed rows.
-    pub(crate) async fn insert(
-        &mut self,
-        table: &UpsertTable,
-        group: RowGroup,
-        cx: &Context,
-    ) -> SqlResult<u64> {
+    pub(crate) async fn insert(&mut self, table: &UpsertTable, group: RowGroup) -> SqlResult<u64> {
         match self {
-            Self::Sqlite(connection) => connection.insert(table, group, cx).boxed().await,
+            Self::Sqlite(connection) => connection.insert(table, group).boxed().await,
             Self::Postgres(connection) => connection.insert(table, group).boxed().await,
             Self::MySql(connection) => connection.insert(table, group).boxed().await,
         }

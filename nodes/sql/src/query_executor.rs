@@ -153,7 +153,8 @@ impl QueryExecutor {
         cx: &Context,
     ) -> Result<StatementSummary> {
         let mut batcher = RowBatcher::new(self.format, self.max_bytes, sink);
-        match pooled.connection.run_for_node(statement, self.pool_config.read_only, &mut batcher, cx).await {
+        let read_only = self.pool_config.read_only;
+        match pooled.connection.run_for_node(statement, read_only, &mut batcher, self.form, cx).await {
             Ok(changed) => {
                 if !statement.changes_session {
                     pooled.release();

@@ -1,7 +1,7 @@
 //! Bulk inserts into SQLite: one statement with a parameter for every value.
 
 use async_trait::async_trait;
-use kailash_core::{Result, Value, node::Context};
+use kailash_core::{Result, Value};
 
 use super::InterruptibleSqlite;
 use crate::{
@@ -14,13 +14,8 @@ use crate::{
 
 impl InterruptibleSqlite {
     /// Writes the rows of `group`, and returns the number of changed rows.
-    pub(crate) async fn insert(
-        &mut self,
-        table: &UpsertTable,
-        mut group: RowGroup,
-        cx: &Context,
-    ) -> SqlResult<u64> {
-        self.fit_group(table, &mut group, cx).await?;
+    pub(crate) async fn insert(&mut self, table: &UpsertTable, mut group: RowGroup) -> SqlResult<u64> {
+        self.fit_group(table, &mut group).await?;
         let width = group.columns.len();
         let mut source = String::from("VALUES ");
         for row in 0..group.rows.len() {

@@ -1,13 +1,14 @@
 //! Fits text to the declared types of columns. SQLite stores any text in a numeric column, where it counts as 0 in a mean
 //! and wins every maximum.
 
-use kailash_core::{Error, Value, node::Context};
+use kailash_core::{Error, Result, Value, node::Context};
+use kailash_nodes_kit::output_form::OutputForm;
 
 use super::InterruptibleSqlite;
 use crate::{
     ResultFormat,
     assignments::ColumnRef,
-    error::SqlResult,
+    error::{SqlFailure, SqlResult},
     row_batcher::{RowBatcher, RowCollector},
     statement::SqlStatement,
     tokens::Dialect,
@@ -17,7 +18,7 @@ use crate::{
 
 const TABLE_COLUMNS: &str = "SELECT name, upper(type) FROM pragma_table_info(?, ?) ORDER BY cid";
 
-/// The most characters of a value that a warning quotes.
+/// The most characters of a value that an error quotes.
 const MAX_QUOTED_CHARS: usize = 40;
 
 /// A column of a table.
@@ -34,7 +35,8 @@ impl TableColumn {
         let cells = row.as_list()?;
         let declared = cells.get(1)?.as_str()?;
         let has = |parts: &[&str]| parts.iter().any(|part| declared.contains(*part));
-        let is_numeric = has(&["INT", "REAL", "FLOA", "DOUB", "NUMERIC", "NUMBER", "DEC", "MONEY"]);
+        let is_numeric = has(&["INT", "REAL", "FLOA", "DOUB", "NUMERIC", "NUMBER", "DEC", "MONEY"])
+            && !has(&["POINT", "INTERVAL"]);
         let allows_blank = !is_numeric && !has(&["DATE", "TIME", "BOOL"]);
         Some(Self { name: cells.first()?.as_str()?.to_owned(), is_numeric, allows_blank })
     }
@@ -43,21 +45,22 @@ impl TableColumn {
         !self.allows_blank && is_blank(value)
     }
 
-    /// Warns if `value`, from the row or parameter with this `number`, stays text among numbers.
-    fn warn_of_text(&self, value: &Value, source: &str, number: u64, cx: &Context) {
-        if self.is_numeric && stays_text(value) && !is_blank(value) {
-            cx.warn("sql.value", 1, || {
-                let text: String =
-                    value.as_str().unwrap_or_default().chars().take(MAX_QUOTED_CHARS).collect();
-                Error::invalid(
-                    "sql.value",
-                    format!("`{text}` is stored as text in the numeric column `{}`", self.name),
-                )
-                .at(format!("{source} {number}"))
-                .with_hint("it distorts `avg` and `max`: convert it to a number or to null first")
-            });
+    /// Checks that `value` does not stay text among numbers.
+    fn check(&self, value: &Value) -> Result<()> {
+        if !self.is_numeric || !stays_text(value) || is_blank(value) {
+            return Ok(());
         }
+
+        let text: String = value.as_str().unwrap_or_default().chars().take(MAX_QUOTED_CHARS).collect();
+        let message =
+            format!("`{text}` is not a number, and would distort the numeric column `{}`", self.name);
+        Err(Error::invalid("sql.value", message)
+            .with_hint("convert it to a number or to null first, or declare the column as `TEXT`"))
     }
+}
+
+fn rejection(error: Error) -> SqlFailure {
+    SqlFailure { usable: true, ..error.into() }
 }
 
 /// Returns whether `value` is a text that SQLite does not convert to a number.
@@ -70,13 +73,8 @@ fn named<'a>(columns: &'a [TableColumn], name: &str) -> Option<&'a TableColumn> 
 }
 
 impl InterruptibleSqlite {
-    /// Replaces the empty cells of `group` with null where their columns need it.
-    pub(super) async fn fit_group(
-        &mut self,
-        table: &UpsertTable,
-        group: &mut RowGroup,
-        cx: &Context,
-    ) -> SqlResult<()> {
+    /// Replaces the empty cells of `group` with null where their columns need it, and refuses words among numbers.
+    pub(super) async fn fit_group(&mut self, table: &UpsertTable, group: &mut RowGroup) -> SqlResult<()> {
         if !group.rows.iter().flatten().any(stays_text) {
             return Ok(());
         }
@@ -85,7 +83,9 @@ impl InterruptibleSqlite {
         for (number, row) in (group.first..).zip(&group.rows) {
             for (cell, column) in row.iter().zip(&columns) {
                 if let Some(column) = column {
-                    column.warn_of_text(cell, "row", number, cx);
+                    column.check(cell).map_err(|error| {
+                        rejection(error.at(format!("row {number}, column {}", column.name)))
+                    })?;
                 }
             }
         }
@@ -96,6 +96,7 @@ impl InterruptibleSqlite {
     pub(crate) async fn fit_statement(
         &mut self,
         statement: &SqlStatement,
+        form: OutputForm,
         cx: &Context,
     ) -> SqlResult<Option<SqlStatement>> {
         let assignments = &statement.assignments;
@@ -111,7 +112,14 @@ impl InterruptibleSqlite {
             };
             let Some(column) = column else { continue };
             let value = &statement.values[assignment.parameter];
-            column.warn_of_text(value, "parameter", assignment.parameter as u64 + 1, cx);
+            if let Err(error) = column.check(value) {
+                let error = error.at(format!("parameter {}", assignment.parameter + 1));
+                if !form.is_sdk() {
+                    return Err(rejection(error));
+                }
+                // The Python SDK stores it, and its documents keep their results.
+                cx.warn("sql.value", 1, || error);
+            }
             if column.is_missing(value) {
                 missing.push(assignment.placeholder);
             }

@@ -15,14 +15,21 @@ async fn repeated_column_names_are_numbered() {
 }
 
 #[tokio::test]
-async fn text_in_a_numeric_column_of_sqlite_gets_a_warning() {
+async fn word_in_a_numeric_column_of_sqlite_is_refused_unless_the_document_is_of_the_sdk() {
     let db = TestDatabase::sqlite();
     db.execute_all([TABLE]).await;
+
     let bulk = db.bulk(value!({"table": "t", "key_columns": ["id"]}));
-    let rows = ["1.5", "180,5", "NAN", ""].map(|price| value!({"id": 1, "price": price, "note": "x"}));
-    bulk.run(value!({"rows": (Value::list(rows.into()))})).await.unwrap();
-    let warnings = bulk.warnings();
-    assert_eq!((warnings[0].0, warnings[0].1.place()), (2, Some("row 2")));
+    let rows = ["1.5", "", "180,5"].map(|price| value!({"id": 1, "price": price, "note": "x"}));
+    let error = bulk.run(value!({"rows": (Value::list(rows.into()))})).await.unwrap_err();
+    assert_eq!(error.code(), "sql.value");
+    assert_eq!(error.place(), Some("row 3, column price"));
+
+    let insert = value!({"query": "INSERT INTO t (price) VALUES (?)", "parameters": ["NAN"]});
+    assert_eq!(db.node(value!({})).run(insert.clone()).await.unwrap_err().code(), "sql.value");
+
+    db.node(value!({"outputs": "sdk"})).run(insert).await.unwrap();
+    assert_eq!(db.rows("SELECT price FROM t", Value::Null).await, value!([["NAN"]]));
 }
 
 mod needs_database_servers {
