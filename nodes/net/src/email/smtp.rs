@@ -110,10 +110,13 @@ impl SmtpServer {
         let refusals = self.name_recipients(session, message.envelope().to()).await?;
         self.transfer(session, &content).await?;
 
-        for refusal in refusals {
-            cx.warn("email.refused", 1, || refusal);
+        if refusals.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        // The error is final whatever its reasons are, because each attempt would send the message to the others again.
+        let reasons: Vec<&str> = refusals.iter().map(Error::message).collect();
+        let problem = format!("the message was sent only to the other recipients: {}", reasons.join("; "));
+        Err(Error::invalid("email.refused", problem).with_hint("correct or remove the refused addresses"))
     }
 
     async fn log_in(&self, session: &mut SmtpSession<'_>, cx: &Context) -> Result<()> {

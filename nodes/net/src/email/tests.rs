@@ -121,12 +121,15 @@ async fn only_a_refusal_of_the_message_or_its_recipients_is_final() {
 }
 
 #[tokio::test]
-async fn recipient_that_is_not_relayed_does_not_hold_up_the_others() {
+async fn recipient_that_is_not_relayed_fails_the_item_after_the_others_have_it() {
     let replies: [(&str, &[u8]); 1] = [("RCPT TO:<b@", b"554 5.7.1 Relay access denied")];
 
-    let (outcome, _) = send_to_script(&replies, value!({"cc": ["b@other.example"]})).await;
+    let (outcome, received) = send_to_script(&replies, value!({"cc": ["b@other.example"]})).await;
 
-    outcome.unwrap();
+    assert!(received.contains("Subject:"), "{received}");
+    let error = outcome.unwrap_err();
+    assert_eq!(error.retry(), Retry::Never);
+    assert!(error.message().contains("b@other.example"), "{error}");
 }
 
 #[tokio::test]
@@ -144,8 +147,7 @@ async fn unknown_recipients_hold_up_a_message_for_a_limited_time() {
     tokio::time::pause();
     tokio::time::advance(MAX_UNKNOWN_TIME).await;
     tokio::time::resume();
-    attempt(unknown).await.unwrap();
-    assert_eq!(node.warnings()[0].1.code(), "email.refused");
+    assert!(attempt(unknown).await.unwrap_err().message().contains("sent only to the other"));
 
     // Once they were found, the next outage gets the whole time again.
     attempt("250 ok").await.unwrap();
