@@ -79,7 +79,7 @@ impl NodeType for FaceDetector {
             ..TaskConfig::of(Task::UltraFace)
         };
         let model = load_file(&FileAccess::of(cx), &self.model_path, DEFAULT_THREADS)
-            .and_then(|network| PictureModel::new(network, &config, &mut Vec::new()))
+            .and_then(|network| PictureModel::new(network, &config))
             .map_err(|error| model_error(error).at("model_path"))?;
         let frames = codec::frames_of(cx.services);
         let body = Body::compute(move |mut inputs: Inputs, cx: &Context| {

@@ -153,10 +153,9 @@ impl NodeType for OnnxModel {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let place = if self.cached_model.is_some() { "cached_model" } else { "model_path" };
         let threads = self.threads.map_or(DEFAULT_THREADS, NonZeroUsize::get);
-        let mut network = self.load(cx, threads).map_err(|error| error.at(place))?;
-        let mut warnings = std::mem::take(&mut network.warnings);
+        let network = self.load(cx, threads).map_err(|error| error.at(place))?;
+        report(&network.warnings, cx);
         let Some(task) = self.task else {
-            report(&warnings, cx);
             let body = Body::compute(move |mut inputs: Inputs, _: &Context| {
                 Ok(Outputs::one(tensors::run(&network, &inputs.value(In::INPUT)?)?).into())
             });
@@ -164,8 +163,7 @@ impl NodeType for OnnxModel {
         };
         let labels = self.class_labels(&network, cx)?;
         let config = self.task_config(task, &labels);
-        let model = PictureModel::new(network, &config, &mut warnings).map_err(|error| error.at(place))?;
-        report(&warnings, cx);
+        let model = PictureModel::new(network, &config).map_err(|error| error.at(place))?;
 
         let frames = codec::frames_of(cx.services);
         let body = Body::compute(move |mut inputs: Inputs, cx: &Context| {

@@ -5,11 +5,11 @@
 //! ```
 
 use image::RgbImage;
-use kailash_core::{Array, Error, Result};
+use kailash_core::{Array, Result};
 
 use super::{
     decode,
-    errors::{doubt, model_error},
+    errors::model_error,
     network::Network,
     picture_input::PictureInput,
     picture_output::{OutputSurvey, PictureOutput},
@@ -34,17 +34,13 @@ pub(in crate::vision) struct PictureModel {
 }
 
 impl PictureModel {
-    /// Checks that `network` has the inputs and outputs of its task. Adds to `warnings` what looks like a mistake. Blocks.
+    /// Checks that `network` has the inputs and outputs of its task. Blocks.
     ///
     /// # Errors
     /// Code `onnx.model`.
-    pub(in crate::vision) fn new(
-        network: Network,
-        config: &TaskConfig<'_>,
-        warnings: &mut Vec<Error>,
-    ) -> Result<Self> {
+    pub(in crate::vision) fn new(network: Network, config: &TaskConfig<'_>) -> Result<Self> {
         let input = PictureInput::of(&network.inputs)?;
-        check_input(input, config, warnings)?;
+        check_input(input, config)?;
 
         let mut defaults = config.task.defaults();
         defaults.size = input.size;
@@ -60,7 +56,7 @@ impl PictureModel {
         let shapes = output_shapes(&network, input, size, &settings)?;
         let survey =
             OutputSurvey { network: &network, shapes, size, chosen: config.output, labels: config.labels };
-        let output = survey.read_for(config.task, warnings)?;
+        let output = survey.read_for(config.task)?;
 
         // Such a model has chosen among overlapping boxes already.
         if matches!(output, PictureOutput::Yolo { layout: YoloLayout::FinalBoxes, .. }) {
@@ -125,7 +121,7 @@ impl PictureModel {
 }
 
 /// Checks `config` against the way in which the model takes its picture.
-fn check_input(input: PictureInput, config: &TaskConfig<'_>, warnings: &mut Vec<Error>) -> Result<()> {
+fn check_input(input: PictureInput, config: &TaskConfig<'_>) -> Result<()> {
     if let (Some(fixed), Some(wanted)) = (input.size, config.size)
         && fixed != wanted
     {
@@ -140,8 +136,8 @@ fn check_input(input: PictureInput, config: &TaskConfig<'_>, warnings: &mut Vec<
             .with_hint("remove `mean` and `std`"));
     }
     if input.has_channels_last && !input.takes_bytes && !sets_normalisation && config.task == Task::Classify {
-        warnings.push(doubt(
-            "the picture is normalised as for ImageNet in PyTorch, but the model has its channels last, as in Keras",
+        let message = "the model has its channels last, as in Keras, whose models differ in how they want their colours";
+        return Err(model_error(message).with_hint(
             "set `mean` and `std` as in its training: 0.5 each for colours from -1 to 1, or 0 and 0.00392 for 0 to 255",
         ));
     }

@@ -3,7 +3,7 @@
 use kailash_core::{Error, Result};
 
 use super::{
-    errors::{doubt, task_error},
+    errors::{model_error, task_error},
     network::Network,
     port::listed,
     task::Task,
@@ -34,14 +34,14 @@ pub(super) struct OutputSurvey<'a> {
 }
 
 impl OutputSurvey<'_> {
-    /// Returns how `task` reads the model. Adds to `warnings` what looks like a mistake.
+    /// Returns how `task` reads the model.
     ///
     /// # Errors
-    /// Code `onnx.model` if the outputs do not fit the task.
-    pub(super) fn read_for(&self, task: Task, warnings: &mut Vec<Error>) -> Result<PictureOutput> {
+    /// Code `onnx.model` if the outputs do not fit the task or the labels.
+    pub(super) fn read_for(&self, task: Task) -> Result<PictureOutput> {
         let (output, classes) = match task {
             Task::Classify => {
-                let scores = self.scores(warnings)?;
+                let scores = self.scores()?;
                 (PictureOutput::Classes { scores }, self.class_count(scores))
             }
             Task::YoloV5 | Task::YoloV8 => {
@@ -65,8 +65,8 @@ impl OutputSurvey<'_> {
         };
 
         if let Some(classes) = classes.filter(|classes| self.labels > 0 && *classes != self.labels) {
-            warnings.push(doubt(
-                format!("there are {} labels for the {classes} classes of the model", self.labels),
+            let message = format!("there are {} labels for the {classes} classes of the model", self.labels);
+            return Err(model_error(message).with_hint(
                 "list one name for each class, in their order; a surplus `background` shifts all names",
             ));
         }
@@ -91,7 +91,7 @@ impl OutputSurvey<'_> {
     }
 
     /// Returns the output of a classifier that has its scores. Others may hold its features.
-    fn scores(&self, warnings: &mut Vec<Error>) -> Result<usize> {
+    fn scores(&self) -> Result<usize> {
         let mut candidates: Vec<usize> = match self.chosen {
             Some(name) => vec![self.position(name)?],
             None => (0..self.shapes.len()).collect(),
@@ -114,10 +114,8 @@ impl OutputSurvey<'_> {
         }
 
         if candidates.len() > 1 {
-            let name = &self.network.outputs[first].name;
-            let message =
-                format!("the classes are read from `{name}`, the first of {}", listed(&self.network.outputs));
-            warnings.push(doubt(message, "name the output with the scores in `output`"));
+            let message = format!("several outputs may have the scores: {}", listed(&self.network.outputs));
+            return Err(model_error(message).with_hint("name the one with the scores in `output`"));
         }
         Ok(first)
     }

@@ -77,7 +77,7 @@ async fn detr_leaves_out_queries_without_an_object() {
 #[tokio::test]
 async fn classifier_sees_the_centre_and_names_the_best_classes() {
     let labels = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&labels, "red\r\ngreen\r\n").unwrap();
+    std::fs::write(&labels, "red\r\ngreen\r\nblue\r\n").unwrap();
     let model = OnnxFile::for_pictures().output("colours", "GlobalAveragePool", &["images"]);
     let config = value!({
         "task": "classify", "top": 2, "labels_path": (labels.path().to_str()), "mean": [0, 0, 0], "std": [0.5, 0.5, 0.5]
@@ -86,7 +86,7 @@ async fn classifier_sees_the_centre_and_names_the_best_classes() {
     let frame = picture::into_frame(RgbImage::from_fn(192, 64, colour), false).unwrap();
     let classes = result(&node(model, config).unwrap(), frame).await.unwrap();
     let [first, second] = classes.as_list().unwrap() else { panic!("{classes:?}") };
-    assert_eq!((first.get("label"), second.get("label")), (Some(&value!("green")), Some(&value!("2"))));
+    assert_eq!((first.get("label"), second.get("label")), (Some(&value!("green")), Some(&value!("blue"))));
     // The softmax of 0, 2 and 0.4.
     assert!((first.get("score").unwrap().as_f64().unwrap() - 0.748).abs() < 0.001, "{first:?}");
 }

@@ -29,12 +29,10 @@ fn with_masks(model: OnnxFile) -> OnnxFile {
     model.tensor("output1", &[1, 2, 4, 4], &[0.0; 32])
 }
 
-/// Returns the messages of the warnings with which `model` loads.
-fn warnings(model: OnnxFile, config: &TaskConfig<'_>) -> Vec<String> {
+/// Returns the message of the error with which `model` is refused.
+fn refusal(model: OnnxFile, config: &TaskConfig<'_>) -> Option<String> {
     let network = load_file(&FileAccess::default(), model.save().path().to_str().unwrap(), 1).unwrap();
-    let mut warnings = Vec::new();
-    PictureModel::new(network, config, &mut warnings).unwrap();
-    warnings.iter().map(|warning| warning.message().to_owned()).collect()
+    PictureModel::new(network, config).err().map(|error| error.message().to_owned())
 }
 
 #[tokio::test]
@@ -105,18 +103,15 @@ async fn classifier_finds_its_scores_among_several_outputs() {
 }
 
 #[test]
-fn guesses_and_surplus_labels_are_warnings() {
+fn model_that_would_need_a_guess_is_refused() {
     let classify = |labels| TaskConfig { labels, ..TaskConfig::of(Task::Classify) };
     let of_keras = || OnnxFile::default().input("x", FLOAT, &[1, 8, 8, 3]).tensor("y", &[1, 2], &[0.0, 5.0]);
 
-    assert_eq!(warnings(with_features("logits"), &classify(2)), [""; 0]);
-    assert_eq!(
-        warnings(with_features("logits"), &classify(3)),
-        ["there are 3 labels for the 2 classes of the model"]
-    );
-    assert!(warnings(with_features("head"), &classify(0))[0].contains("read from `features`"));
-    assert!(warnings(of_keras(), &classify(0))[0].contains("Keras"));
-    assert_eq!(warnings(of_keras(), &TaskConfig { mean: Some([0.5; 3]), ..classify(0) }), [""; 0]);
+    assert_eq!(refusal(with_features("logits"), &classify(2)), None);
+    assert!(refusal(with_features("logits"), &classify(3)).unwrap().contains("3 labels for the 2 classes"));
+    assert!(refusal(with_features("head"), &classify(0)).unwrap().contains("several outputs"));
+    assert!(refusal(of_keras(), &classify(0)).unwrap().contains("Keras"));
+    assert_eq!(refusal(of_keras(), &TaskConfig { mean: Some([0.5; 3]), ..classify(0) }), None);
 }
 
 #[tokio::test]
@@ -130,8 +125,12 @@ async fn each_form_of_input_gets_the_colours() {
                 .node("ReduceMean", "floats", &["colours"], &[integers("axes", &axes)])
                 .declare("colours");
 
-            let classes =
-                result(&node(model, value!({"task": "classify"})).unwrap(), green.clone()).await.unwrap();
+            let config = if element == FLOAT {
+                value!({"task": "classify", "mean": [0, 0, 0]})
+            } else {
+                value!({"task": "classify"})
+            };
+            let classes = result(&node(model, config).unwrap(), green.clone()).await.unwrap();
             assert_eq!(classes.as_list().unwrap()[0].get("class"), Some(&value!(1)), "{element} {shape:?}");
         }
     }
