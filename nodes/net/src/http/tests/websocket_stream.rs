@@ -148,6 +148,24 @@ async fn permanent_failure_causes_no_reconnect() {
 }
 
 #[tokio::test]
+async fn close_with_an_error_fails_unless_its_code_is_read() {
+    for (code, is_final) in [(1000, None), (1008, Some(true)), (1012, Some(false))] {
+        let (url, _) = start_ws_server(move |socket: ServerSocket| close(socket, code)).await;
+        // No connection reads an output of the call for an item.
+        let cx = context().for_item();
+        let mut source = source::<WebSocket>(&value!({"url": (url)}), &cx).unwrap();
+
+        let end = loop {
+            match source.pull(&cx, &mut FlowOutput::default()).await {
+                Ok(Progress::More) => {}
+                end => break end,
+            }
+        };
+        assert_eq!(end.err().map(|error| error.retry() == Retry::Never), is_final, "{code}");
+    }
+}
+
+#[tokio::test]
 async fn buffered_messages_are_emitted_before_an_error() {
     let (url, _) = start_ws_server(|mut socket: ServerSocket| async move {
         send_numbers(&mut socket, 3).await;

@@ -81,7 +81,7 @@ pub struct WebSocket {
     heartbeat_s: f64,
     /// The reconnect policy of a stream. It applies if a connection fails, is lost, or is closed because the server
     /// shuts down, fails or restarts. The node sends its messages again on each connection. Without a policy, any of
-    /// these ends the stream.
+    /// these fails the node, except a close whose `close_code` the workflow reads.
     #[serde(default)]
     reconnect: Option<RetryPolicy>,
     /// The maximum number of buffered messages of a stream.
@@ -136,6 +136,9 @@ ports! {
     }
 }
 
+/// The output that reports why the server has ended a stream.
+pub(super) const CLOSE_CODE: &str = "close_code";
+
 impl NodeType for WebSocket {
     fn spec() -> Spec {
         Spec::new("WebSocket", "http", "Exchanges messages with a WebSocket server, once or as a stream.")
@@ -144,6 +147,7 @@ impl NodeType for WebSocket {
             .ports(Out)
             .effect(Effect::Effectful)
             .with_peer()
+            .reports_in(&[CLOSE_CODE])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -28,8 +28,8 @@ use super::node::Out;
 use super::{
     connect::WebSocketInputs,
     frame,
-    node::WebSocketSettings,
-    session::{SessionEvent, WebSocketSession},
+    node::{CLOSE_CODE, WebSocketSettings},
+    session::{NO_STATUS_CODE, SessionEvent, WebSocketSession},
 };
 
 /// The maximum number of messages in a batch.
@@ -218,14 +218,20 @@ impl WebSocketSource {
         if let Some(session) = session {
             session.acknowledge_close().await;
         }
-        match (&self.settings.reconnect, self.all_sent) {
-            (Some(_), _) if is_transient_close(code) => self.wait_to_reconnect(frame::closed(code), cx).await,
-            (_, true) => {
-                self.finished = true;
-                Ok(())
-            }
-            (_, false) => Err(frame::closed_early(code).at(self.inputs.display_url())),
+
+        if is_transient_close(code) && self.settings.reconnect.is_some() {
+            return self.wait_to_reconnect(frame::closed(code), cx).await;
         }
+        if !self.all_sent {
+            return Err(frame::closed_early(code).at(self.inputs.display_url()));
+        }
+        if !is_normal_close(code) && cx.is_unread(CLOSE_CODE) {
+            let retry = if is_transient_close(code) { Retry::After(Duration::ZERO) } else { Retry::Never };
+            return Err(frame::closed(code).with_retry(retry).at(self.inputs.display_url()));
+        }
+
+        self.finished = true;
+        Ok(())
     }
 
     /// Waits for a message, then buffers all that are immediately available. Cancel-safe.
@@ -326,6 +332,11 @@ impl Source for WebSocketSource {
             _ => Backpressure::Lossy,
         }
     }
+}
+
+/// Returns whether the close `code` says that the stream is complete, or gives no reason.
+fn is_normal_close(code: u16) -> bool {
+    matches!(code, 1000 | NO_STATUS_CODE)
 }
 
 /// Returns whether the close `code` justifies a reconnect (RFC 6455, 7.4.1, and its registry): the server is going
