@@ -73,7 +73,7 @@ async fn agent_warns_of_cut_text_and_fails_if_it_needs_json() {
 }
 
 #[tokio::test]
-async fn embedding_names_the_text_that_is_cut() {
+async fn embedding_cuts_a_text_only_on_request() {
     let server = ScriptedServer::start(|request| {
         let texts = request.body["input"].as_array().unwrap();
         if request.body["truncate"] == false && texts.contains(&json!("long")) {
@@ -82,9 +82,37 @@ async fn embedding_names_the_text_that_is_cut() {
         reply(200, json!({"embeddings": vec![[1]; texts.len()]}))
     })
     .await;
+    let texts = value!({"input_texts": ["a", "b", "c", "long", "long"]});
+
     let embedding = node::<Embedding>(&server, value!({"operation": "embed_batch", "batch_size": 2}));
-    embedding.run(value!({"input_texts": ["a", "b", "c", "long", "long"]})).await.unwrap();
-    let (count, example) = embedding.warnings().remove(0);
-    assert_eq!(count, 2);
-    assert!(example.message().starts_with("text 3 "), "{example}");
+    let error = embedding.run(texts.clone()).await.unwrap_err();
+    assert_eq!(error.code(), "llm.input_cut");
+    assert!(error.message().starts_with("text 3 "), "{error}");
+
+    let embedding = node::<Embedding>(&server, value!({"operation": "embed_batch", "allow_cut": true}));
+    embedding.run(texts).await.unwrap();
+}
+
+#[tokio::test]
+async fn answer_that_the_server_cuts_off_fails_the_run_unless_that_is_expected() {
+    let cut = json!({"message": {"content": "The oven is"}, "done": true, "done_reason": "length"});
+    let server = ScriptedServer::start(move |_| reply(200, cut.clone())).await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("ask.json");
+
+    for (config, read, succeeds) in [
+        (value!({"prompt": "hi"}), "content", false),
+        (value!({"prompt": "hi"}), "response.finish_reason", true),
+        (value!({"prompt": "hi", "allow_cut": true}), "content", true),
+        (value!({"prompt": "hi", "generation_config": {"num_predict": 3}}), "content", true),
+    ] {
+        let node = value!({"type": "LLMAgent", "config": (calling(&server, config))});
+        let document =
+            value!({"format": "2.0", "nodes": {"n": node}, "outputs": {"read": (format!("n.{read}"))}});
+        std::fs::write(&file, document.to_json().unwrap()).unwrap();
+
+        let mut run = tokio::process::Command::new(env!("CARGO_BIN_EXE_kailash"));
+        let output = run.arg("run").arg(&file).current_dir(&folder).output().await.unwrap();
+        assert_eq!(output.status.success(), succeeds, "{document:?}: {output:?}");
+    }
 }

@@ -20,7 +20,12 @@ model_node_config! {
     ///
     /// The model runs on Ollama, on llama.cpp's server or on a service with OpenAI's API. A journal records the answer,
     /// so a resumed run does not ask again. Only a request that a crash interrupted is repeated.
-    pub struct LlmAgent {}
+    pub struct LlmAgent {
+        /// Whether to accept an answer that the context or the server has cut off. Otherwise that fails the node, unless
+        /// `generation_config` has `max_tokens`, or the workflow reads `response.finish_reason`.
+        #[serde(default)]
+        allow_cut: bool,
+    }
 }
 
 ports! {
@@ -54,6 +59,9 @@ ports! {
     }
 }
 
+/// The field that reports an answer that is cut off.
+const FINISH_REASON: &str = "response.finish_reason";
+
 impl NodeType for LlmAgent {
     fn spec() -> Spec {
         Spec::new("LLMAgent", "llm", "Asks a language model to answer a prompt or a conversation.")
@@ -62,6 +70,7 @@ impl NodeType for LlmAgent {
             // `Effectful` would fail a run that crashed while it waited, although no answer was received.
             .effect(Effect::Idempotent)
             .host_local()
+            .reports_in(&[FINISH_REASON])
     }
 
     fn sdk(_: &str) -> SdkNode {
@@ -71,6 +80,7 @@ impl NodeType for LlmAgent {
         const COSTS: &str = "the node has no prices; the host's metrics and the output `usage` count tokens";
         let any_bool = || [true.into(), false.into()];
         SdkNode::new()
+            .set("allow_cut", true)
             .rename("timeout", "timeout_s")
             .only("tools", value!([]), TOOLS)
             .only("tool_execution_config", value!({}), TOOLS)
@@ -108,10 +118,11 @@ impl NodeType for LlmAgent {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let models = LanguageModels::of(cx.services);
         let server = self.server()?;
+        let allow_cut = self.allow_cut;
         Ok(Body::future(move |inputs, cx| {
             let models = models.clone();
             let choice = node_config::choice(&server, &inputs, [In::PROVIDER, In::MODEL]);
-            async move { answer(&models, &choice, &inputs, &cx).await.map(Into::into) }
+            async move { answer(&models, &choice, allow_cut, &inputs, &cx).await.map(Into::into) }
         }))
     }
 }
@@ -119,6 +130,7 @@ impl NodeType for LlmAgent {
 async fn answer(
     models: &LanguageModels,
     choice: &ModelChoice,
+    allow_cut: bool,
     inputs: &Inputs,
     cx: &Context,
 ) -> Result<Outputs> {
@@ -131,6 +143,10 @@ async fn answer(
     let config = generation_config(inputs.get(In::GENERATION_CONFIG))?;
     let selected = models.select(choice, ModelTask::Generation)?;
     let result = models.chat_with(&selected, &conversation, &config).await?;
+    if !allow_cut && !config.limits_tokens() && cx.is_unread(FINISH_REASON) {
+        result.check_complete()?;
+    }
+
     let content =
         Value::from(if config.requests_json() { result.json_text()? } else { result.text.as_str() });
     let prompt: Vec<_> = conversation.iter().map(|message| message.content.as_str()).collect();

@@ -37,6 +37,9 @@ model_node_config! {
         /// The measure of `calculate_similarity`.
         #[serde(default)]
         similarity_metric: SimilarityMetric,
+        /// Whether to embed only the start of a text that exceeds the context of Ollama or `local`, instead of failing.
+        #[serde(default)]
+        allow_cut: bool,
     }
 }
 
@@ -116,6 +119,7 @@ impl NodeType for Embedding {
     fn sdk(_: &str) -> SdkNode {
         const CACHE: &str = "the node has no cache; put a `Cache` node before it";
         SdkNode::new()
+            .set("allow_cut", true)
             .rename("timeout", "timeout_s")
             .only(
                 "mcp_resource_uri",
@@ -152,6 +156,7 @@ impl NodeType for Embedding {
             dimensions: self.dimensions,
             normalize: self.normalize,
             metric: self.similarity_metric,
+            allow_cut: self.allow_cut,
         });
         Ok(Body::future(move |inputs, cx| {
             let runner = Arc::clone(&runner);
@@ -167,6 +172,7 @@ struct EmbeddingRunner {
     dimensions: Option<usize>,
     normalize: bool,
     metric: SimilarityMetric,
+    allow_cut: bool,
 }
 
 impl EmbeddingRunner {
@@ -238,10 +244,10 @@ impl EmbeddingRunner {
             // After the first batch, this rejects a result that the run cannot hold before the rest is paid for.
             let numbers = texts.len().saturating_mul(result.vectors.first().map_or(0, Vec::len));
             cx.check_value_bytes("the vectors", numbers.saturating_mul(size_of::<Value>()) as u64)?;
-            if let Some(first) = result.cut_texts.first() {
-                cx.warn("llm.input_cut", result.cut_texts.len() as u64, || {
-                    cut_text(all.vectors.len() + first)
-                });
+            if let Some(first) = result.cut_texts.first()
+                && !self.allow_cut
+            {
+                return Err(cut_text(all.vectors.len() + first));
             }
             all.vectors.extend(result.vectors);
             all.tokens = all.tokens.saturating_add(result.tokens);
@@ -266,10 +272,10 @@ impl EmbeddingRunner {
 }
 
 fn cut_text(index: usize) -> Error {
-    let message = format!(
-        "text {index} exceeds the context of the model and is cut, so its vector describes only its start"
-    );
-    Error::invalid("llm.input_cut", message).with_hint("put a `TextSplitter` before the node")
+    let message =
+        format!("text {index} exceeds the context of the model, so its vector would describe only its start");
+    Error::invalid("llm.input_cut", message)
+        .with_hint("put a `TextSplitter` before the node, or set `allow_cut`")
 }
 
 /// Returns all outputs, given the port and the value of the one that depends on the operation.

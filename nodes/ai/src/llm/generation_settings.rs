@@ -19,9 +19,10 @@ const OPENAI_FIELDS: &[&str] =
 /// Further fields of the body.
 const EXTRA_BODY: &str = "extra_body";
 
+const TOKEN_LIMITS: &[&str] = &["max_tokens", "num_predict", "max_completion_tokens"];
 const SYNONYMS: [&[&str]; 4] = [
     &["stop", "stop_sequences"],
-    &["max_tokens", "num_predict", "max_completion_tokens"],
+    TOKEN_LIMITS,
     &["format", "response_format"],
     &["think", "reasoning_effort"],
 ];
@@ -83,6 +84,12 @@ impl GenerationConfig {
             }
         };
         Err(invalid_request(format!("`{name}` must be {expected}, not {value}")))
+    }
+
+    /// Returns whether the settings have a limit on the tokens of the answer, under any of its names.
+    pub(super) fn limits_tokens(&self) -> bool {
+        !self.omitted.contains(&"max_tokens")
+            || TOKEN_LIMITS.iter().any(|name| self.further.contains_key(*name))
     }
 
     pub(super) fn requests_json(&self) -> bool {
