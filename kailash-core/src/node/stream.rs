@@ -36,7 +36,7 @@ pub trait Emit: Send {
     }
 
     /// Returns whether the flow stores checkpoints of the source, and has none yet. An empty state does not show that,
-    /// because a source may remove its entries.
+    /// because a source may remove its entries. It is false for a source that an earlier release has started.
     fn is_before_first_checkpoint(&self) -> bool {
         false
     }

@@ -221,6 +221,7 @@ impl NodeTask {
                 idle: is_idle.then(|| (Arc::clone(&self.flow), Arc::clone(&self.inbox.reload))),
                 letter_poll,
                 is_trial: self.flow.is_trial,
+                has_whole_history: self.flow.layout.nodes[self.node_index].has_whole_history,
             };
             let progress = match catch_panic(source.pull(&self.cx, &mut out)).await {
                 Ok(progress) => progress,
@@ -309,6 +310,7 @@ struct SourceEmitter<'m> {
     /// When the node must look for dead letters that were sent again, if it has any.
     letter_poll: Option<Duration>,
     is_trial: bool,
+    has_whole_history: bool,
 }
 
 impl SourceEmitter<'_> {
@@ -353,7 +355,8 @@ impl Emit for SourceEmitter<'_> {
     }
 
     fn is_before_first_checkpoint(&self) -> bool {
-        self.checkpoints.as_ref().is_some_and(|checkpoints| checkpoints.next_record() == 0)
+        self.has_whole_history
+            && self.checkpoints.as_ref().is_some_and(|checkpoints| checkpoints.next_record() == 0)
     }
 
     async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {

@@ -72,6 +72,9 @@ pub(in crate::flow) struct NodeLayout {
     /// The file that it writes, if its config names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) file: Option<Text>,
+    /// Whether the node is new if its ledger is empty. An earlier release may have left its position only with its peer.
+    #[serde(default)]
+    pub(in crate::flow) has_whole_history: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -301,6 +304,7 @@ impl NodeLayout {
             shape: StateShape::of(member),
             digest: hash_of(&member.logic_debug()).into(),
             file: member.file.clone(),
+            has_whole_history: true,
         }
     }
 

@@ -98,6 +98,7 @@ impl<'l> Transition<'l> {
             step.is_returning = step.earlier.is_some();
         }
         let Some(earlier) = step.earlier else { return Ok(step) };
+        step.next.has_whole_history = earlier.has_whole_history;
 
         // A state in memory cannot stand in the way: the node emits what it holds when it stops.
         let is_saved = !earlier.ledgers.is_empty();

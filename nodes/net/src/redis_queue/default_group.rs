@@ -2,12 +2,15 @@
 //!
 //! Such a reader has a group of its own, so that two flows each get all entries. Earlier releases put all of them into
 //! one group, and stored nothing about it. A reader from there stays in that group, because its position is there.
+//!
+//! All devices of a fleet run flows of the same name, and their cards are copied with the state. So the state has only the
+//! name of a group, and each start adds that of the device.
 
 use std::collections::HashMap;
 
 use kailash_core::{
     Result, Value,
-    node::{Context, Emit, StageState},
+    node::{Context, Emit, LocalDevice, StageState},
 };
 use redis::pipe;
 
@@ -26,10 +29,19 @@ pub(super) fn own_group(node: &str, cx: &Context) -> String {
     format!("{}/{node}", cx.flow_name().unwrap_or_default())
 }
 
+/// Returns the name in Redis of the `group` that [`choose`] has returned.
+pub(super) fn on_device(group: &str, device: Option<&LocalDevice>) -> String {
+    match device {
+        Some(LocalDevice(device)) if group != SHARED_GROUP => format!("{group}@{device}"),
+        _ => group.to_owned(),
+    }
+}
+
 /// Returns the group of `consumer`, which is in its [own group](own_group) so far. The choice is stored in `state`, so
 /// that it outlasts a new name of the flow or the node.
 pub(super) async fn choose(
     consumer: &QueueConsumer,
+    device: Option<&LocalDevice>,
     state: &mut StageState,
     out: &mut dyn Emit,
     redis: &mut RedisConnection,
@@ -40,7 +52,8 @@ pub(super) async fn choose(
     }
 
     // A new reader may have the name of one in the shared group, so Redis alone cannot tell them apart.
-    let is_own = out.is_before_first_checkpoint() || has_read(consumer, redis).await?;
+    let own = QueueConsumer { group: on_device(&consumer.group, device), ..consumer.clone() };
+    let is_own = out.is_before_first_checkpoint() || has_read(&own, redis).await?;
     let shared = QueueConsumer { group: SHARED_GROUP.to_owned(), ..consumer.clone() };
     let stays = !is_own && (state.get(&shared.bookmark_key()).is_some() || has_read(&shared, redis).await?);
 

@@ -1,7 +1,7 @@
 //! Joins the consumer group of a stream, and decides where a group begins that has to be created.
 //!
-//! Redis loses a group with its stream, as in a restart without persistence. `only_new` skips entries at the first start
-//! only, so such a reader keeps a bookmark: the last entry that it has skipped or emitted.
+//! Redis loses a group with its stream, as in a restart without persistence. A device also gets another group with a new
+//! identity. So a reader keeps a bookmark: the last entry that it has skipped or emitted.
 
 use kailash_core::{Error, Result, Value, value};
 use redis::pipe;

@@ -86,7 +86,7 @@ impl QueueConsumer {
         format!("unacknowledged:{}:{}", self.key, self.group)
     }
 
-    /// The entry of the node's state with the bookmark of `only_new`.
+    /// The entry of the node's state with the bookmark of the last entry.
     pub(super) fn bookmark_key(&self) -> String {
         format!("bookmark:{}:{}", self.key, self.group)
     }

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use kailash_core::{
     Error, Kind, Map, Result, Value,
     node::{
-        Backpressure, Body, BoxFuture, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Outputs,
-        Progress, Role, Setup, Source, Spec, StageState,
+        Backpressure, Body, BoxFuture, BuildContext, Context, Effect, Emit, Inputs, Item, LocalDevice,
+        NodeType, Outputs, Progress, Role, Setup, Source, Spec, StageState,
     },
     ports, value,
 };
@@ -47,7 +47,7 @@ redis_config! {
     /// Receives the entries of a Redis stream as a member of a consumer group, or the elements of a list. Needs Redis 6.2.
     pub(super) struct RedisReader {
         /// The consumer group, which is created if it is missing. Readers that name the same group share the entries of a
-        /// stream [default: `FLOW/NODE`, from the names at the first start].
+        /// stream [default: `FLOW/NODE`, from the names at the first start, and on a device `FLOW/NODE@DEVICE`].
         #[schemars(transform = Role::Data)]
         group: Option<String>,
         /// The name of this member. It must stay the same across restarts, and differ from the others [default: the id of
@@ -99,6 +99,7 @@ impl NodeType for RedisReader {
         let servers = self.servers(&FileAccess::of(cx))?;
         let config = self.clone();
         let node = cx.node.to_string();
+        let device = cx.services.get::<LocalDevice>().cloned();
         let format = (!self.edgeflow).then_some(self.format);
         let remaining = self.max_messages.unwrap_or(u64::MAX);
         let only_new = self.only_new && self.kind == QueueKind::Stream;
@@ -123,8 +124,10 @@ impl NodeType for RedisReader {
             Ok(Box::new(QueueSource {
                 servers: servers.clone(),
                 connections: None,
+                bookmark_key: consumer.bookmark_key(),
                 consumer,
                 has_default_group: config.group.is_none(),
+                device: device.clone(),
                 only_new,
                 has_joined: Arc::clone(&has_joined),
                 sleep: None,
@@ -141,7 +144,10 @@ struct QueueSource {
     servers: RedisServers,
     connections: Option<RedisConnections>,
     consumer: QueueConsumer,
+    /// The entry of the state with the bookmark. It names no device, so a group for a new identity begins at that bookmark.
+    bookmark_key: String,
     has_default_group: bool,
+    device: Option<LocalDevice>,
     only_new: bool,
     /// Whether the node has joined its group before. A flow without durable links reopens a failed source without its state.
     has_joined: Arc<AtomicBool>,
@@ -152,8 +158,8 @@ struct QueueSource {
     remaining: u64,
     /// The number of entries in the last pull.
     unacknowledged: usize,
-    /// The ids of those of a stream, under the name of their key and group. With `only_new`, also the bookmark of the last
-    /// entry, which is empty until there is one. Also the default group.
+    /// The ids of those of a stream, under the name of their key and group. Also the bookmark of the last entry, which is
+    /// empty until there is one, and the default group.
     state: StageState,
 }
 
@@ -161,25 +167,29 @@ impl QueueSource {
     async fn connect(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<RedisConnections> {
         let mut connections = self.servers.connect(cx).await?;
         if self.has_default_group {
+            let device = self.device.as_ref();
+            let redis = &mut connections.queue;
             self.consumer.group =
-                default_group::choose(&self.consumer, &mut self.state, out, &mut connections.queue).await?;
+                default_group::choose(&self.consumer, device, &mut self.state, out, redis).await?;
+            self.bookmark_key = self.consumer.bookmark_key();
+            self.consumer.group = default_group::on_device(&self.consumer.group, device);
         }
         if self.consumer.kind == QueueKind::List {
             return Ok(connections);
         }
 
-        let bookmark = self.state.get(&self.consumer.bookmark_key()).cloned();
+        let bookmark = self.state.get(&self.bookmark_key).cloned();
         let is_stored = bookmark.is_some();
         let start = match bookmark {
-            Some(bookmark) if self.only_new => GroupStart::After(bookmark),
+            Some(bookmark) => GroupStart::After(bookmark),
             None if self.only_new && !self.has_joined.load(Relaxed) => GroupStart::End,
-            _ => GroupStart::Beginning,
+            None => GroupStart::Beginning,
         };
         let skipped = group::join(&self.consumer, start, &mut connections.queue).await?;
 
         self.has_joined.store(true, Relaxed);
         if self.only_new && !is_stored {
-            self.state.set(self.consumer.bookmark_key(), skipped);
+            self.state.set(self.bookmark_key.as_str(), skipped);
         }
         Ok(connections)
     }
@@ -249,16 +259,12 @@ impl Source for QueueSource {
         out.emit(Out::MESSAGES, items).await?;
         self.unacknowledged = entries.len();
         self.remaining = self.remaining.saturating_sub(entries.len() as u64);
-        if self.consumer.kind == QueueKind::Stream && !entries.is_empty() {
-            self.state.set(
-                self.consumer.unacknowledged_key(),
-                entries.iter().filter_map(QueueEntry::id).map(Value::from).collect::<Value>(),
-            );
-        }
-        if self.only_new
+        if self.consumer.kind == QueueKind::Stream
             && let Some(last) = entries.last()
         {
-            self.state.set(self.consumer.bookmark_key(), group::bookmark(last));
+            let ids: Value = entries.iter().filter_map(QueueEntry::id).map(Value::from).collect();
+            self.state.set(self.consumer.unacknowledged_key(), ids);
+            self.state.set(self.bookmark_key.as_str(), group::bookmark(last));
         }
         Ok(Progress::More)
     }

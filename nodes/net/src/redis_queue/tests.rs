@@ -7,7 +7,7 @@ mod needs_redis {
     use base64::{Engine, prelude::BASE64_STANDARD};
     use kailash_core::{
         Map, Registry, Result, Services, Value,
-        node::{BoxFuture, Emit, Item, Source, StageState},
+        node::{BoxFuture, Emit, Item, LocalDevice, Source, StageState},
         testing::NodeTest,
         value,
     };
@@ -15,11 +15,15 @@ mod needs_redis {
     use kailash_test_support::{redis::RedisServer, wait::Wait};
 
     fn node(type_name: &str, redis: &RedisServer, config: &Value) -> NodeTest {
+        node_with(type_name, redis, config, &Services::default())
+    }
+
+    fn node_with(type_name: &str, redis: &RedisServer, config: &Value, services: &Services) -> NodeTest {
         let mut registry = Registry::new();
         crate::redis_queue::register(&mut registry).unwrap();
         let mut config: Map = config.as_map().unwrap().clone();
         config.extend([("url".into(), redis.url().into()), ("key".into(), "camera".into())]);
-        NodeTest::from_registry(&registry, type_name, config.into(), &Services::default(), &[]).unwrap()
+        NodeTest::from_registry(&registry, type_name, config.into(), services, &[]).unwrap()
     }
 
     /// Opens a reader at a checkpoint.
@@ -148,6 +152,35 @@ mod needs_redis {
         let mut source = open(&node("RedisReader", &redis, &value!({})), &StageState::default());
 
         assert_eq!(payloads(&pull(&mut *source, 2).await), value!([{"v": "first"}, {"v": "second"}]));
+    }
+
+    fn reader_on(device: &str, redis: &RedisServer) -> NodeTest {
+        node_with(
+            "RedisReader",
+            redis,
+            &value!({}),
+            &Services::default().overlaid(LocalDevice(device.into())),
+        )
+    }
+
+    #[tokio::test]
+    async fn each_device_gets_every_entry_and_a_copy_continues_where_it_was_made() {
+        let redis = RedisServer::on_tcp("");
+        redis.query::<String>("XADD camera 1-1 v first");
+        let mut original = open(&reader_on("van-1", &redis), &StageState::default());
+        assert_eq!(payloads(&pull(&mut *original, 1).await), value!([{"v": "first"}]));
+        original.finish(&flow_context()).await.unwrap();
+        let card = original.state().unwrap().clone();
+        redis.query::<String>("XADD camera 2-1 v second");
+
+        for device in ["van-1", "van-2"] {
+            let mut source = open(&reader_on(device, &redis), &card);
+            assert_eq!(payloads(&pull(&mut *source, 1).await), value!([{"v": "second"}]), "{device}");
+            source.finish(&flow_context()).await.unwrap();
+        }
+
+        let mut other = open(&reader_on("van-3", &redis), &StageState::default());
+        assert_eq!(payloads(&pull(&mut *other, 2).await), value!([{"v": "first"}, {"v": "second"}]));
     }
 
     #[tokio::test]

@@ -1,6 +1,7 @@
 //! A flow is changed while it holds state and items.
 
 mod needs_mosquitto;
+mod needs_redis;
 mod on_a_host;
 mod random_edits;
 mod waiting_items;
