@@ -34,7 +34,7 @@ opcua_config! {
         /// The node id at which to start [default: the folder Objects, without the object Server].
         #[schemars(transform = Role::Data)]
         start: Option<String>,
-        /// The most variables to list. By default 1000, with a warning if there are more.
+        /// The most variables to list. If omitted, more than 1,000 fail the node.
         max_variables: Option<usize>,
     }
 }
@@ -144,9 +144,8 @@ impl Browser {
         while let Some(node) = pending.pop() {
             if node.is_variable && variables.len() == self.max_variables.unwrap_or(DEFAULT_MAX_VARIABLES) {
                 if self.max_variables.is_none() {
-                    cx.warn("opcua.truncated", 1, || {
-                        too_many(format!("the list ends after {} variables", variables.len()))
-                    });
+                    let error = too_many(format!("there are more than {DEFAULT_MAX_VARIABLES} variables"));
+                    return Err(error.with_hint("set `max_variables`, or `start` to a part of the server"));
                 }
                 break;
             }

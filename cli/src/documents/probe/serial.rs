@@ -49,7 +49,8 @@ pub(super) fn probe(args: &Args) -> Result<Findings> {
             node,
         });
     };
-    let mut messages = args.listen(device, value!({"pause": 0.05}))?;
+    // This fails on a line without pauses. Any other failure recurs at the second attempt.
+    let mut messages = args.listen(device, value!({"pause": 0.05})).unwrap_or_default();
     let has_pauses = !messages.is_empty();
     if !has_pauses {
         messages = args.listen(device, value!("lines"))?;

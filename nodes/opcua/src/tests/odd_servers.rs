@@ -36,6 +36,17 @@ fn odd_values() -> Plc {
 }
 
 #[tokio::test]
+async fn list_of_variables_is_cut_only_at_a_limit_that_the_config_has() {
+    let plc = numbers(1001);
+
+    let error = plc.node("OPCUABrowse", value!({})).run(value!({})).await.unwrap_err();
+    assert_eq!(error.code(), "opcua.truncated");
+
+    let listed = plc.node("OPCUABrowse", value!({"max_variables": 3})).run(value!({})).await.unwrap();
+    assert_eq!(listed.get("variables").unwrap().as_list().unwrap().len(), 3);
+}
+
+#[tokio::test]
 async fn odd_value_spoils_only_itself() {
     let plc = odd_values();
     let expected = value!([true, NULL, [], NULL, [true, false], 230.5]);

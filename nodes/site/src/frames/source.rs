@@ -162,15 +162,16 @@ struct OpenOrigin {
 }
 
 impl OpenOrigin {
-    /// Shows the difference between a silent machine and one whose frames end in another way.
-    fn warn_of_pending_bytes(&self, cx: &Context) {
-        if let count @ 1.. = self.inbox.pending_bytes.load(Relaxed) {
-            let warning = Error::invalid(
-                "frame.incomplete",
-                format!("{count} bytes have arrived, but no frame has ended"),
-            );
-            cx.warn("frame.incomplete", 1, || warning.with_hint("check that `framing` fits the sender"));
+    /// Returns the error that tells a machine whose frames end in another way from a silent one.
+    fn unended_frame(&self) -> Option<Error> {
+        let count = self.inbox.pending_bytes.load(Relaxed);
+        if count == 0 {
+            return None;
         }
+
+        let error =
+            Error::invalid("frame.incomplete", format!("{count} bytes have arrived, but no frame has ended"));
+        Some(error.with_hint("check that `framing` fits the sender"))
     }
 }
 
@@ -195,9 +196,9 @@ impl FrameSource {
             return Err(Error::invalid("config.invalid", "the node never ends")
                 .with_hint("use `kailash flow run`, or set `max_messages` or `duration`"));
         }
-        let mut list = MessageList { messages: Vec::new(), cx: &cx };
+        let mut list = MessageList(Vec::new());
         while self.pull(&cx, &mut list).await? == Progress::More {}
-        Ok(Outputs::one(list.messages).into())
+        Ok(Outputs::one(list.0).into())
     }
 
     /// Ends the source, and frees its port or connection for the nodes after it.
@@ -223,20 +224,12 @@ impl FrameSource {
     }
 }
 
-struct MessageList<'c> {
-    messages: Vec<Value>,
-    cx: &'c Context,
-}
+struct MessageList(Vec<Value>);
 
 #[async_trait]
-impl Emit for MessageList<'_> {
+impl Emit for MessageList {
     async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
-        self.messages.extend(Item::values(items));
-        Ok(())
-    }
-
-    async fn leave_out(&mut self, _: Item, error: Error) -> Result<()> {
-        self.cx.warn(error.code(), 1, || error.clone());
+        self.0.extend(Item::values(items));
         Ok(())
     }
 }
@@ -262,8 +255,10 @@ impl Source for FrameSource {
         let remaining_time =
             self.ends_at.map_or(Duration::MAX, |end| end.saturating_duration_since(Instant::now()));
         if remaining_time.is_zero() && open.inbox.arrivals.is_empty() {
-            if self.emitted == 0 {
-                open.warn_of_pending_bytes(cx);
+            if self.emitted == 0
+                && let Some(error) = open.unended_frame()
+            {
+                out.leave_out(Item::default(), error).await?;
             }
             return Ok(self.end());
         }

@@ -197,6 +197,24 @@ async fn run_does_not_get_the_answer_to_an_earlier_run() {
 }
 
 #[tokio::test]
+async fn run_fails_at_a_message_that_it_would_otherwise_omit() {
+    for (sent, code) in [("1\n{bad\n2\n", "frame.format"), ("1;2;3;", "frame.incomplete")] {
+        let machine = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = machine.local_addr().unwrap().to_string();
+        let reader = node("SocketReader", value!({"connect": address, "format": "json", "duration": 1}));
+        let send = async {
+            let mut connection = machine.accept().await.unwrap().0;
+            connection.write_all(sent.as_bytes()).await.unwrap();
+            connection
+        };
+
+        let (result, _connection) = tokio::join!(reader.run(value!({})), send);
+
+        assert_eq!(result.unwrap_err().code(), code);
+    }
+}
+
+#[tokio::test]
 async fn run_returns_the_messages_before_the_machine_has_closed_the_connection() {
     let machine = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let reader = node(
