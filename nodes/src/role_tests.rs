@@ -113,6 +113,19 @@ fn memory_of_python_is_refused_at_registration_only_above_the_limit() {
 }
 
 #[test]
+fn stored_timeout_of_python_above_the_limit_still_builds() {
+    let registry = confined_catalog();
+    let warnings = |timeout: i64| {
+        let mut builder = kailash_core::WorkflowBuilder::new("slow");
+        builder.add_node("PythonCode", "code", value!({"code": "result = 1", "timeout": timeout}));
+        builder.build(&registry).unwrap().warnings().to_vec()
+    };
+
+    assert!(warnings(30).is_empty());
+    assert_eq!(warnings(31)[0].code, "policy.python");
+}
+
+#[test]
 fn names_of_variables_must_be_listed_for_a_program() {
     let mut registry = catalog();
     let mut settings = PolicySettings::default();

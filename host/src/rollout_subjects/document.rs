@@ -55,7 +55,7 @@ impl DocumentVersions {
         let workflow = self.staged_or_built(name, version).await?;
         // Between versions of rollouts, this was checked at the start. A rollback must not depend on it.
         if self.workflows.owner(name).is_none() {
-            self.check_masks(&workflow)?;
+            self.check_warnings(&workflow)?;
         }
         self.staged().insert(name.into(), (version.version.clone(), version.hash.clone(), workflow.clone()));
         Ok(workflow)
@@ -108,9 +108,9 @@ impl DocumentVersions {
         Ok(())
     }
 
-    /// Rejects a workflow in which a mask would replace a secret of the current version.
-    pub fn check_masks(&self, workflow: &Workflow) -> Result<()> {
-        self.workflows.check_masks(workflow)
+    /// Rejects a workflow for the warnings that a registration refuses.
+    pub fn check_warnings(&self, workflow: &Workflow) -> Result<()> {
+        self.workflows.check_warnings(workflow)
     }
 
     fn staged(&self) -> MutexGuard<'_, HashMap<Text, (Text, Text, Workflow)>> {

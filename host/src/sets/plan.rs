@@ -193,7 +193,7 @@ impl Planner<'_> {
         let versions = &sets.subjects.plain;
         check_name(name)?;
         let workflow = versions.build(name, &self.next.member_version(self.name, &member)?).await?;
-        versions.check_masks(&workflow)?;
+        versions.check_warnings(&workflow)?;
         member.kind = self.kind_of(name, &workflow)?;
         member.files = hash_of_files(&workflow)?;
         self.check_free(name, member.kind)?;

@@ -113,6 +113,8 @@ pub enum Role {
     Environment,
     /// The address space of a Python process in MiB, or 0 for no limit.
     PythonMemory,
+    /// The seconds that a call of Python may take.
+    PythonTimeout,
 
     /// A secret, or a reference to one.
     Secret,
@@ -149,7 +151,7 @@ impl Role {
             | Self::ControlledMachine { .. }
             | Self::Database => "address",
             Self::Command | Self::Interpreter | Self::Sandbox | Self::Environment => "command",
-            Self::PythonMemory => "limit",
+            Self::PythonMemory | Self::PythonTimeout => "limit",
             Self::Secret => "secret",
         })
     }

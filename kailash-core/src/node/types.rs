@@ -144,7 +144,7 @@ impl Setup<'_> {
     /// Reports an issue at the config key `key` unless the guards allow `text` in `role`. They check the fields by
     /// themselves, so this is for what a config only implies, such as the program that reads a camera.
     pub fn check_access(&mut self, key: &str, role: Role, text: &str) {
-        if let Err(error) = self.registry.check_text(role, text, &self.nesting.resolve("")) {
+        if let Err(error) = self.registry.check_value(role, &text.into(), &self.nesting.resolve("")) {
             self.issues.push(Issue::from_error(&error).at(format!("config.{key}")));
         }
     }

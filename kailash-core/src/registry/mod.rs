@@ -112,9 +112,12 @@ impl Registry {
         self.guards.iter().try_for_each(|guard| guard.check_file(path))
     }
 
-    pub(crate) fn check_text(&self, role: Role, text: &str, folder: &std::path::Path) -> Result<()> {
-        let value = Value::from(text);
-        self.guards.iter().try_for_each(|guard| guard.check_value(DeclaredValue::new(role, &value), folder))
+    /// Checks a `value` of `role` that no field declares. Relative paths start at `folder`.
+    ///
+    /// # Errors
+    /// The error of the first guard that denies it.
+    pub fn check_value(&self, role: Role, value: &Value, folder: &std::path::Path) -> Result<()> {
+        self.guards.iter().try_for_each(|guard| guard.check_value(DeclaredValue::new(role, value), folder))
     }
 
     pub(crate) fn check_environment(&self, name: &str) -> Result<()> {

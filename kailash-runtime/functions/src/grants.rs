@@ -18,7 +18,7 @@ pub struct Grants {
     pub hosts: Vec<Text>,
     /// Whether it may read the real time.
     pub clock: bool,
-    /// Whether it gets unpredictable random numbers.
+    /// Whether its results depend on random numbers, so that a node is not pure. Every function gets secure ones.
     pub random: bool,
 }
 

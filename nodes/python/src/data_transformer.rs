@@ -69,6 +69,7 @@ impl NodeType for DataTransformer {
         self.is_short_form = setup.nesting.is_short_form();
         setup.effect = self.sandbox_mode.effect();
         time_limit(self.timeout, setup);
+        crate::script::check_policy_timeout(self.timeout, setup);
         match self.transformations.iter().position(|source| source.trim().is_empty()) {
             Some(index) => {
                 Err(Error::invalid("python.empty", "the code is empty")

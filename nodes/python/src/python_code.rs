@@ -120,6 +120,7 @@ impl NodeType for PythonCode {
         setup.effect = self.sandbox_mode.effect();
         script::set_outputs(self.outputs.as_deref(), setup);
         time_limit(self.timeout, setup);
+        script::check_policy_timeout(self.timeout, setup);
         check_source(&self.code, self.max_code_lines, setup);
         for name in self.unsupported() {
             let issue = Issue::error("python.unsupported", format!("PythonCode does not support `{name}`"));

@@ -9,7 +9,7 @@ use std::{
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Retry, Services, Text, Value,
     node::{Body, BuildContext, Context, Effect, Inputs, Output, Role, Setup, Spec},
-    validate::Issue,
+    validate::{Issue, Severity},
     workflow::DocumentFolder,
 };
 use kailash_nodes_kit::{files::WorkDir, policy::NodePolicy, variables};
@@ -250,6 +250,17 @@ fn at_line(error: Error, line: Option<u32>) -> Error {
 
 fn pool(services: &Services) -> Result<&PythonPool> {
     services.require::<PythonPool>(POOL_SERVICE)
+}
+
+/// Warns of a `timeout` above the limit of the node policy. A host refuses to register a document with that warning.
+/// It is no error, because stored flows and open runs must still build, with the limit as their timeout.
+pub(crate) fn check_policy_timeout(seconds: Option<f64>, setup: &mut Setup<'_>) {
+    let Some(seconds) = seconds else { return };
+    if let Err(error) = setup.registry.check_value(Role::PythonTimeout, &seconds.into(), Path::new("")) {
+        let mut issue = Issue::from_error(&error).at("config.timeout");
+        issue.severity = Severity::Warning;
+        setup.issues.push(issue);
+    }
 }
 
 /// Converts `seconds` to a timeout. Reports an invalid value as an issue of the parameter `timeout`.

@@ -91,7 +91,7 @@ struct SpecFlags {
     /// Let it read the real time
     #[arg(long)]
     allow_clock: bool,
-    /// Give it unpredictable random numbers
+    /// Declare that its results depend on random numbers
     #[arg(long)]
     allow_random: bool,
 }

@@ -109,7 +109,7 @@ async fn start(caller: Caller, State(app): State<App>, content: RequestBody) -> 
     let documents = DocumentHost { workflows: host.workflows.clone(), device: host.device.clone() };
     let versions = DocumentVersions::new(document_kind, documents);
     versions.check_name(&name, None)?;
-    versions.check_masks(&versions.build(&name, &version).await?)?;
+    versions.check_warnings(&versions.build(&name, &version).await?)?;
 
     let location = HeaderValue::try_from(format!("/rollouts/{kind}/{name}"));
     let status = host.rollouts.start(RolloutRequest { kind, name, version, selector, options }).await?;

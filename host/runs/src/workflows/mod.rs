@@ -16,7 +16,7 @@ use kailash_core::{
     Error, ErrorKind, Registry, Result, Retry, SyncBox, Text, Workflow, WorkflowBuilder,
     exec::{Clock, SystemClock, Timestamp},
     locks::{MutexExt, RwLockExt},
-    validate::Issues,
+    validate::{Issues, MISSPELT_INPUT},
     workflow::Document,
 };
 use kailash_host_base::{config::Config, keys::Keys, unusable_files::UnusableFiles};
@@ -138,24 +138,34 @@ impl Workflows {
     ///
     /// # Errors
     /// Kind `Invalid`, code `workflow.name`, for an invalid name, and `config.masked` if a mask would replace a stored
-    /// secret; kind `Limit` for too many workflows; kind `Unavailable`, code `workflow.storage`, for a storage failure.
-    /// Its cause is only logged, because it names files of the host. Kind `Conflict`, code `workflow.rolled_out`, if a
-    /// rollout owns the name.
+    /// secret; the warnings `policy.python` and `connection.misspelt`; kind `Limit` for too many workflows; kind
+    /// `Unavailable`, code `workflow.storage`, for a storage failure. Its cause is only logged, because it names files of
+    /// the host. Kind `Conflict`, code `workflow.rolled_out`, if a rollout owns the name.
     pub async fn register(&self, workflow: Workflow) -> Result<(Version, bool)> {
-        self.check_masks(&workflow)?;
+        self.check_warnings(&workflow)?;
         self.change(move |this| this.put(workflow)).await
     }
 
-    /// Rejects a workflow in which a mask would replace a stored secret.
+    /// Rejects a workflow for the warnings that only a stored version may keep, and for a mask that would replace a
+    /// stored secret.
     #[doc(hidden)]
-    pub fn check_masks(&self, workflow: &Workflow) -> Result<()> {
-        // Otherwise it stays a warning, because a document that redacts data contains the same text.
-        let has_secret =
-            |stored: Version| stored.workflow.warnings().iter().any(|issue| issue.code == "config.secret");
-        match workflow.warnings().iter().find(|issue| issue.code == "config.masked") {
-            Some(masked) if self.newest(workflow.name()).is_ok_and(has_secret) => Err(masked.clone().into()),
-            _ => Ok(()),
+    pub fn check_warnings(&self, workflow: &Workflow) -> Result<()> {
+        let stored = self.newest(workflow.name()).ok();
+        let stored = stored.as_ref().map(|stored| stored.workflow.warnings()).unwrap_or_default();
+
+        for warning in workflow.warnings() {
+            let is_refused = match warning.code.as_str() {
+                // Otherwise it stays a warning, because a document that redacts data contains the same text.
+                "config.masked" => stored.iter().any(|issue| issue.code == "config.secret"),
+                // A set registers its members again whenever one of them changes.
+                "policy.python" | MISSPELT_INPUT => !stored.contains(warning),
+                _ => false,
+            };
+            if is_refused {
+                return Err(warning.clone().into());
+            }
         }
+        Ok(())
     }
 
     /// Applies a change on a thread that may block, after all earlier changes.

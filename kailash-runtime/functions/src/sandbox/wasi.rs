@@ -3,7 +3,6 @@
 use std::{
     io,
     pin::Pin,
-    sync::LazyLock,
     task::{Context, Poll},
     time::Duration,
 };
@@ -13,7 +12,7 @@ use bytes::Bytes;
 use kailash_core::{Error, Result};
 use tokio::io::AsyncWrite;
 use wasmtime_wasi::{
-    Deterministic, FsPerms, HostMonotonicClock, HostWallClock, WasiCtxBuilder, WasiView,
+    FsPerms, HostMonotonicClock, HostWallClock, WasiCtxBuilder, WasiView,
     cli::{IsTerminal, StdoutStream},
     p1::WasiP1Ctx,
     p2::{OutputStream, Pollable, StreamResult},
@@ -26,14 +25,6 @@ use crate::{FolderGrant, FunctionSpec, Grants};
 const MAX_HANDLES: usize = 128;
 /// One request for random bytes, which cannot be interrupted.
 const MAX_RANDOM_BYTES: u64 = 1 << 20;
-
-/// What a function without the grant `random` reads, over and over. The length is prime, so that reads of a fixed size
-/// take long to repeat and rejection sampling ends.
-static FIXED_BYTES: LazyLock<[u8; 1021]> = LazyLock::new(|| {
-    let mut bytes = [0; 1021];
-    blake3::Hasher::new().finalize_xof().fill(&mut bytes);
-    bytes
-});
 
 pub(super) fn context(spec: &FunctionSpec, log: Option<&CallLog>) -> Result<WasiP1Ctx> {
     let mut builder = builder(&spec.grants);
@@ -78,16 +69,13 @@ pub(super) fn without_grants() -> WasiCtxBuilder {
     builder(&Grants::default())
 }
 
-/// Language runtimes do not start without a clock and random bytes, so they get constant ones instead of errors.
+/// Language runtimes do not start without a clock, so they get a stopped one instead of errors. Random bytes are always
+/// real: they reveal nothing of the host, and constant ones would give every call the same ids and keys.
 fn builder(grants: &Grants) -> WasiCtxBuilder {
     let mut builder = WasiCtxBuilder::new();
     builder.allow_tcp(false).allow_udp(false).allow_ip_name_lookup(false).max_random_size(MAX_RANDOM_BYTES);
     if !grants.clock {
         builder.wall_clock(StoppedClock).monotonic_clock(StoppedClock);
-    }
-    if !grants.random {
-        let fixed = || Deterministic::new(FIXED_BYTES.to_vec());
-        builder.secure_random(fixed()).insecure_random(fixed()).insecure_random_seed(0);
     }
     builder
 }

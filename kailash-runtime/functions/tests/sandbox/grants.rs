@@ -50,14 +50,14 @@ fn environment_has_only_the_values_of_the_spec() {
 }
 
 #[test]
-fn random_bytes_differ_only_with_the_grant() {
+fn random_bytes_differ_also_without_the_grant() {
     let imports =
         r#"(import "wasi_snapshot_preview1" "random_get" (func $get (param i32 i32) (result i32)))"#;
     let body = "(drop (call $get (i32.const 0) (i32.const 32))) (call $pack (i32.const 0) (i32.const 32))";
     for random in [false, true] {
         let function = load(&bytes_module(imports, body), json!({"grants": {"random": random}}));
         let [first, second] = [(); 2].map(|()| function.call_blocking(&Value::Null, None).unwrap());
-        assert_eq!(first != second, random);
+        assert_ne!(first, second);
     }
 }
 

@@ -77,6 +77,9 @@ impl NodeGuard for DocumentGuard {
             Role::PythonMemory => {
                 Vec::from_iter(value.value.as_u64().map(|mb| files.policy.check_python_memory(mb)))
             }
+            Role::PythonTimeout => {
+                Vec::from_iter(value.value.as_f64().map(|seconds| files.policy.check_python_timeout(seconds)))
+            }
             Role::Command => value.texts().take(1).map(|program| files.program(program).map(drop)).collect(),
             Role::DocumentFile => value.texts().map(|file| self.check_file(&folder.join(file))).collect(),
             _ => value.texts().map(|text| check_text(value, text, &files)).collect(),

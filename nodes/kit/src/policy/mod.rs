@@ -192,6 +192,15 @@ impl NodePolicy {
             format!("`memory_mb` exceeds `nodes.python.memory_mb`, which is {limit}"),
         ))
     }
+
+    fn check_python_timeout(&self, seconds: f64) -> Result<()> {
+        let Some(settings) = self.settings() else { return Ok(()) };
+        let limit = settings.python.timeout_s;
+        if seconds <= f64::from(limit) {
+            return Ok(());
+        }
+        Err(denied("policy.python", format!("`timeout` exceeds `nodes.python.timeout_s`, which is {limit}")))
+    }
 }
 
 /// A policy equals its clones: connections are shared only under the same one.

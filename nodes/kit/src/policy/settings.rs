@@ -61,7 +61,7 @@ pub struct PythonLimits {
     pub max_processes: usize,
     /// The address space limit of one Python process, in MiB.
     pub memory_mb: u32,
-    /// The maximum duration of one Python call, in seconds. It also caps the `timeout` of nodes.
+    /// The maximum duration of one Python call, in seconds. A node with a longer `timeout` is refused at registration.
     pub timeout_s: u32,
 }
 

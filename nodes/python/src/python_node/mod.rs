@@ -104,6 +104,7 @@ impl NodeType for Python {
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.effect = self.sandbox_mode.effect();
         self.answer_field = setup.answer_field().cloned();
+        crate::script::check_policy_timeout(self.timeout, setup);
         self.process_config().configure(setup)
     }
 

@@ -65,13 +65,17 @@ async fn python_obeys_the_sandbox_and_the_limits() {
     let host = start_host(
         "[nodes]\nenv = ['SHOP_TOKEN']\n[nodes.python]\nmax_processes = 1\nmemory_mb = 200\ntimeout_s = 2",
     );
-    let run = |code: &str| run_node(&host, "PythonCode", json!({"code": code, "timeout": 600}), json!({}));
+    let run = |code: &str| run_node(&host, "PythonCode", json!({"code": code, "timeout": 2}), json!({}));
     let trusted = json!({"code": "result = 1", "sandbox_mode": "trusted"});
     assert_denied(
         host.register("w", &single_node("PythonCode", &trusted)).await,
         "policy.python",
         "nodes.trusted_python",
     );
+    for node_type in ["PythonCode", "AsyncPythonCode"] {
+        let patient = single_node(node_type, &json!({"code": "result = 1", "timeout": "10m"}));
+        assert_denied(host.register("w", &patient).await, "policy.python", "nodes.python.timeout_s");
+    }
     let pid = "import os, time\ntime.sleep(0.2)\nresult = [os.getpid(), 'SHOP_TOKEN' in os.environ]";
     let (first, second) = tokio::join!(run(pid), run(pid));
     let first = outputs(first);
