@@ -58,7 +58,7 @@ impl AlertDelivery {
     /// Has a loop of its own, so that a webhook which is down delays no run.
     async fn start_runs(&self) {
         while let (Some(workflow), Some(_)) = (&self.workflow, &self.webhook) {
-            workflow.start_new().await;
+            workflow.advance().await;
             self.next_poll().await;
         }
     }
@@ -79,16 +79,16 @@ impl AlertDelivery {
             }
             posted = next.as_ref().map(|notification| notification.sequence).or(posted);
             let handled = match &self.workflow {
-                Some(workflow) => workflow.start_new().await.min(posted),
+                Some(workflow) => workflow.advance().await.min(posted),
                 None => posted,
             };
+            #[cfg(feature = "serve")]
+            if let Some(uplink) = &self.uplink
+                && let Err(error) = uplink.copy_new().await
+            {
+                tracing::warn!(target: "kailash::host::webhook", %error, "cannot store an alert for the hub");
+            }
             if let Some(sequence) = handled {
-                #[cfg(feature = "serve")]
-                if let Some(uplink) = &self.uplink
-                    && let Err(error) = uplink.copy_new().await
-                {
-                    tracing::warn!(target: "kailash::host::webhook", %error, "cannot store an alert for the hub");
-                }
                 self.monitoring.with(|monitor, _| monitor.alert_store_mut().delivered(sequence));
             }
             if next.is_none() {

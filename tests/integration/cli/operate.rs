@@ -1,5 +1,10 @@
 //! The commands that operate a host: `workflow`, `runs`, `schedule`, `flow`, `alert` and `status`.
 
+use std::{
+    io::{BufRead, BufReader, Write},
+    net::TcpListener,
+};
+
 use kailash_test_support::{host::HostProcess, process::KillOnDrop, wait::Wait};
 use serde_json::{Value, json};
 
@@ -255,6 +260,31 @@ nodes:
     site.ok(&format!("alert acknowledge {}", active[0]["alert_id"]));
     assert!(site.ok("status").contains("acknowledged alerts: 1"));
     assert_eq!(listed(&site, "--trigger alert", "workflow_id"), json!(["tell"]));
+}
+
+#[test]
+fn notification_outlasts_an_outage_of_its_receiver() {
+    let receiver = TcpListener::bind("127.0.0.1:0").unwrap();
+    let notify = json!({
+        "format": "2.0", "name": "notify",
+        "nodes": {"post": {"type": "HTTPRequest", "config": {
+            "url": format!("http://{}/", receiver.local_addr().unwrap()), "method": "POST",
+        }}},
+    });
+    let settings = ["--set", "monitor.workflow=notify", "--set", "monitor.interval_s=0"];
+    let site = site::with_workflow(SHARES, &settings);
+    site.folder.write("notify.json", &notify.to_string());
+    site.ok("workflow deploy notify.json");
+
+    site.expect(1, "workflow run shares");
+    for status in ["503 Service Unavailable", "200 OK"] {
+        let (mut connection, _) = receiver.accept().unwrap();
+        BufReader::new(&connection).lines().map_while(Result::ok).find(String::is_empty);
+        write!(connection, "HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n").unwrap();
+    }
+
+    site.wait_for("runs list --trigger alert", "completed");
+    assert_eq!(listed(&site, "--trigger alert", "status"), json!(["completed", "failed"]));
 }
 
 #[test]
