@@ -9,6 +9,7 @@ use kailash_core::{
     format::{Syntax, read},
     workflow::CycleDraft,
 };
+use kailash_edge::monitor::Monitoring;
 use serde_json::{Value as Json, json};
 
 /// Returns the edge node types that report a failure in their outputs.
@@ -259,5 +260,26 @@ fn connection_into_a_misspelt_input_refuses_the_run() -> Result<()> {
 
     assert_eq!(workflow.warnings()[0].hint.as_deref(), Some("did you mean `confidence_threshold`?"));
     assert_eq!(run(&builder).unwrap_err().code(), "connection.misspelt");
+    Ok(())
+}
+
+#[test]
+fn query_with_too_many_results_fails_unless_the_workflow_reads_truncated() -> Result<()> {
+    let services = services_in(".")?;
+    let monitoring = services.require::<Monitoring>("monitor")?;
+    for sensor in 0..=10_000 {
+        monitoring.record_tagged("celsius", &[("sensor", &sensor.to_string())], 20.0)?;
+    }
+    let runtime = LocalRuntime::new(services);
+    let mut builder = WorkflowBuilder::new("query");
+    builder.add_node("EdgeMonitoring", "query", value!({"operation": "query_metrics"}));
+
+    let outcome = runtime.execute(&builder.build(&catalog())?, Params::new());
+    assert_eq!(Error::from(outcome.unwrap_err()).code(), "monitoring.truncated");
+
+    builder.output("truncated", "query.truncated");
+    let (results, _) = runtime.execute(&builder.build(&catalog())?, Params::new())?;
+    assert!(results.read::<bool>("query.truncated")?);
+    assert_eq!(results.read::<usize>("query.count")?, 10_000);
     Ok(())
 }
