@@ -35,6 +35,14 @@ pub fn mosquitto() -> (ChildProcess, String) {
     (broker, address)
 }
 
+/// Publishes `payload` with QoS 1 and these further `options`, and returns when the broker at `address` has it.
+pub fn mosquitto_pub(address: &str, topic: &str, payload: &str, options: &[&str]) {
+    let url = format!("mqtt://{address}/{topic}");
+    let mut command = Command::new("mosquitto_pub");
+    let status = command.args(["-L", &url, "-q", "1", "-m", payload]).args(options).status().unwrap();
+    assert!(status.success(), "mosquitto_pub: {status}");
+}
+
 /// Calls `send` five times a second, as a machine would, until `work` returns.
 pub fn repeat_during<T: Send>(send: impl Fn(), work: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| {

@@ -1,16 +1,12 @@
 //! A source stays connected while its flow changes, and still reports on that connection. Its session lasts as long as
 //! its flow.
 
-use std::{
-    io::Write,
-    process::{Command, Stdio},
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use kailash_test_support::{
     host::{HostProcess, SERVE},
-    process::KillOnDrop,
-    site::mosquitto,
+    site::{mosquitto, mosquitto_pub},
+    wait::block_until,
 };
 use serde_json::json;
 
@@ -49,19 +45,18 @@ fn unchanged_source_misses_nothing_and_then_shows_a_frozen_broker() {
     host.ok("flow deploy flow.yaml");
     wait_for_connection(&host, true);
 
-    let mut publish = Command::new("mosquitto_pub");
-    publish.args(["-L", &format!("mqtt://{address}/doors"), "-q", "1", "-l"]).stdin(Stdio::piped());
-    let mut publisher = KillOnDrop(publish.spawn().unwrap());
-    let mut lines = publisher.0.stdin.take().unwrap();
     let is_changing = AtomicBool::new(true);
     let sent = std::thread::scope(|threads| {
         let sender = threads.spawn(|| {
-            let mut sent = 0;
+            let mut sent = 0_usize;
             while is_changing.load(Relaxed) && sent < 20_000 {
-                writeln!(lines, "{sent}").unwrap();
+                mosquitto_pub(&address, "doors", &sent.to_string(), &[]);
                 sent += 1;
-                #[expect(clippy::disallowed_methods, reason = "it only paces the messages")]
-                std::thread::sleep(std::time::Duration::from_millis(5));
+
+                // The broker drops what it has to queue beyond 1,000 messages.
+                if sent % 250 == 0 {
+                    block_until("the flow keeps up", || written(&folder, "log.jsonl").len() + 250 >= sent);
+                }
             }
             sent
         });
@@ -86,22 +81,13 @@ fn unchanged_source_misses_nothing_and_then_shows_a_frozen_broker() {
 }
 
 #[test]
-fn session_outlasts_a_stop_and_ends_with_its_flow() {
+fn session_outlasts_a_stop_and_an_undo_and_ends_with_its_flow() {
     let (_broker, address) = mosquitto();
     let named =
         SUBSCRIBING.replace("ADDRESS", &address).replace("format: json", "format: json, client_id: hall");
     let folder = Folder::with("flow.yaml", &named);
     let host = HostProcess::serve(&folder, &folder.command(&SERVE));
-    let publish = |payload: &str| {
-        let url = format!("mqtt://{address}/doors");
-        assert!(
-            Command::new("mosquitto_pub")
-                .args(["-L", &url, "-q", "1", "-m", payload])
-                .status()
-                .unwrap()
-                .success()
-        );
-    };
+    let publish = |payload: &str| mosquitto_pub(&address, "doors", payload, &[]);
     let logged_until = |last: u64| {
         let payloads =
             || written(&folder, "log.jsonl").iter().filter_map(|row| row["payload"].as_u64()).collect();
@@ -116,12 +102,22 @@ fn session_outlasts_a_stop_and_ends_with_its_flow() {
     host.ok("flow restart doors");
     assert_eq!(logged_until(1), [1]);
 
-    host.ok("flow remove doors");
+    // The node that returns has missed nothing, as after a rollback.
+    folder.write(
+        "other.yaml",
+        named.replace("doors", "gates").replace("name: gates", "name: doors").replace("hall", "yard"),
+    );
+    host.ok("flow deploy other.yaml");
     publish("2");
     host.ok("flow deploy flow.yaml");
-    wait_for_connection(&host, true);
+    assert_eq!(logged_until(2), [1, 2]);
+
+    host.ok("flow remove doors");
     publish("3");
-    assert_eq!(logged_until(3), [1, 3]);
+    host.ok("flow deploy flow.yaml");
+    wait_for_connection(&host, true);
+    publish("4");
+    assert_eq!(logged_until(4), [1, 2, 4]);
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod changes;
 mod faults;
 mod migrations;
 mod mixed_releases;
+mod needs_mosquitto;
 mod restarts;
 mod rounds;
 mod scenario;
