@@ -9,11 +9,11 @@ use async_trait::async_trait;
 use futures_util::{SinkExt, StreamExt};
 use kailash_core::{
     ErrorKind, Result, Retry, Services, Value,
-    node::{Backpressure, Emit, Item, Progress, Source},
+    node::{Backpressure, Emit, Item, Progress, Source, Whole},
     testing::{NodeTest, StreamOutput},
     value,
 };
-use kailash_nodes_kit::testing::FlowOutput;
+use kailash_nodes_kit::testing::{FlowOutput, flow_context};
 use tokio::{
     net::TcpStream,
     sync::{Notify, mpsc},
@@ -166,6 +166,17 @@ async fn close_with_an_error_fails_unless_its_code_is_read() {
 }
 
 #[tokio::test]
+async fn single_exchange_fails_at_a_close_with_an_error() {
+    let (url, _) = start_ws_server(|socket: ServerSocket| close(socket, 1011)).await;
+    let node = NodeTest::new::<WebSocket>(value!({"url": (url)}), &Services::default()).unwrap();
+    let Some(Whole::Future(body)) = &node.body().whole else { panic!("expected an async body") };
+
+    let result = body.run(node.inputs(value!({})).unwrap(), context().for_item()).await;
+
+    assert_eq!(result.unwrap_err().code(), "websocket.closed");
+}
+
+#[tokio::test]
 async fn buffered_messages_are_emitted_before_an_error() {
     let (url, _) = start_ws_server(|mut socket: ServerSocket| async move {
         send_numbers(&mut socket, 3).await;
@@ -205,6 +216,31 @@ async fn flow_reports_an_invalid_message_and_keeps_the_connection() {
         out.failed,
         [value!("{"), Value::bytes(vec![0xff_u8])].map(|raw| (raw, "websocket.json".to_owned()))
     );
+}
+
+#[tokio::test]
+async fn flow_reports_an_oversized_message_and_may_open_the_source_again() {
+    let (url, _) = start_ws_server(|mut socket: ServerSocket| async move {
+        for message in ["short".to_owned(), "x".repeat(200)] {
+            socket.send(Message::text(message)).await.unwrap();
+        }
+        while let Some(Ok(_)) = socket.next().await {}
+    })
+    .await;
+    let cx = flow_context();
+    let mut source = source::<WebSocket>(&value!({"url": (url), "max_message_bytes": 100}), &cx).unwrap();
+
+    let mut out = FlowOutput::default();
+    let error = loop {
+        if let Err(error) = source.pull(&cx, &mut out).await {
+            break error;
+        }
+    };
+
+    assert_eq!(out.items, [value!("short")]);
+    assert_eq!(out.failed[0].1, "websocket.too_large");
+    assert_ne!(error.retry(), Retry::Never);
+    assert_eq!(source.pressure(), Backpressure::Lossy);
 }
 
 /// Collects all emitted items.

@@ -81,7 +81,8 @@ pub struct WebSocket {
     heartbeat_s: f64,
     /// The reconnect policy of a stream. It applies if a connection fails, is lost, or is closed because the server
     /// shuts down, fails or restarts. The node sends its messages again on each connection. Without a policy, any of
-    /// these fails the node, except a close whose `close_code` the workflow reads.
+    /// these fails the node, except a close whose `close_code` the workflow reads. A flow then opens a node without
+    /// `max_messages` and `duration_s` again.
     #[serde(default)]
     reconnect: Option<RetryPolicy>,
     /// The maximum number of buffered messages of a stream.
@@ -217,8 +218,9 @@ impl NodeType for WebSocket {
             let settings = Arc::clone(&settings);
             async move { one_shot::run(&settings, WebSocketInputs::parse(inputs)?, &cx).await.map(Into::into) }
         };
-        let source = move |inputs: Inputs, _: &Context| {
-            let source = WebSocketSource::new(Arc::clone(&source_settings), WebSocketInputs::parse(inputs)?);
+        let source = move |inputs: Inputs, cx: &Context| {
+            let source =
+                WebSocketSource::new(Arc::clone(&source_settings), WebSocketInputs::parse(inputs)?, cx);
             Ok(Box::new(source) as Box<dyn Source>)
         };
         Ok(Body::future(run_once).with_source(source))

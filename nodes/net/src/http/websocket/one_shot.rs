@@ -14,6 +14,7 @@ use super::{
     frame,
     node::WebSocketSettings,
     session::{SessionEvent, WebSocketSession},
+    source::check_close,
 };
 
 /// The number of messages to receive if `max_messages` is not set.
@@ -68,6 +69,9 @@ async fn exchange(
                     if !all_sent {
                         return Err(frame::closed_early(code));
                     }
+                    // A further attempt would send the messages again.
+                    check_close(code, cx)
+                        .map_err(|error| if has_outgoing { error.with_retry(Retry::Never) } else { error })?;
                     break Some(code);
                 }
             },

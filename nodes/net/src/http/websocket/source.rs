@@ -16,7 +16,7 @@ use std::{
 use async_trait::async_trait;
 use futures_util::FutureExt;
 use kailash_core::{
-    Error, Result, Retry, Value,
+    Error, ErrorKind, Result, Retry, Value,
     node::{Backpressure, Context, Emit, Item, Outputs, Progress, Source},
 };
 use kailash_nodes_kit::pull::within_pull;
@@ -58,6 +58,8 @@ struct BufferedMessage {
 pub(super) struct WebSocketSource {
     settings: Arc<WebSocketSettings>,
     inputs: WebSocketInputs,
+    /// Whether a flow opens the source again after a failure. One with a limit would begin to count again.
+    is_reopened: bool,
     session: Option<WebSocketSession>,
     /// Whether the current connection has sent all its initial messages.
     all_sent: bool,
@@ -81,11 +83,13 @@ pub(super) struct WebSocketSource {
 
 impl WebSocketSource {
     /// Creates a source that connects on its first pull.
-    pub(super) fn new(settings: Arc<WebSocketSettings>, inputs: WebSocketInputs) -> Self {
+    pub(super) fn new(settings: Arc<WebSocketSettings>, inputs: WebSocketInputs, cx: &Context) -> Self {
+        let is_endless = settings.max_messages.is_none() && settings.duration.is_none();
         let sent_once = inputs.messages.is_empty();
         Self {
             settings,
             inputs,
+            is_reopened: is_endless && cx.flow_start().is_some(),
             session: None,
             all_sent: false,
             sent_once,
@@ -208,9 +212,14 @@ impl WebSocketSource {
     }
 
     /// Reconnects, finishes or fails after a connection has ended.
-    async fn handle_disconnect(&mut self, end: Result<u16>, cx: &Context) -> Result<()> {
+    async fn handle_disconnect(&mut self, end: Result<u16>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         let session = self.session.take();
         let code = match end {
+            // The library cannot skip a message that is too large, so the next ones need a new connection.
+            Err(error) if error.kind() == ErrorKind::Limit && self.is_reopened => {
+                out.leave_out(Item::default(), error.clone().at(self.inputs.display_url())).await?;
+                return self.wait_to_reconnect(error.with_retry(Retry::After(Duration::ZERO)), cx).await;
+            }
             Err(error) => return self.wait_to_reconnect(error, cx).await,
             Ok(code) => code,
         };
@@ -225,10 +234,7 @@ impl WebSocketSource {
         if !self.all_sent {
             return Err(frame::closed_early(code).at(self.inputs.display_url()));
         }
-        if !is_normal_close(code) && cx.is_unread(CLOSE_CODE) {
-            let retry = if is_transient_close(code) { Retry::After(Duration::ZERO) } else { Retry::Never };
-            return Err(frame::closed(code).with_retry(retry).at(self.inputs.display_url()));
-        }
+        check_close(code, cx).map_err(|error| error.at(self.inputs.display_url()))?;
 
         self.finished = true;
         Ok(())
@@ -288,7 +294,7 @@ impl Source for WebSocketSource {
         if self.buffer.is_empty()
             && let Some(end) = self.end.take()
         {
-            self.handle_disconnect(end, cx).await?;
+            self.handle_disconnect(end, cx, out).await?;
         }
         if self.session.is_none() && !self.finished {
             self.connect(cx).await?;
@@ -328,15 +334,20 @@ impl Source for WebSocketSource {
     fn pressure(&self) -> Backpressure {
         // Messages lost between two connections cannot be counted.
         match (self.settings.on_full, &self.settings.reconnect) {
-            (OnFull::Wait, None) => Backpressure::Pausable,
+            (OnFull::Wait, None) if !self.is_reopened => Backpressure::Pausable,
             _ => Backpressure::Lossy,
         }
     }
 }
 
-/// Returns whether the close `code` says that the stream is complete, or gives no reason.
-fn is_normal_close(code: u16) -> bool {
-    matches!(code, 1000 | NO_STATUS_CODE)
+/// Fails unless the close `code` says that the messages are complete, gives no reason, or is read by the workflow.
+pub(super) fn check_close(code: u16, cx: &Context) -> Result<()> {
+    if matches!(code, 1000 | NO_STATUS_CODE) || !cx.is_unread(CLOSE_CODE) {
+        return Ok(());
+    }
+
+    let retry = if is_transient_close(code) { Retry::After(Duration::ZERO) } else { Retry::Never };
+    Err(frame::closed(code).with_retry(retry))
 }
 
 /// Returns whether the close `code` justifies a reconnect (RFC 6455, 7.4.1, and its registry): the server is going
