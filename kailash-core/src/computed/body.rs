@@ -7,8 +7,8 @@ use crate::{
     Error, Result, Value,
     exec::Timestamp,
     node::{
-        Body, BoxFuture, CallInputs, CallLimits, Context, Inputs, Outcome, Restore, Run, RunAsync, Source,
-        SourceFactory, Stage, StageFactory, Streaming, Whole,
+        Body, BoxFuture, CallInputs, CallLimits, CallOutputs, Context, Inputs, Outcome, Outputs, Restore,
+        Run, RunAsync, Source, SourceFactory, Stage, StageFactory, Streaming, Whole,
     },
 };
 
@@ -170,12 +170,23 @@ impl RunAsync for WrappedBody<dyn RunAsync> {
         })
     }
 
-    fn as_stage(&self, inputs_of: CallInputs) -> Option<Box<dyn Stage>> {
+    fn as_stage(&self, inputs_of: CallInputs, outputs_of: CallOutputs) -> Option<Box<dyn Stage>> {
         let setup = Arc::clone(&self.setup);
-        self.body.as_stage(Arc::new(move |item, cx| {
+        let prepare = move |item: &Value, cx: &Context| {
             let mut inputs = inputs_of(item, cx)?;
             setup.prepare(&mut inputs, cx).map(|_| inputs)
-        }))
+        };
+
+        let setup = Arc::clone(&self.setup);
+        let answer = move |item: &Value, outputs: Outputs, cx: &Context| match setup.answer(
+            item.clone(),
+            outputs.into(),
+            cx,
+        )? {
+            Outcome::Done(outputs) => outputs_of(item, outputs, cx),
+            Outcome::Suspend(_) => Err(Error::internal("a stage cannot suspend")),
+        };
+        self.body.as_stage(Arc::new(prepare), Arc::new(answer))
     }
 
     fn call_limits(&self) -> Option<CallLimits> {

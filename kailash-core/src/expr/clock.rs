@@ -25,6 +25,12 @@ impl EvaluationTime {
         Self { previous: NOW.replace(Some(now)) }
     }
 
+    /// Returns whether an expression in `source` may read that time. It goes by the names of the functions alone.
+    #[must_use]
+    pub fn may_be_read_by(source: &str) -> bool {
+        source.contains("now") || source.contains("today_at")
+    }
+
     pub(super) fn current() -> Option<Timestamp> {
         NOW.get()
     }

@@ -11,7 +11,9 @@
 
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
-use super::{Context, Inputs, Outcome, PeerCheck, Scope, SourceFactory, Stage, StageFactory, Warmup};
+use super::{
+    Context, Inputs, Outcome, Outputs, PeerCheck, Scope, SourceFactory, Stage, StageFactory, Warmup,
+};
 use crate::{Result, Text, Value, columns::Columns, exec::Timestamp};
 
 /// A boxed future that is `Send`.
@@ -100,9 +102,9 @@ pub trait RunAsync: Send + Sync {
     fn run(&self, inputs: Inputs, cx: Context) -> BoxFuture<'static, Result<Outcome>>;
 
     /// Returns a stage that does the work of a call for each item, with a state for checkpoints. A flow prefers it
-    /// behind durable links, if no link takes the outputs of the calls.
+    /// behind durable links. It emits what `outputs_of` makes of the outputs of each call.
     #[doc(hidden)]
-    fn as_stage(&self, _inputs_of: CallInputs) -> Option<Box<dyn Stage>> {
+    fn as_stage(&self, _inputs_of: CallInputs, _outputs_of: CallOutputs) -> Option<Box<dyn Stage>> {
         None
     }
 
@@ -116,6 +118,9 @@ pub trait RunAsync: Send + Sync {
 /// Returns the inputs of the call for an item.
 #[doc(hidden)]
 pub type CallInputs = Arc<dyn Fn(&Value, &Context) -> Result<Inputs> + Send + Sync>;
+
+/// Returns what a node emits for an item, from the outputs of its call.
+pub type CallOutputs = Arc<dyn Fn(&Value, Outputs, &Context) -> Result<Outputs> + Send + Sync>;
 
 /// See [`RunAsync::call_limits`].
 #[doc(hidden)]

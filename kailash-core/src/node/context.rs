@@ -107,6 +107,7 @@ pub struct Context {
     stream: Option<Arc<StreamProgress>>,
     upstream: Option<Arc<dyn Upstream>>,
     is_for_item: bool,
+    fixed_time: Option<Timestamp>,
 }
 
 /// The progress of a whole-value body that processes a stream in batches.
@@ -150,7 +151,16 @@ impl Context {
     /// Creates the context of one attempt of one unit. For runtime implementations.
     #[must_use]
     pub fn new(run: Arc<dyn RunScope>, unit: UnitKey, attempt: u32, deadline: Option<Monotonic>) -> Self {
-        Self { run, unit, attempt, deadline, stream: None, upstream: None, is_for_item: false }
+        Self {
+            run,
+            unit,
+            attempt,
+            deadline,
+            stream: None,
+            upstream: None,
+            is_for_item: false,
+            fixed_time: None,
+        }
     }
 
     /// Adds stream progress, for a whole-value body that receives a stream in batches. For runtime implementations.
@@ -194,6 +204,11 @@ impl Context {
         self.unit = unit;
         self.attempt = attempt;
         self.deadline = deadline;
+    }
+
+    /// Fixes the [logical time](Self::logical_time), or releases it. For runtime implementations.
+    pub fn fix_logical_time(&mut self, time: Option<Timestamp>) {
+        self.fixed_time = time;
     }
 
     /// Advances the stream by `count` items and returns the index of the first of them. Returns 0 if the body receives
@@ -336,10 +351,10 @@ impl Context {
     }
 
     /// Returns the time for `now()` in expressions: the start of the run, also after it is resumed. In a flow it is the
-    /// current time.
+    /// current time, and for a writer of files that of the first attempt at its batch.
     #[must_use]
     pub fn logical_time(&self) -> Timestamp {
-        self.run.logical_time()
+        self.fixed_time.unwrap_or_else(|| self.run.logical_time())
     }
 
     /// Emits an event to the listeners of the run. It costs nothing if there are none.

@@ -244,7 +244,7 @@ impl NodeTask {
     async fn try_process(&mut self, stage: &mut dyn Stage, port: usize, items: Vec<Item>) -> Result<()> {
         self.cx.check()?;
         let uncommitted = self.outbox.uncommitted_len();
-        let result = catch_panic(stage.process(port, items, &self.cx, &mut self.outbox)).await;
+        let result = self.process_in(stage, port, items).await;
         match (&result, &mut self.checkpoints) {
             (Ok(()), Some(checkpoints)) => checkpoints.record_changes(stage.state()),
             (Err(_), Some(_)) => self.outbox.truncate_uncommitted(uncommitted),

@@ -1,4 +1,4 @@
-//! A writer with several durable links gets an interrupted batch again before any other.
+//! A writer gets an interrupted batch again before any other, and as it was.
 
 use std::{
     path::Path,
@@ -7,7 +7,7 @@ use std::{
 
 use async_trait::async_trait;
 use kailash_core::{
-    Kind, Result,
+    Kind, Result, Value,
     node::{
         Body, BuildContext, Context, Effect, Emit, Inputs, Item, NodeType, Outputs, Setup, Spec, Stage,
         StageState,
@@ -46,6 +46,8 @@ impl Rows {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Writer {
     append: bool,
+    /// Whether it stores its state before each batch.
+    announces: bool,
 }
 
 ports! {
@@ -72,20 +74,32 @@ impl NodeType for Writer {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let rows = cx.services.get::<Rows>().cloned().unwrap_or_default();
+        let announces = self.announces;
         Ok(Body::stage(move |_: Inputs, _: &Context| {
-            Ok(Box::new(WriterStage { rows: rows.clone(), state: StageState::default() }) as Box<dyn Stage>)
+            let stage = WriterStage { rows: rows.clone(), announces, state: StageState::default() };
+            Ok(Box::new(stage) as Box<dyn Stage>)
         }))
     }
 }
 
 struct WriterStage {
     rows: Rows,
+    announces: bool,
     state: StageState,
 }
 
 #[async_trait]
 impl Stage for WriterStage {
-    async fn process(&mut self, _: usize, items: Vec<Item>, _: &Context, _: &mut dyn Emit) -> Result<()> {
+    async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        if self.announces {
+            self.state.set("attempts", self.state.get("attempts").and_then(Value::as_u64).unwrap_or(0) + 1);
+            out.commit(&mut self.state)?;
+            out.flush().await?;
+        }
+
+        // Each row shows the time and the state with which it was written.
+        let row = value!({"now": (cx.logical_time().unix_micros()), "attempts": (self.state.get("attempts").cloned())});
+        let items = items.iter().map(|item| item.with_value(row.clone())).collect();
         self.rows.batches.lock().expect("no panic").push(items);
         if self.rows.hangs_after == Some(self.rows.batches().len()) {
             std::future::pending::<()>().await;
@@ -144,4 +158,29 @@ async fn interrupted_batch_comes_first_whichever_link_has_carried_it() {
         surplus.drain(..rows.len() - written[batches - 1].len());
         assert!(!surplus.is_empty());
     }
+}
+
+/// Returns the first batch of a writer with one link and this `config`, and the one that it gets after a crash.
+async fn first_batch_twice(config: Value) -> [Vec<Item>; 2] {
+    let mut flow = TestWorkflow::new();
+    flow.builder.add_node("Writer", "log", config);
+    flow.node("hall", steps(1_000_000));
+    flow.builder.connect("hall.out", "log.data").link(DURABLE);
+
+    let folder = tempfile::tempdir().expect("a folder");
+    let first = crash_after(&flow, folder.path(), 1).await.remove(0);
+    [first, crash_after(&flow, folder.path(), 1).await.remove(0)]
+}
+
+#[tokio::test]
+async fn interrupted_batch_comes_again_with_its_time() {
+    let [first, again] = first_batch_twice(value!({"file": "now()", "append": true})).await;
+    assert_eq!(again, first);
+}
+
+#[tokio::test]
+async fn announced_batch_comes_again_alone_and_with_the_stored_state() {
+    let [first, again] = first_batch_twice(value!({"file": "all", "append": true, "announces": true})).await;
+    assert_eq!(again.len(), first.len());
+    assert_eq!(again[0].value.get("attempts"), Some(&value!(2)));
 }

@@ -8,8 +8,8 @@ use kailash_core::{
     data_warnings::reporting,
     expr::{EvaluationTime, Expr},
     node::{
-        Body, BoxFuture, CallInputs, Context, Emit, Inputs, Item, MAIN_PORT, Outcome, Outputs, Role,
-        RunAsync, Setup, Stage, StageState, Streaming, Whole,
+        Body, BoxFuture, CallInputs, CallOutputs, Context, Emit, Inputs, Item, MAIN_PORT, Outcome, Outputs,
+        Role, RunAsync, Setup, Stage, StageState, Streaming, Whole,
     },
 };
 use kailash_nodes_kit::field::{Field, ITEM, UnseenFields, at_item};
@@ -141,12 +141,13 @@ impl RunAsync for ShapingBody {
         Box::pin(async move { call?.await })
     }
 
-    fn as_stage(&self, inputs_of: CallInputs) -> Option<Box<dyn Stage>> {
+    fn as_stage(&self, inputs_of: CallInputs, outputs_of: CallOutputs) -> Option<Box<dyn Stage>> {
         let shape = self.shape.clone();
-        self.write.as_stage(Arc::new(move |item, cx| {
+        let shaped = move |item: &Value, cx: &Context| {
             let mut inputs = inputs_of(item, cx)?;
             shape.shape_list(&mut inputs, cx).map(|()| inputs)
-        }))
+        };
+        self.write.as_stage(Arc::new(shaped), outputs_of)
     }
 }
 
@@ -178,6 +179,14 @@ impl Emit for OriginalItems<'_> {
             .or_else(|| self.rows.iter().position(|(other, _)| other.origin == row.origin));
         let item = position.map_or(row, |position| self.rows.remove(position).1);
         self.out.leave_out(item, error).await
+    }
+
+    fn commit(&mut self, state: &mut StageState) -> Result<()> {
+        self.out.commit(state)
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        self.out.flush().await
     }
 }
 

@@ -1,11 +1,14 @@
 //! A file that grows with each batch, for writers in a flow.
 //!
-//! Each checkpoint stores the file's length. After a crash, the bytes beyond it are those of the batch that is delivered
-//! again, and are not written twice. Any other bytes there stay, and the rows follow them.
+//! Each checkpoint stores the file's length. After a crash, the rows at that place are those of the batch that is
+//! delivered again, and are not written twice.
+//!
+//! Rows go elsewhere if the file is new, has another writer, or needs a further column. The writer *announces* such a batch
+//! in a checkpoint first. After a crash it then searches the rest of the file for exactly these rows.
 
 use std::{
     fs::{File, OpenOptions},
-    io::{self, Write},
+    io::{self, BufReader, Read, Seek, SeekFrom, Write},
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
 };
@@ -26,6 +29,8 @@ type RejectedRows = Vec<(usize, Error)>;
 const PATH_KEY: &str = "path";
 const LENGTH_KEY: &str = "length";
 const ROWS_KEY: &str = "rows";
+/// The state key that marks an announced batch.
+const ANNOUNCED_KEY: &str = "announced";
 
 /// The format of a growing file. The same rows must yield the same bytes after a restart.
 pub(crate) trait RowEncoder: Send + 'static {
@@ -36,6 +41,54 @@ pub(crate) trait RowEncoder: Send + 'static {
     fn encode(&mut self, row: &Value) -> Result<Vec<u8>>;
 
     fn line_end(&self) -> Vec<u8>;
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct AppendMode {
+    /// Whether a checkpoint says that the batch may be anywhere beyond the stored length.
+    pub(crate) is_announced: bool,
+    /// Whether a row that cannot be written blocks the others.
+    pub(crate) is_atomic: bool,
+}
+
+/// The result of [`GrowingFile::append`].
+pub(crate) enum Appended {
+    /// All rows are in the file, except these.
+    Done(RejectedRows),
+    /// Nothing was written. The file's length must be stored with the announcement, before the next attempt.
+    Unannounced,
+    /// Nothing was written, because of this error of a row. These rows are not in the file.
+    Blocked(Vec<Value>, Error),
+}
+
+/// The bytes of a batch.
+struct EncodedRows {
+    bytes: Vec<u8>,
+    /// Where the header ends, and then each row.
+    ends: Vec<usize>,
+    rejected: RejectedRows,
+}
+
+impl EncodedRows {
+    /// Returns how many of the bytes `file` has at `start`: whole rows, or any part with which it ends at `length`.
+    fn present_at(&self, file: &File, start: u64, length: u64) -> io::Result<usize> {
+        let mut present =
+            vec![0; self.bytes.len().min(usize::try_from(length - start).unwrap_or(usize::MAX))];
+        file.read_exact_at(&mut present, start)?;
+
+        let equal = present.iter().zip(&self.bytes).take_while(|(one, other)| one == other).count();
+        if equal == present.len() {
+            return Ok(equal);
+        }
+        Ok(self.ends.iter().copied().rfind(|end| *end <= equal).unwrap_or(0))
+    }
+
+    /// Returns those of their `rows` that a file lacks which has the first `present` bytes.
+    fn missing(&self, rows: &[Value], present: usize) -> Vec<Value> {
+        let is_missing =
+            |row: usize| self.ends[row + 1] > present || self.rejected.iter().any(|(other, _)| *other == row);
+        (0..rows.len()).filter(|row| is_missing(*row)).map(|row| rows[row].clone()).collect()
+    }
 }
 
 /// A file that rows are appended to in place.
@@ -93,56 +146,144 @@ impl<E: RowEncoder> GrowingFile<E> {
         self.length >= self.repeats_until
     }
 
-    /// Appends `rows` durably. Returns the position and the error of each that cannot be written. With `is_atomic`, the
-    /// first such error is returned instead, and nothing is written. Blocks.
-    pub(crate) fn append(&mut self, rows: &[Value], is_atomic: bool) -> Result<RejectedRows> {
-        let path = self.path.clone();
-        let failed = |error| Error::io(&path, error);
-        let (mut file, actual) = self.open().map_err(failed)?;
-        let repeats_until = *self.repeats_until.get_or_insert(actual);
-        let mut start = match self.length {
-            Some(length) if length == actual || length < actual.min(repeats_until) => length,
-            _ => self.end_of(&file, actual).map_err(failed)?,
-        };
-        let (mut bytes, mut rejected) = self.encode(rows, start == 0)?;
-        let mut present =
-            vec![0; bytes.len().min(usize::try_from(actual.saturating_sub(start)).unwrap_or(usize::MAX))];
-        file.read_exact_at(&mut present, start).map_err(failed)?;
-        if !bytes.starts_with(&present) {
-            start = self.end_of(&file, actual).map_err(failed)?;
-            self.is_started = false;
-            self.repeats_until = Some(start);
-            (bytes, rejected) = self.encode(rows, false)?;
-            present.clear();
+    /// Appends all `rows` durably or none, for a caller without checkpoints. Blocks.
+    pub(crate) fn append_once(mut self, rows: &[Value]) -> Result<()> {
+        match self.append(rows, AppendMode { is_announced: true, is_atomic: true })? {
+            Appended::Blocked(_, error) => Err(error),
+            Appended::Done(_) | Appended::Unannounced => Ok(()),
         }
-        if is_atomic && !rejected.is_empty() {
-            self.is_started = false;
-            return Err(rejected.swap_remove(0).1);
-        }
-        if let Err(error) = file.write_all(&bytes[present.len()..]).and_then(|()| file.sync_data()) {
-            // The next attempt must not take these bytes for durable ones.
-            file.set_len(start.max(actual)).map_err(failed)?;
-            return Err(failed(error));
-        }
-        self.length = Some(start + bytes.len() as u64);
-        self.repeats_until = self.repeats_until.min(Some(actual)).max(self.length);
-        Ok(rejected)
     }
 
-    fn encode(&mut self, rows: &[Value], is_empty: bool) -> Result<(Vec<u8>, RejectedRows)> {
+    /// Appends `rows` durably, except those that a crash has left in the file. Blocks.
+    pub(crate) fn append(&mut self, rows: &[Value], mode: AppendMode) -> Result<Appended> {
+        let path = self.path.clone();
+        let failed = |error| Error::io(&path, error);
+        // No other writer may come between the look at the length and the write.
+        let lock = lock_directory(&path);
+        let (mut file, actual) = self.open().map_err(failed)?;
+        let (mut encoded, present, end) = self.encode_for(rows, &file, actual, mode)?;
+
+        let is_blocked = mode.is_atomic && !encoded.rejected.is_empty();
+        if present == encoded.bytes.len() && !is_blocked {
+            self.advance_to(end, actual);
+            return Ok(Appended::Done(encoded.rejected));
+        }
+        if is_blocked || !mode.is_announced && end != Some(actual) {
+            self.is_started &= !is_blocked && actual > 0;
+            if mode.is_announced {
+                return Ok(Appended::Blocked(
+                    encoded.missing(rows, present),
+                    encoded.rejected.swap_remove(0).1,
+                ));
+            }
+            if present == 0 {
+                self.length = Some(self.end_of(&file, actual).map_err(failed)?);
+                self.repeats_until = self.length;
+            }
+            return Ok(Appended::Unannounced);
+        }
+
+        let start = if end == Some(actual) { actual } else { self.end_of(&file, actual).map_err(failed)? };
+        let rest = &encoded.bytes[present..];
+        let end = start + rest.len() as u64;
+        let written = file.write_all(rest);
+        drop(lock);
+        if let Err(error) = written.and_then(|()| file.sync_data()) {
+            // The next attempt must not take these bytes for durable ones. Those of another writer must stay.
+            let _lock = lock_directory(&path);
+            if file.metadata().map_err(failed)?.len() <= end {
+                file.set_len(start).map_err(failed)?;
+            }
+            return Err(failed(error));
+        }
+        self.advance_to(Some(end), actual);
+        Ok(Appended::Done(encoded.rejected))
+    }
+
+    /// Records the `end` of a batch in a file that had the length `actual` before.
+    fn advance_to(&mut self, end: Option<u64>, actual: u64) {
+        self.length = end;
+        self.repeats_until = self.repeats_until.min(Some(actual)).max(end);
+    }
+
+    /// Encodes `rows` for `file`, which has the length `actual`. Also returns how many of the bytes a crash has left in
+    /// it, and where the writer's own bytes then end.
+    fn encode_for(
+        &mut self,
+        rows: &[Value],
+        file: &File,
+        actual: u64,
+        mode: AppendMode,
+    ) -> Result<(EncodedRows, usize, Option<u64>)> {
+        let repeats_until = actual.min(*self.repeats_until.get_or_insert(actual));
+        let Some(start) = self.length.filter(|length| *length < repeats_until) else {
+            return Ok((self.encode(rows, actual == 0)?, 0, self.length));
+        };
+
+        let mut encoded = self.encode(rows, start == 0)?;
+        let mut present =
+            encoded.present_at(file, start, actual).map_err(|error| Error::io(&self.path, error))?;
+        if present == 0 && start == 0 {
+            // The header is not this writer's.
+            self.is_started = false;
+            encoded = self.encode(rows, false)?;
+        }
+
+        let mut end = start + present as u64;
+        if mode.is_announced && present < encoded.bytes.len() {
+            let found = self.find(&encoded.bytes[present..], file, end, actual);
+            if let Some((at, count)) = found.map_err(|error| Error::io(&self.path, error))? {
+                present += count;
+                end = at + count as u64;
+            }
+        }
+        Ok((encoded, present, Some(end)))
+    }
+
+    /// Returns the first line from `start` on at which `file` has all `bytes`, or ends with some of them, and their number.
+    fn find(
+        &self,
+        bytes: &[u8],
+        mut file: &File,
+        start: u64,
+        length: u64,
+    ) -> io::Result<Option<(u64, usize)>> {
+        let line_end = self.encoder.line_end();
+        file.seek(SeekFrom::Start(start))?;
+
+        let mut begins_line = true;
+        for (at, byte) in (start..length).zip(BufReader::new(file).bytes()) {
+            let byte = byte?;
+            if begins_line && bytes.first() == Some(&byte) {
+                let mut present =
+                    vec![0; bytes.len().min(usize::try_from(length - at).unwrap_or(usize::MAX))];
+                file.read_exact_at(&mut present, at)?;
+                if bytes.starts_with(&present) {
+                    return Ok(Some((at, present.len())));
+                }
+            }
+            begins_line = line_end.last().is_none_or(|last| *last == byte);
+        }
+        Ok(None)
+    }
+
+    fn encode(&mut self, rows: &[Value], is_empty: bool) -> Result<EncodedRows> {
         let mut bytes = Vec::new();
         if is_empty || !self.is_started {
             bytes = self.encoder.start(&self.path, rows.first(), is_empty)?;
             self.is_started = !rows.is_empty();
         }
+
+        let mut ends = vec![bytes.len()];
         let mut rejected = Vec::new();
         for (position, row) in rows.iter().enumerate() {
             match self.encoder.encode(row) {
                 Ok(line) => bytes.extend(line),
                 Err(error) => rejected.push((position, error)),
             }
+            ends.push(bytes.len());
         }
-        Ok((bytes, rejected))
+        Ok(EncodedRows { bytes, ends, rejected })
     }
 
     /// Returns the stage of a writer whose config names the file as `file_path`.
@@ -154,6 +295,16 @@ impl<E: RowEncoder> GrowingFile<E> {
             state: StageState::default(),
         })
     }
+}
+
+/// Locks the directory of `path` against other writers that append, because a file that one of them copies would lose
+/// the rows of the others. Returns `None` if the directory cannot be locked.
+pub(crate) fn lock_directory(path: &Path) -> Option<File> {
+    let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let directory = File::open(directory.unwrap_or(Path::new("."))).ok()?;
+    directory.lock().ok()?;
+    Some(directory)
 }
 
 struct GrowingFileStage<E> {
@@ -200,10 +351,22 @@ impl<E: RowEncoder> Stage for GrowingFileStage<E> {
         if self.state.get(PATH_KEY).and_then(Value::as_str) != Some(&self.file_path) {
             self.begin(cx).await?;
         }
-        let rows: Vec<Value> = items.iter().map(|item| item.value.clone()).collect();
-        let (rejected, length) =
-            self.file.with(cx, move |file| Ok((file.append(&rows, false)?, file.length))).await?;
-        self.state.set(LENGTH_KEY, length);
+        let rejected = loop {
+            let rows: Vec<Value> = items.iter().map(|item| item.value.clone()).collect();
+            let mode = AppendMode { is_announced: self.state.get(ANNOUNCED_KEY).is_some(), is_atomic: false };
+            let (appended, length) =
+                self.file.with(cx, move |file| Ok((file.append(&rows, mode)?, file.length))).await?;
+            self.state.set(LENGTH_KEY, length);
+            if let Appended::Done(rejected) = appended {
+                break rejected;
+            }
+
+            self.state.set(ANNOUNCED_KEY, true);
+            out.commit(&mut self.state)?;
+            out.flush().await?;
+        };
+
+        self.state.remove(ANNOUNCED_KEY);
         self.state.set(ROWS_KEY, self.stored(ROWS_KEY).unwrap_or(0) + (items.len() - rejected.len()) as u64);
         for (position, error) in rejected {
             out.leave_out(items[position].clone(), error).await?;

@@ -236,3 +236,25 @@ nodes:
     }
     assert_eq!(folder.read("out.jsonl"), "5\n12\n");
 }
+
+#[test]
+fn writer_with_a_computed_path_emits_for_each_item_that_it_has_written() {
+    let document = r#"
+format: "2.0"
+name: days
+nodes:
+  read: { type: JSONLinesReader, config: { file_path: in.jsonl } }
+  write: { type: CSVWriter, from: read, into: file, config: { file_path: "{{ day }}.csv", append: true } }
+  log: { type: JSONLinesWriter, from: write, config: { file_path: out.jsonl, append: true } }
+"#;
+    let folder = Folder::with("flow.yaml", document);
+    folder.write("in.jsonl", "{\"day\":\"mo\"}\n{\"day\":\"tu\"}\n");
+    let output = folder.kailash(&["flow", "run", "flow.yaml"]);
+    assert_eq!(output.code, 0, "{output:?}");
+
+    assert_eq!(folder.read("tu.csv"), "day\ntu\n");
+    assert_eq!(
+        folder.read("out.jsonl"),
+        "{\"day\":\"mo\",\"file\":\"mo.csv\"}\n{\"day\":\"tu\",\"file\":\"tu.csv\"}\n"
+    );
+}

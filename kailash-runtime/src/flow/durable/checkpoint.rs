@@ -375,9 +375,19 @@ impl CheckpointWriter {
     /// # Errors
     /// The error that failed the ledger.
     pub(in crate::flow) fn commit_entry(&mut self, key: &Text, value: Option<Value>) -> Result<()> {
+        self.commit_entries(vec![(key.clone(), value)])
+    }
+
+    /// Like [`commit_entry`](Self::commit_entry), for several entries at once.
+    ///
+    /// # Errors
+    /// The error that failed the ledger.
+    pub(in crate::flow) fn commit_entries(&mut self, entries: Vec<(Text, Option<Value>)>) -> Result<()> {
         let mut encoder = self.encoder();
-        encoder.add_entry(&(key.clone(), value.clone()))?;
-        self.state.set(key.clone(), value);
+        for entry in entries {
+            encoder.add_entry(&entry)?;
+            self.state.set(entry.0, entry.1);
+        }
         let records = encoder.finish(self.snapshot_record, self.offsets.clone(), Vec::new(), None)?;
         self.count(&records);
         self.ledger.append(EncodedCheckpoint {

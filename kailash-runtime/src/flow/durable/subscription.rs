@@ -153,6 +153,7 @@ impl LedgerSubscription {
             self.resets = resets;
             self.repeats_until = 0;
         }
+        let end = if self.is_repeating() { self.repeats_until } else { u64::MAX };
         while items.len() < max && bytes < MAX_READ_BYTES {
             let batch = match self.current_batch() {
                 Ok(Some(batch)) => batch,
@@ -171,7 +172,7 @@ impl LedgerSubscription {
                 Err(CacheMiss) => break,
             };
             for (output, item) in batch.items.get(self.offset.item as usize..).unwrap_or_default() {
-                if items.len() == max {
+                if items.len() == max || self.offset.consumed == end {
                     return LedgerPoll::Items(items);
                 }
                 self.offset.item += 1;

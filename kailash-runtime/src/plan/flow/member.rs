@@ -5,9 +5,10 @@ use std::{collections::BTreeSet, sync::Arc};
 use kailash_core::{
     Error, Kind, Map, Path, Result, Text, Value,
     exec::{FlowOptions, NodeOptions},
+    expr::EvaluationTime,
     node::{
-        Body, CallLimits, Context, Effect, Inputs, PeerCheck, Role, StateSpec, StreamAdapter, Streaming,
-        Warmup, Whole,
+        Body, CallLimits, Context, Effect, Inputs, Outputs, PeerCheck, Role, StateSpec, StreamAdapter,
+        Streaming, Warmup, Whole,
     },
     workflow::{Node, Qos},
 };
@@ -45,6 +46,8 @@ pub(crate) struct FlowMember {
     pub(crate) acts_outside: bool,
     /// Whether its type writes to files.
     pub(crate) writes_files: bool,
+    /// Whether it does, and what it writes may depend on `now()`.
+    pub(crate) writes_time: bool,
     /// The file that it writes, if its config names one, and whether it replaces what that holds.
     pub(crate) file: Option<Text>,
     pub(crate) replaces_file: bool,
@@ -205,6 +208,7 @@ impl FlowGraph<'_> {
         let split_outputs = split_outputs(workflow, index, &self.links)?;
         let is_stand_in = self.stand_ins.contains(&node.id);
         let has_effects = node.config.effect != Effect::Pure;
+        let writes_files = node.registered.roles().find(&|role| role == Role::WriteFile).is_some();
         Ok(FlowMember {
             replicas: if is_stand_in { 1 } else { replicas },
             setup_step,
@@ -230,7 +234,8 @@ impl FlowGraph<'_> {
             flow,
             has_effects,
             acts_outside: has_effects && node.registered.reaches_outside(),
-            writes_files: node.registered.roles().find(&|role| role == Role::WriteFile).is_some(),
+            writes_files,
+            writes_time: writes_files && EvaluationTime::may_be_read_by(&format!("{:?}", draft.config)),
             file: written_file(node, values),
             // Appending is not idempotent.
             replaces_file: node.config.effect == Effect::Idempotent,
@@ -344,13 +349,9 @@ impl FlowGraph<'_> {
                 let adapter =
                     lift.filter(|_| streamed_count > 0 && !is_joined).unwrap_or(StreamAdapter::PerItem);
                 let port = first.input;
-                let is_durable_sink = !is_joined
-                    && incoming.iter().all(|link| link.link.qos == Qos::Durable)
-                    && self
-                        .links
-                        .iter()
-                        .all(|link| link.from != index || ports.outputs[link.output].name == "error");
-                match is_durable_sink.then(|| stage_of_calls(&whole, adapter, port)).flatten() {
+                let is_durable = !is_joined && incoming.iter().all(|link| link.link.qos == Qos::Durable);
+                let linked = self.links.iter().filter(|link| link.from == index).map(|link| link.output);
+                match is_durable.then(|| stage_of_calls(&whole, adapter, port, linked.collect())).flatten() {
                     Some(stage) => Ok(StreamForm::Native(stage)),
                     None => Ok(StreamForm::Adapted { body: whole, adapter, port }),
                 }
@@ -391,16 +392,25 @@ fn written_file(node: &Node, values: &[Option<Value>]) -> Option<Text> {
     }
 }
 
-/// Returns the stage that `body` offers in place of a call for each item at `port`.
-fn stage_of_calls(body: &Whole, adapter: StreamAdapter, port: usize) -> Option<Streaming> {
+/// Returns the stage that `body` offers in place of a call for each item at `port`. It emits only the `linked` outputs.
+fn stage_of_calls(
+    body: &Whole,
+    adapter: StreamAdapter,
+    port: usize,
+    linked: BTreeSet<usize>,
+) -> Option<Streaming> {
     let Whole::Future(body) = body.clone() else { return None };
+    let outputs_of = Arc::new(move |_: &Value, mut outputs: Outputs, _: &Context| {
+        Ok(Outputs::of(linked.iter().filter_map(|output| Some((*output, outputs.take(*output)?)))))
+    });
     let open = move |inputs: Inputs| {
-        body.as_stage(Arc::new(move |item, _| {
+        let inputs_of = move |item: &Value, _: &Context| {
             let mut inputs = inputs.clone();
             let is_list = adapter == StreamAdapter::PerBatch;
             inputs.set(port, if is_list { Value::list(vec![item.clone()]) } else { item.clone() });
             Ok(inputs)
-        }))
+        };
+        body.as_stage(Arc::new(inputs_of), Arc::clone(&outputs_of) as _)
     };
     open(Inputs::new())?;
     let open =

@@ -3,10 +3,13 @@
 use std::{collections::HashMap, sync::Arc};
 
 use indexmap::IndexMap;
-use kailash_core::{Error, ErrorKind, Result, Retry, Text, Value, node::Inputs};
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, Text, Value,
+    node::{Inputs, Outputs},
+};
 
 use super::Appender;
-use crate::growing_file::GrowingFile;
+use crate::growing_file::{AppendMode, Appended, GrowingFile};
 
 /// Beyond this number, the files without rows in the present batch are forgotten.
 const MAX_FILES: usize = 1000;
@@ -17,25 +20,49 @@ struct FileBatch {
     rows: Vec<Value>,
     /// The index of each row's item in the batch.
     items: Vec<usize>,
-    stored_length: Option<u64>,
 }
 
-/// What became of a [`FileBatch`].
-enum FileResult {
-    /// The new length, and the items that could not be written.
-    Written(u64, Vec<(usize, Error)>),
-    /// The length of a file that was unknown. Nothing was written.
-    Measured(u64),
-    Refused(Error),
-}
-
-/// What became of a batch. Items are given by their index.
+/// A batch that is being written.
 #[derive(Default)]
-pub(super) struct BatchResult {
-    pub(super) lengths: Vec<(Text, u64)>,
+pub(super) struct Batch {
+    /// The files that still lack their rows.
+    unwritten: IndexMap<Text, FileBatch>,
+    /// The result of the call for each item.
+    pub(super) results: Vec<Result<Outputs>>,
+    /// The files that have their rows, with their new lengths.
+    pub(super) written: Vec<(Text, Option<u64>)>,
+    /// The files that are forgotten.
     pub(super) closed: Vec<Text>,
-    pub(super) waiting: Vec<(usize, Text)>,
-    pub(super) failed: Vec<(usize, Error)>,
+}
+
+/// What the state says about a file.
+#[derive(Clone, Copy, Default)]
+pub(super) struct StoredFile {
+    pub(super) length: Option<u64>,
+    pub(super) is_announced: bool,
+}
+
+impl Batch {
+    /// Sorts the `calls`, one for each item. A call may have its file already.
+    pub(super) fn new(appender: &impl Appender, calls: Vec<Result<(Option<Text>, Inputs)>>) -> Self {
+        let mut batch = Self::default();
+        for (item, call) in calls.into_iter().enumerate() {
+            let result = call.and_then(|(chosen_path, mut inputs)| {
+                let call = appender.call(&mut inputs)?;
+                let new = || FileBatch { inputs, rows: Vec::new(), items: Vec::new() };
+                let file = batch.unwritten.entry(chosen_path.unwrap_or(call.file_path)).or_insert_with(new);
+                file.items.extend(call.rows.iter().map(|_| item));
+                file.rows.extend(call.rows);
+                Ok(call.outputs)
+            });
+            batch.results.push(result);
+        }
+        batch
+    }
+
+    pub(super) fn unwritten_files(&self) -> impl Iterator<Item = &Text> {
+        self.unwritten.keys()
+    }
 }
 
 pub(super) struct OpenFiles<A: Appender> {
@@ -48,91 +75,72 @@ impl<A: Appender> OpenFiles<A> {
         Self { appender, files: HashMap::new() }
     }
 
-    /// Makes the `calls`, one for each item, with one write for each file. A call may have its file already. Blocks.
-    pub(super) fn write_all(
-        &mut self,
-        calls: Vec<Result<(Option<Text>, Inputs)>>,
-        lengths: &HashMap<Text, u64>,
-    ) -> Result<BatchResult> {
-        let mut result = BatchResult::default();
-        let mut batches: IndexMap<Text, FileBatch> = IndexMap::new();
-        for (item, call) in calls.into_iter().enumerate() {
-            match call.and_then(|(chosen, mut inputs)| Ok((chosen, self.appender.rows(&mut inputs)?, inputs)))
-            {
-                Ok((chosen_path, (file_path, rows), inputs)) => {
-                    let file_path = chosen_path.unwrap_or(file_path);
-                    let stored_length = lengths.get(&file_path).copied();
-                    let new = || FileBatch { inputs, rows: Vec::new(), items: Vec::new(), stored_length };
-                    let batch = batches.entry(file_path).or_insert_with(new);
-                    batch.items.extend(rows.iter().map(|_| item));
-                    batch.rows.extend(rows);
-                }
-                Err(error) => result.failed.push((item, error)),
-            }
-        }
-        if self.files.len() > MAX_FILES {
-            let idle = self
-                .files
-                .extract_if(|file_path, file| !batches.contains_key(file_path) && file.has_caught_up());
-            result.closed = idle.map(|(file_path, _)| file_path).collect();
-        }
-        for (file_path, mut batch) in batches {
-            let written = self.write(&file_path, &batch)?;
-            batch.items.dedup();
-            match written {
-                FileResult::Written(length, failed) => {
-                    result.lengths.push((file_path, length));
-                    result.failed.extend(failed);
-                }
-                FileResult::Measured(length) => {
-                    result.waiting.extend(batch.items.iter().map(|item| (*item, file_path.clone())));
-                    result.lengths.push((file_path, length));
-                }
-                FileResult::Refused(error) => {
-                    result.failed.extend(batch.items.iter().map(|item| (*item, error.clone())));
-                }
-            }
-        }
-        Ok(result)
-    }
-
+    /// Writes each unwritten file of `batch` once, with what is `stored` about it. Returns the files whose rows must be
+    /// announced first, with the lengths to store. Blocks.
+    ///
     /// # Errors
     /// A failure that may pass, such as a full disk.
-    fn write(&mut self, file_path: &Text, batch: &FileBatch) -> Result<FileResult> {
-        let mut write = || {
-            let known = self.files.remove(file_path);
-            let mut file = known.map_or_else(|| self.appender.file(file_path, batch.inputs.clone()), Ok)?;
-            file.length = batch.stored_length;
-            let result = match batch.stored_length {
-                None => FileResult::Measured(file.begin(false)?),
-                Some(_) => {
-                    let failed = self.append(&mut file, file_path, batch)?;
-                    FileResult::Written(file.length.unwrap_or_default(), failed)
-                }
-            };
-            self.files.insert(file_path.clone(), file);
-            Ok(result)
-        };
-        write()
-            .or_else(|error| if is_temporary(&error) { Err(error) } else { Ok(FileResult::Refused(error)) })
-    }
+    pub(super) fn write_all(
+        &mut self,
+        batch: &mut Batch,
+        stored: Vec<StoredFile>,
+    ) -> Result<Vec<(Text, Option<u64>)>> {
+        if self.files.len() > MAX_FILES && batch.written.is_empty() {
+            let idle = self.files.extract_if(|file_path, file| {
+                !batch.unwritten.contains_key(file_path) && file.has_caught_up()
+            });
+            batch.closed.extend(idle.map(|(file_path, _)| file_path));
+        }
 
-    /// Returns the items that cannot be written.
-    fn append(
-        &self,
-        file: &mut GrowingFile<A::Encoder>,
-        file_path: &Text,
-        batch: &FileBatch,
-    ) -> Result<Vec<(usize, Error)>> {
-        let Err(obstacle) = file.append(&batch.rows, true) else { return Ok(Vec::new()) };
-        match self.appender.rewrite(file_path, batch.inputs.clone(), &batch.rows, obstacle) {
-            Ok(()) => file.begin(false).map(|_| Vec::new()),
-            Err(error) if is_temporary(&error) => Err(error),
-            Err(_) => {
-                let rejected = file.append(&batch.rows, false)?.into_iter();
-                Ok(rejected.map(|(row, error)| (batch.items[row], error)).collect())
+        let mut unannounced = Vec::new();
+        for ((file_path, rows), stored) in std::mem::take(&mut batch.unwritten).into_iter().zip(stored) {
+            match self.write(&file_path, &rows, stored) {
+                Ok((Appended::Done(rejected), length)) => {
+                    for (row, error) in rejected {
+                        batch.results[rows.items[row]] = Err(error);
+                    }
+                    batch.written.push((file_path, length));
+                }
+                Ok((_, length)) => {
+                    unannounced.push((file_path.clone(), length));
+                    batch.unwritten.insert(file_path, rows);
+                }
+                Err(error) if is_temporary(&error) => return Err(error),
+                Err(error) => {
+                    for item in rows.items {
+                        batch.results[item] = Err(error.clone());
+                    }
+                    batch.written.push((file_path, stored.length));
+                }
             }
         }
+        Ok(unannounced)
+    }
+
+    /// Appends the rows, or rewrites the file for them. Also returns its length.
+    fn write(
+        &mut self,
+        file_path: &Text,
+        batch: &FileBatch,
+        stored: StoredFile,
+    ) -> Result<(Appended, Option<u64>)> {
+        let known = self.files.remove(file_path);
+        let mut file = known.map_or_else(|| self.appender.file(file_path, batch.inputs.clone()), Ok)?;
+        file.length = stored.length;
+
+        let mode = AppendMode { is_announced: stored.is_announced, is_atomic: true };
+        let mut appended = file.append(&batch.rows, mode)?;
+        if let Appended::Blocked(missing, obstacle) = appended {
+            appended = match self.appender.rewrite(file_path, batch.inputs.clone(), &missing, obstacle) {
+                Ok(()) => file.begin(false).map(|_| Appended::Done(Vec::new()))?,
+                Err(error) if is_temporary(&error) => return Err(error),
+                Err(_) => file.append(&batch.rows, AppendMode { is_atomic: false, ..mode })?,
+            };
+        }
+
+        let length = file.length;
+        self.files.insert(file_path.clone(), file);
+        Ok((appended, length))
     }
 }
 

@@ -1,44 +1,55 @@
 //! Appends items exactly once to files whose names are computed from them, such as a file for each day.
-//!
-//! A [`GrowingFile`] recognises repeated rows only if its length was stored before they were written. So the items for a
-//! new file wait in the state for one checkpoint, which stores that length.
 
 mod files;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{
     Error, Result, Text, Value,
     node::{
-        Body, BoxFuture, CallInputs, Context, Emit, Inputs, Item, Outcome, Outputs, RunAsync, Stage,
-        StageState,
+        Body, BoxFuture, CallInputs, CallOutputs, Context, Emit, Inputs, Item, Outcome, Outputs, RunAsync,
+        Stage, StageState,
     },
-    value,
 };
 use kailash_nodes_kit::fingerprint;
 
-use self::files::{OpenFiles, is_temporary};
+use self::files::{Batch, OpenFiles, StoredFile, is_temporary};
 use super::{
-    blocking_rows::BlockingHandle,
+    blocking_rows::{BlockingHandle, writer_outputs},
     growing_file::{GrowingFile, RowEncoder},
 };
 
-/// State keys: the length of each file, after this prefix, and the items that wait for a checkpoint, with their files.
+/// State keys: the length of each file and the mark of its announced rows, each with the path after its prefix.
 const LENGTH_PREFIX: &str = "length:";
+const ANNOUNCED_PREFIX: &str = "announced:";
+/// The state key under which ledgers of earlier releases hold items that are not written yet, with their files.
 const WAITING_KEY: &str = "waiting";
 
 /// The wait before the waiting items are tried again, unless a batch comes first.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What one call appends, and its outputs once that is done.
+pub(super) struct AppendCall {
+    pub(super) file_path: Text,
+    pub(super) rows: Vec<Value>,
+    pub(super) outputs: Outputs,
+}
+
+impl AppendCall {
+    pub(super) fn of_rows(file_path: Text, rows: Vec<Value>) -> Self {
+        Self { outputs: writer_outputs(&file_path, rows.len() as u64), file_path, rows }
+    }
+}
 
 /// A writer that appends.
 pub(super) trait Appender: Send + Sync + 'static {
     type Encoder: RowEncoder;
 
     /// Takes the `file_path` and the rows out of the `inputs` of a call.
-    fn rows(&self, inputs: &mut Inputs) -> Result<(Text, Vec<Value>)>;
+    fn call(&self, inputs: &mut Inputs) -> Result<AppendCall>;
 
     /// Returns the file at `file_path`, for a call with the remaining `inputs`. Blocks.
     fn file(&self, file_path: &Text, inputs: Inputs) -> Result<GrowingFile<Self::Encoder>>;
@@ -64,11 +75,13 @@ impl<A: Appender> RunAsync for WriterBody<A> {
         self.call.run(inputs, cx)
     }
 
-    fn as_stage(&self, inputs_of: CallInputs) -> Option<Box<dyn Stage>> {
-        let files = BlockingHandle::Ready(OpenFiles::new(self.appender.clone()?));
+    fn as_stage(&self, inputs_of: CallInputs, outputs_of: CallOutputs) -> Option<Box<dyn Stage>> {
+        let appender = self.appender.clone()?;
         Some(Box::new(AppendingStage {
             inputs_of,
-            files,
+            outputs_of,
+            files: BlockingHandle::Ready(OpenFiles::new(Arc::clone(&appender))),
+            appender,
             state: StageState::default(),
             delay: Duration::ZERO,
         }))
@@ -77,6 +90,8 @@ impl<A: Appender> RunAsync for WriterBody<A> {
 
 struct AppendingStage<A: Appender> {
     inputs_of: CallInputs,
+    outputs_of: CallOutputs,
+    appender: Arc<A>,
     files: BlockingHandle<OpenFiles<A>>,
     state: StageState,
     /// The wait before the waiting items are written.
@@ -87,8 +102,12 @@ fn length_key(file_path: &str) -> String {
     format!("{LENGTH_PREFIX}{file_path}")
 }
 
+fn announced_key(file_path: &str) -> String {
+    format!("{ANNOUNCED_PREFIX}{file_path}")
+}
+
 impl<A: Appender> AppendingStage<A> {
-    /// Writes the waiting items, and then `new` ones. The state changes only if no failure is temporary.
+    /// Writes the waiting items, and then `new` ones. The lengths advance only if no failure is temporary.
     async fn write(&mut self, new: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         let waiting = self.state.get(WAITING_KEY).and_then(Value::as_list).unwrap_or_default();
         // A path that depends on the clock may be another one by now.
@@ -97,33 +116,58 @@ impl<A: Appender> AppendingStage<A> {
         let items: Vec<Item> = kept.chain(new).collect();
         let call =
             |(index, item): (usize, &Item)| Ok((chosen_path(index), (self.inputs_of)(&item.value, cx)?));
-        let calls: Vec<_> = items.iter().enumerate().map(call).collect();
-        let lengths = self.lengths();
-        // The inner result keeps the handle usable after a failure.
-        let write = move |files: &mut OpenFiles<A>| Ok(files.write_all(calls, &lengths));
-        let written = self.files.with(cx, write).await??;
+        let batch = Batch::new(&*self.appender, items.iter().enumerate().map(call).collect());
+        let batch = self.write_files(batch, cx, out).await?;
 
-        written.closed.iter().for_each(|file_path| drop(self.state.remove(&length_key(file_path))));
-        written
-            .lengths
-            .into_iter()
-            .for_each(|(file_path, length)| self.state.set(length_key(&file_path), length));
-        self.state.remove(WAITING_KEY);
-        if !written.waiting.is_empty() {
-            let entry = |(item, file_path): (usize, Text)| value!({"item": (items[item].value.clone()), "file_path": file_path});
-            self.state.set(WAITING_KEY, written.waiting.into_iter().map(entry).collect::<Value>());
+        for file_path in batch.closed {
+            self.state.remove(&length_key(&file_path));
         }
-        for (item, error) in written.failed {
-            out.leave_out(items[item].clone(), error).await?;
+        for (file_path, length) in batch.written {
+            self.state.remove(&announced_key(&file_path));
+            if let Some(length) = length {
+                self.state.set(length_key(&file_path), length);
+            }
+        }
+        self.state.remove(WAITING_KEY);
+
+        for (item, result) in items.into_iter().zip(batch.results) {
+            match result.and_then(|outputs| (self.outputs_of)(&item.value, outputs, cx)) {
+                Ok(outputs) => {
+                    for (port, value) in outputs.into_iter().enumerate() {
+                        let Some(value) = value else { continue };
+                        out.emit(port, vec![item.with_value(value)]).await?;
+                    }
+                }
+                Err(error) => out.leave_out(item, error).await?,
+            }
         }
         Ok(())
     }
 
-    fn lengths(&self) -> HashMap<Text, u64> {
-        let entries = self.state.iter();
-        entries
-            .filter_map(|(key, length)| Some((key.strip_prefix(LENGTH_PREFIX)?.into(), length.as_u64()?)))
-            .collect()
+    /// Writes the rows of `batch` to their files, and announces those that need it.
+    async fn write_files(&mut self, mut batch: Batch, cx: &Context, out: &mut dyn Emit) -> Result<Batch> {
+        loop {
+            let stored_file = |file_path: &Text| StoredFile {
+                length: self.state.get(&length_key(file_path)).and_then(Value::as_u64),
+                is_announced: self.state.get(&announced_key(file_path)).is_some(),
+            };
+            let stored = batch.unwritten_files().map(stored_file).collect();
+            // The inner result keeps the handle usable after a failure.
+            let write = move |files: &mut OpenFiles<A>| Ok((files.write_all(&mut batch, stored), batch));
+            let (unannounced, rest) = self.files.with(cx, write).await?;
+            let unannounced = unannounced?;
+            if unannounced.is_empty() {
+                return Ok(rest);
+            }
+
+            for (file_path, length) in unannounced {
+                self.state.set(length_key(&file_path), length);
+                self.state.set(announced_key(&file_path), true);
+            }
+            out.commit(&mut self.state)?;
+            out.flush().await?;
+            batch = rest;
+        }
     }
 }
 
@@ -159,7 +203,7 @@ impl<A: Appender> Stage for AppendingStage<A> {
     }
 
     async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {
-        while self.state.get(WAITING_KEY).is_some() {
+        if self.state.get(WAITING_KEY).is_some() {
             self.write(Vec::new(), cx, out).await?;
         }
         Ok(Outputs::default())

@@ -8,7 +8,6 @@
 //! Every path ends with a rename, so a crash leaves the file unchanged.
 
 use std::{
-    fs::File,
     io::{BufRead, BufReader, Write},
     path::{Path, PathBuf},
 };
@@ -25,7 +24,7 @@ use super::{
     existing_file::{ExistingFile, check_uncompressed},
     row_format::{RowBuffer, RowFormat, row_error},
 };
-use crate::{blocking_rows::RowWriter, encoding::Encoding};
+use crate::{blocking_rows::RowWriter, encoding::Encoding, growing_file::lock_directory};
 
 /// How to handle keys that no earlier row had.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -316,16 +315,6 @@ impl CsvFileWriter {
         })?;
         out.commit()
     }
-}
-
-/// Locks the directory against other appending runs. Of two concurrent copies, one would lose the rows of the other.
-/// Returns `None` if the directory cannot be locked.
-fn lock_directory(path: &Path) -> Option<File> {
-    let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let directory = File::open(directory.unwrap_or(Path::new("."))).ok()?;
-    directory.lock().ok()?;
-    Some(directory)
 }
 
 /// Calls `on_row` for each row that [`RowFormat`] wrote, including its line ending.

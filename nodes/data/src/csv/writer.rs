@@ -19,7 +19,7 @@ use super::{
     table_file::{CsvFileWriter, CsvWriteOptions, ExtraKeys},
 };
 use crate::{
-    appending::{Appender, writer_body},
+    appending::{AppendCall, Appender, writer_body},
     blocking_rows::{BlockingHandle, FileStage, RowWriter, write_rows, writer_outputs},
     columns::ColumnsConfig,
     encoding::Encoding,
@@ -126,10 +126,10 @@ impl NodeType for CsvWriter {
                 if request.options.append && cx.flow_start().is_some() {
                     let in_place = request.clone();
                     let appended = rows.clone();
-                    match cx.blocking(move || in_place.growing_file()?.append(&appended, true)).await {
+                    match cx.blocking(move || in_place.growing_file()?.append_once(&appended)).await {
                         Err(error) if error.code() == NEW_COLUMN => {}
                         appended => {
-                            return appended.map(|_| writer_outputs(&file_path, rows.len() as u64).into());
+                            return appended.map(|()| writer_outputs(&file_path, rows.len() as u64).into());
                         }
                     }
                 }
@@ -157,8 +157,8 @@ struct CsvAppender {
 impl Appender for CsvAppender {
     type Encoder = CsvEncoder;
 
-    fn rows(&self, inputs: &mut Inputs) -> Result<(Text, Vec<Value>)> {
-        Ok((inputs.text(In::FILE_PATH)?, inputs.list(In::DATA)?))
+    fn call(&self, inputs: &mut Inputs) -> Result<AppendCall> {
+        Ok(AppendCall::of_rows(inputs.text(In::FILE_PATH)?, inputs.list(In::DATA)?))
     }
 
     fn file(&self, file_path: &Text, mut inputs: Inputs) -> Result<GrowingFile<CsvEncoder>> {

@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 use super::{writer::serialize_error, written_form};
 use crate::{
-    appending::{Appender, writer_body},
+    appending::{AppendCall, Appender, writer_body},
     blocking_rows::{BlockingHandle, FileStage, RowWriter, write_rows, writer_outputs},
     columns::ColumnsConfig,
     growing_file::{GrowingFile, RowEncoder},
@@ -78,7 +78,7 @@ impl NodeType for JsonLinesWriter {
                 let path = dir.writable(&file_path)?;
                 if append {
                     let count = rows.len() as u64;
-                    cx.blocking(move || GrowingFile::new(path, encoder).append(&rows, true)).await?;
+                    cx.blocking(move || GrowingFile::new(path, encoder).append_once(&rows)).await?;
                     return Ok(writer_outputs(&file_path, count).into());
                 }
                 write_rows(move || JsonRowWriter::create(&path, encoder), rows, file_path, &cx).await
@@ -102,8 +102,8 @@ struct JsonAppender(FileAccess, JsonEncoder);
 impl Appender for JsonAppender {
     type Encoder = JsonEncoder;
 
-    fn rows(&self, inputs: &mut Inputs) -> Result<(Text, Vec<Value>)> {
-        Ok((inputs.text(In::FILE_PATH)?, inputs.list(In::DATA)?))
+    fn call(&self, inputs: &mut Inputs) -> Result<AppendCall> {
+        Ok(AppendCall::of_rows(inputs.text(In::FILE_PATH)?, inputs.list(In::DATA)?))
     }
 
     fn file(&self, file_path: &Text, _: Inputs) -> Result<GrowingFile<JsonEncoder>> {

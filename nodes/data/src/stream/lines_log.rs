@@ -127,23 +127,27 @@ impl LinesLogStage {
         self.state.get(key).and_then(Value::as_u64)
     }
 
-    /// Takes the files, with the number and length of the last one at the latest checkpoint.
-    fn take_files(&mut self) -> Result<(RotatingFiles, Option<(u64, u64)>)> {
+    /// Returns the number and the length of the last file at the latest checkpoint.
+    fn position(&self) -> Option<(u64, u64)> {
+        self.stored(POSITION_KEYS[0]).zip(self.stored(POSITION_KEYS[1]))
+    }
+
+    fn take_files(&mut self) -> Result<RotatingFiles> {
         let files = self.files.take().ok_or_else(|| Error::internal("files were used after a failure"))?;
         if self.state.get(FOLDER_KEY).and_then(Value::as_str) != Some(&*self.name) {
             POSITION_KEYS.into_iter().for_each(|key| drop(self.state.remove(key)));
             Fingerprint::clear(&mut self.state);
             self.state.set(FOLDER_KEY, self.name.clone());
         }
-        Ok((files, self.stored(POSITION_KEYS[0]).zip(self.stored(POSITION_KEYS[1]))))
+        Ok(files)
     }
 }
 
 #[async_trait]
 impl Stage for LinesLogStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
-        let (mut files, checkpoint) = self.take_files()?;
-        let fingerprint = if files.file.is_none() { Fingerprint::load(&self.state)? } else { None };
+        let mut files = self.take_files()?;
+        let mut fingerprint = if files.file.is_none() { Fingerprint::load(&self.state)? } else { None };
         let mut lines = Vec::new();
         let mut rows = self.stored(POSITION_KEYS[2]).unwrap_or(0);
         for item in items {
@@ -156,21 +160,40 @@ impl Stage for LinesLogStage {
                 Err(error) => out.leave_out(item, error).await?,
             }
         }
-        let files = cx.blocking(move || {
-            files.open(checkpoint, fingerprint)?;
-            files.append(&lines)?;
-            Ok((files.fingerprint()?, files))
-        });
-        let (fingerprint, files) = files.await?;
-        fingerprint.store(&mut self.state);
-        let position = [files.number, files.length, rows];
-        POSITION_KEYS.into_iter().zip(position).for_each(|(key, value)| self.state.set(key, value));
+
+        // After a crash, the lines are looked for only in the file that a checkpoint names. So another file needs one first.
+        for is_stored in [false, true] {
+            let checkpoint = self.position();
+            let stored_fingerprint = fingerprint.take();
+            let write = cx.blocking(move || {
+                files.open(checkpoint, stored_fingerprint)?;
+                let may_write = is_stored || checkpoint.is_some_and(|(number, _)| number == files.number);
+                if may_write {
+                    files.append(&lines)?;
+                }
+                Ok((may_write, files.fingerprint()?, files, lines))
+            });
+            let (has_written, next_fingerprint, next_files, next_lines) = write.await?;
+            files = next_files;
+            lines = next_lines;
+
+            next_fingerprint.store(&mut self.state);
+            self.state.set(POSITION_KEYS[0], files.number);
+            self.state.set(POSITION_KEYS[1], files.length);
+            if has_written {
+                break;
+            }
+            out.commit(&mut self.state)?;
+            out.flush().await?;
+        }
+        self.state.set(POSITION_KEYS[2], rows);
         self.files = Some(files);
         Ok(())
     }
 
     async fn resume(&mut self, cx: &Context) -> Result<()> {
-        let (mut files, checkpoint) = self.take_files()?;
+        let mut files = self.take_files()?;
+        let checkpoint = self.position();
         let fingerprint = Fingerprint::load(&self.state)?;
         let open =
             move || Ok((files.open(checkpoint, fingerprint).and_then(|()| files.fingerprint()).ok(), files));
@@ -336,6 +359,40 @@ mod tests {
         assert_eq!(read(), ["{\"n\":4}\nnull\n", ""], "the last file is ready for the next batch");
         node.stream(value!({}), vec![vec![value!(5)]]).await.unwrap();
         assert_eq!(read(), ["", "5\n"], "a restart creates a new file");
+    }
+
+    #[tokio::test]
+    async fn first_batch_after_an_external_rotation_is_not_written_twice() {
+        struct StoringOutput(StageState);
+
+        #[async_trait]
+        impl Emit for StoringOutput {
+            async fn emit(&mut self, _: usize, _: Vec<Item>) -> Result<()> {
+                Ok(())
+            }
+
+            fn commit(&mut self, state: &mut StageState) -> Result<()> {
+                self.0 = state.clone();
+                Ok(())
+            }
+        }
+
+        let dir = tempfile::tempdir().unwrap();
+        let cx = kailash_nodes_kit::testing::flow_context();
+        let open =
+            |state| LinesLogStage { files: Some(files_in(dir.path().into())), name: "log".into(), state };
+        let mut out = StoringOutput(StageState::default());
+        let mut stage = open(StageState::default());
+        stage.process(0, Item::all([value!(1)]), &cx, &mut out).await.unwrap();
+        out.0 = stage.state.clone();
+
+        fs::rename(dir.path().join("00000001.jsonl"), dir.path().join("old")).unwrap();
+        stage.process(0, Item::all([value!(2)]), &cx, &mut out).await.unwrap();
+        let mut stage = open(out.0.clone());
+        stage.process(0, Item::all([value!(2)]), &cx, &mut out).await.unwrap();
+
+        assert_eq!(fs::read_to_string(dir.path().join("00000002.jsonl")).unwrap(), "2\n");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::{
-    appending::{Appender, writer_body},
+    appending::{AppendCall, Appender, writer_body},
     encoding::Encoding,
     growing_file::{GrowingFile, RowEncoder},
     static_input,
@@ -112,8 +112,14 @@ struct TextAppender {
 impl Appender for TextAppender {
     type Encoder = Encoding;
 
-    fn rows(&self, inputs: &mut Inputs) -> Result<(Text, Vec<Value>)> {
-        Ok((inputs.text(In::FILE_PATH)?, vec![inputs.text(In::TEXT)?.into()]))
+    fn call(&self, inputs: &mut Inputs) -> Result<AppendCall> {
+        let file_path = inputs.text(In::FILE_PATH)?;
+        let text = inputs.text(In::TEXT)?;
+        let encoding: Encoding = inputs.clone().text(In::ENCODING)?.parse()?;
+
+        let bytes = Value::from(encoding.encode(&text)?.len() as u64);
+        let outputs = Outputs::of([(Out::FILE_PATH, file_path.clone().into()), (Out::BYTES_WRITTEN, bytes)]);
+        Ok(AppendCall { file_path, rows: vec![text.into()], outputs })
     }
 
     fn file(&self, file_path: &Text, mut inputs: Inputs) -> Result<GrowingFile<Encoding>> {
