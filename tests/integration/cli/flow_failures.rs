@@ -229,12 +229,13 @@ nodes:
   write: { type: JSONLinesWriter, from: total.data, config: { file_path: out.jsonl, append: true } }
 "#;
     let folder = Folder::with("flow.yaml", document);
-    for count in ["5\n", "7\n"] {
+    let isolated = ["--isolate", "process"];
+    for (count, options) in [("5\n", &[][..]), ("7\n", &isolated), ("1\n", &isolated), ("2\n", &[])] {
         folder.write("in.jsonl", count);
-        let output = folder.kailash(&["flow", "run", "flow.yaml"]);
+        let output = folder.kailash(&[&["flow", "run", "flow.yaml"], options].concat());
         assert_eq!(output.code, 0, "{output:?}");
     }
-    assert_eq!(folder.read("out.jsonl"), "5\n12\n");
+    assert_eq!(folder.read("out.jsonl"), "5\n12\n13\n15\n");
 }
 
 #[test]
