@@ -94,6 +94,12 @@ impl NodeConfig {
         self.node.claim()
     }
 
+    /// See [`NodeType::is_endless`](crate::node::NodeType::is_endless).
+    #[must_use]
+    pub fn is_endless(&self) -> bool {
+        self.node.is_endless()
+    }
+
     /// Returns the nested workflow, if the node contains one.
     #[must_use]
     pub fn scope(&self) -> Option<&Scope> {

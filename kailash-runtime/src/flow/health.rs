@@ -53,6 +53,9 @@ pub struct NodeHealth {
     pub stall: Option<Stall>,
     /// Whether it works on items that it has received, so that it may still fail on them.
     pub is_busy: bool,
+    /// The removed nodes of a placed flow whose states it carries, encoded.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) set_aside: Vec<u8>,
 }
 
 /// The connection of a node to its server or machine.

@@ -152,6 +152,7 @@ impl NodeTask {
 
     /// Runs the node, unless it had finished before this process started.
     async fn run_to_end(&mut self) -> Result<Outputs> {
+        self.report_set_aside()?;
         if self.flow.has_ended {
             return Ok(Outputs::default());
         }

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -73,6 +73,7 @@ pub(super) struct NodeCounters {
     pub(super) dead_letters: AtomicU64,
     pub(super) is_blocked: AtomicBool,
     pub(super) holds_state: AtomicBool,
+    pub(super) set_aside: OnceLock<Vec<u8>>,
     pub(super) taps: Taps,
     pub(super) first_items: FirstItems,
     /// The taps on the items that the node takes from its links.
@@ -99,6 +100,7 @@ impl NodeCounters {
             dead_letters: AtomicU64::default(),
             is_blocked: AtomicBool::default(),
             holds_state: AtomicBool::default(),
+            set_aside: OnceLock::new(),
             taps: Taps::default(),
             first_items: FirstItems::default(),
             input_taps: Taps::default(),
@@ -216,6 +218,7 @@ impl NodeCounters {
             dead_letters: self.dead_letters.load(Relaxed),
             is_blocked: self.is_blocked.load(Relaxed),
             holds_state: self.holds_state.load(Relaxed),
+            set_aside: self.set_aside.get().cloned().unwrap_or_default(),
             is_starting: self.is_starting(),
             error_at: self.error.locked().as_ref().map(|(_, at)| *at),
             ..NodeHealth::default()

@@ -31,6 +31,8 @@ pub(super) struct ScriptedNode {
     /// Whether the node has a visible side effect, so that it must not run before it is scheduled.
     acts: bool,
     appends: bool,
+    /// Whether the node declares that it is a source without a limit.
+    follow: bool,
     /// Kinds of inputs; the other inputs accept any kind.
     #[schemars(with = "BTreeMap<String, String>")]
     kinds: BTreeMap<String, Kind>,
@@ -68,6 +70,10 @@ impl NodeType for ScriptedNode {
         }
         setup.ports = Ports { inputs: inputs.collect(), outputs: outputs.collect(), open_inputs: self.open };
         Ok(())
+    }
+
+    fn is_endless(&self) -> bool {
+        self.follow
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

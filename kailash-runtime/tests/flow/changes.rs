@@ -10,7 +10,7 @@ use kailash_core::{
     workflow::Params,
 };
 use kailash_runtime::{
-    DeadLetters, FlowRuntime, LinkTransport, PeerConnector,
+    DeadLetters, FlowChange, FlowRuntime, LinkTransport, NodeHealth, NodeStats, PeerConnector,
     standby::{FormerDeployment, PartCopy},
     testing::{TestNode, TestWorkflow, one},
 };
@@ -156,6 +156,8 @@ struct Deployment {
     workflow: Workflow,
     copy: PartCopy,
     is_heir: bool,
+    /// The statistics at its end.
+    nodes: Vec<(NodeStats, NodeHealth)>,
 }
 
 #[async_trait]
@@ -181,7 +183,8 @@ async fn deploy(flow: &TestWorkflow, former: Option<Deployment>, folder: &Path) 
 
     let folder = folder.join(id.to_string());
     let copy = PartCopy::open(&folder, id, &part.ledgers()).expect("it opens");
-    let deployment = Deployment { workflow, copy: copy.clone(), is_heir: former.is_some() };
+    let mut deployment =
+        Deployment { workflow, copy: copy.clone(), is_heir: former.is_some(), nodes: Vec::new() };
     if let Some(former) = former {
         let former = FormerDeployment {
             workflow: former.workflow.clone(),
@@ -198,6 +201,7 @@ async fn deploy(flow: &TestWorkflow, former: Option<Deployment>, folder: &Path) 
     let running = part.start(id, &primary, Arc::new(deployment.clone())).expect("it starts");
     let control = running.control();
     running.wait().await.expect("it runs");
+    deployment.nodes = control.stats().into_iter().zip(control.health()).collect();
     (deployment, control.stats().into_iter().map(|node| (node.node, node.given.into())).collect())
 }
 
@@ -216,4 +220,50 @@ async fn placed_flow_keeps_the_state_of_a_removed_node_through_later_changes() {
     let (_, emitted) = deploy(&summing(&[("hall", 6), ("cellar", 10)]), Some(third), folder.path()).await;
     assert_eq!(emitted.get("hall"), Some(&value!(1)));
     assert_eq!(emitted.get("cellar"), Some(&value!(3)));
+}
+
+fn planned_after(present: &Deployment, flow: &TestWorkflow) -> FlowChange {
+    let params = Params::new();
+    FlowRuntime::new(flow.services())
+        .compare_versions(&present.nodes, (&present.workflow, &params), (&with_writers(flow), &params))
+        .expect("it fits")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn plan_of_a_placed_flow_knows_the_states_that_were_set_aside() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let both = summing(&[("hall", 5), ("cellar", 7)]);
+    let (first, _) = deploy(&both, None, folder.path()).await;
+    let (second, _) = deploy(&summing(&[("hall", 5)]), Some(first), folder.path()).await;
+    let line_of_cellar = |flow: &TestWorkflow| {
+        let change = planned_after(&second, flow);
+        change.nodes.iter().find(|node| node.node == "cellar").expect("it is named").to_string()
+    };
+    assert_eq!(
+        line_of_cellar(&both),
+        "cellar: kept; it returns with the state that it had when it was removed"
+    );
+
+    let mut reusing = summing(&[("hall", 5)]);
+    reusing.builder.add_node("Writer", "cellar", value!({"file": "a.csv", "append": true}));
+    reusing.builder.connect("hall.out", "cellar.data").link(DURABLE);
+    assert_eq!(line_of_cellar(&reusing), "cellar: new; the state that was set aside for its id is deleted");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn placed_reader_that_has_ended_gets_new_links_once_it_follows() {
+    let reading = |reader: TestNode| {
+        let mut flow = TestWorkflow::new();
+        flow.node("read", reader).node("sums", sums(-1));
+        flow.builder.connect("read.out", "sums.items").link(DURABLE);
+        flow
+    };
+    let folder = tempfile::tempdir().expect("a folder");
+    let (first, _) = deploy(&reading(steps(20)), None, folder.path()).await;
+    assert!(!planned_after(&first, &reading(steps(20))).changes_links);
+
+    let following = reading(steps(30).set("follow", true));
+    assert!(planned_after(&first, &following).changes_links);
+    let (_, emitted) = deploy(&following, Some(first), folder.path()).await;
+    assert_eq!(emitted.get("read"), Some(&value!(10)));
 }

@@ -65,7 +65,8 @@ impl Placement {
         let cluster = self.0.cluster()?;
         let name = workflow.name();
         let spec = flow_spec(&self.0.agent()?.parts.builder, workflow, parameters, &overrides).await?;
-        let Comparison { ended, .. } = self.compare(workflow, &spec).await?;
+        let Comparison { change: FlowChange { changes_links, .. }, ended } =
+            self.compare(workflow, &spec).await?;
 
         let decide = |view: &ClusterView| {
             let continued = continued_flow(view, workflow).filter(|(_, flow)| Some(flow.value.id) != ended);
@@ -75,7 +76,7 @@ impl Placement {
             };
 
             check_fits(view, present_name, &spec)?;
-            if present_name == name && present.value.has_topology_of(&spec) {
+            if present_name == name && present.value.has_topology_of(&spec) && !changes_links {
                 return Ok((None, change(view, name, updated(&present.value, spec.clone()))?));
             }
 
@@ -159,21 +160,23 @@ impl Placement {
         if former_name.is_none() && state.flow.standing == FlowStatus::Ended {
             return Ok(Comparison { ended: Some(present.value.id), ..Comparison::default() });
         }
-        if former_name.is_some() || !present.value.has_topology_of(next) {
-            check_can_begin(cluster, &state).await?;
-        }
 
         let mut nodes = Vec::new();
-        for stats in state.flow.nodes {
+        for stats in &state.flow.nodes {
             if let Some(health) = state.health.get(&stats.node) {
-                nodes.push((stats, health.clone()));
+                nodes.push((stats.clone(), health.clone()));
             }
         }
 
+        let has_same_topology = present.value.has_topology_of(next);
         let builder = Arc::clone(&self.0.agent()?.parts.builder);
         let present = present.clone();
         let next = next.clone();
         let mut change = task::blocking(move || builder.compare(&nodes, &present.value, &next)).await?;
+        if former_name.is_some() || !has_same_topology || change.changes_links {
+            check_can_begin(cluster, &state).await?;
+        }
+
         change.former_name = former_name;
         Ok(Comparison { change, ended: None })
     }

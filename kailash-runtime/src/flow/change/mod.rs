@@ -28,7 +28,7 @@ mod transition;
 mod undo;
 mod waiting_items;
 
-use kailash_core::{Result, Workflow, validate::Issues, workflow::Params};
+use kailash_core::{Result, Text, Workflow, validate::Issues, workflow::Params};
 
 pub use self::report::{FlowChange, NodeChange, NodeFate};
 use self::{
@@ -88,8 +88,8 @@ impl FlowRuntime {
         Ok(self.describe_change(&self.plan(workflow, params)?, &LiveCensus(nodes))?)
     }
 
-    /// Returns what replacing `current` with `next` does to the state of each node, by the two documents alone. `nodes`
-    /// holds the statistics of the nodes, as far as they are known. Not a stable interface.
+    /// Returns what replacing `current` with `next` does to the state of each node of a placed flow. `nodes` holds
+    /// the statistics of the nodes, as far as they are known. Not a stable interface.
     ///
     /// # Errors
     /// As [`FlowRuntime::plan_change`].
@@ -100,10 +100,20 @@ impl FlowRuntime {
         current: (&Workflow, &Params),
         next: (&Workflow, &Params),
     ) -> Result<FlowChange, Issues> {
-        let layout = FlowLayout::of_movable(&self.plan_without_bodies(current.0, current.1)?);
+        let present = self.plan_without_bodies(current.0, current.1)?;
+        let mut layout = FlowLayout::of_movable(&present);
+        layout.removed = set_aside::reported_nodes(&layout, nodes)?;
+
         let plan = self.plan_without_bodies(next.0, next.1)?;
         let census = LiveCensus(nodes);
-        Ok(Transition::between(&layout, &plan, &census, true)?.describe(&census, Restart::FromDisk)?)
+        let transition = Transition::between(&layout, &plan, &census, true)?;
+        let mut change = transition.describe(&census, Restart::FromDisk)?;
+
+        // A source that loses its limit may have ended, and then continues only in new links.
+        let had_limit =
+            |id: &Text| present.members.iter().any(|member| member.id == *id && !member.is_endless);
+        change.changes_links |= plan.members.iter().any(|member| member.is_endless && had_limit(&member.id));
+        Ok(change)
     }
 
     /// Records that the stopped flow in this runtime's folder ran as `workflow`, if its release has not recorded that.

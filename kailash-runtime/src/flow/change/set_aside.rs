@@ -4,10 +4,10 @@
 //! document alone. So there the first node carries these states as entries of its own, and they move and are copied with it.
 
 use kailash_core::{Result, Text, Value, node::is_runtime_entry};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::layout::{FlowLayout, NodeLayout};
-use crate::flow::{codec, durable::SavedState};
+use crate::flow::{NodeHealth, NodeStats, codec, durable::SavedState, node_task::NodeTask};
 
 /// The size of one such entry, which must fit into a record.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -17,6 +17,12 @@ const CHUNK_BYTES: usize = 1 << 20;
 pub(super) struct SetAsideNode {
     pub(super) node: NodeLayout,
     pub(super) states: Vec<SavedState>,
+}
+
+/// A [`SetAsideNode`] without its states, which is all that a plan needs.
+#[derive(Serialize, Deserialize)]
+struct ReportedNode {
+    node: NodeLayout,
 }
 
 /// Returns the key of the entry with the chunk `number`.
@@ -53,12 +59,52 @@ pub(super) fn put_into(carrier: &mut SavedState, nodes: &[SetAsideNode]) -> Resu
 
 /// Removes the nodes from the state of a `carrier`, and returns them, oldest first.
 pub(super) fn take_from(carrier: &mut SavedState) -> Result<Vec<SetAsideNode>> {
+    decode_chunks((0..).map_while(|number| carrier.entries.remove(&set_aside_key(number))))
+}
+
+fn decode_chunks<T: DeserializeOwned>(chunks: impl Iterator<Item = Value>) -> Result<Vec<T>> {
     let mut bytes = Vec::new();
-    for chunk in (0..).map_while(|number| carrier.entries.remove(&set_aside_key(number))) {
+    for chunk in chunks {
         if let Some(chunk) = chunk.as_bytes() {
             bytes.extend_from_slice(chunk);
         }
     }
 
     if bytes.is_empty() { Ok(Vec::new()) } else { codec::decode(&mut &bytes[..]) }
+}
+
+impl NodeTask {
+    /// Adds the nodes whose states this one carries to its health, which reaches the host that plans a change.
+    ///
+    /// # Errors
+    /// The entries are corrupt.
+    pub(in crate::flow) fn report_set_aside(&self) -> Result<()> {
+        let Some(checkpoints) = &self.checkpoints else { return Ok(()) };
+        let chunks = (0..).map_while(|number| checkpoints.entry(&set_aside_key(number)).cloned());
+        let nodes: Vec<ReportedNode> = decode_chunks(chunks)?;
+        if nodes.is_empty() {
+            return Ok(());
+        }
+
+        let mut bytes = Vec::new();
+        codec::encode(&mut bytes, &nodes)?;
+        self.errors.counters.set_aside.get_or_init(|| bytes);
+        Ok(())
+    }
+}
+
+/// Returns the removed nodes of `layout`, oldest first, by the health of its `nodes`.
+pub(super) fn reported_nodes(
+    layout: &FlowLayout,
+    nodes: &[(NodeStats, NodeHealth)],
+) -> Result<Vec<NodeLayout>> {
+    let Some((_, health)) = nodes.iter().find(|(_, health)| !health.set_aside.is_empty()) else {
+        return Ok(Vec::new());
+    };
+    let reported: Vec<ReportedNode> = codec::decode(&mut &health.set_aside[..])?;
+    Ok(reported
+        .into_iter()
+        .map(|removed| removed.node)
+        .filter(|node| layout.node(&node.id).is_none())
+        .collect())
 }

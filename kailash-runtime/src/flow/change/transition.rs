@@ -130,7 +130,7 @@ impl<'l> Transition<'l> {
                 return Err(error.at(format!("node `{}`", member.id)).with_hint(hint));
             }
             // A reader that now follows its file continues at its position.
-            step.is_revived = is_reset || member.follows();
+            step.is_revived = is_reset || member.is_endless;
         }
         if earlier.takes_letters(self.old) && census.has_resent_letters(earlier)? {
             step.is_revived |= census.end_of(earlier)?.is_some();

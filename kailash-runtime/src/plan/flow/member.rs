@@ -32,6 +32,8 @@ pub(crate) struct FlowMember {
     pub(crate) spec_name: &'static str,
     pub(crate) state: Option<StateSpec>,
     pub(crate) has_peer: bool,
+    /// Whether it is a source without a limit, such as a reader that follows its file.
+    pub(crate) is_endless: bool,
     pub(crate) peer_check: Option<Arc<PeerCheck>>,
     /// How the node processes items; `None` if it runs in another process.
     pub(crate) form: Option<StreamForm>,
@@ -135,11 +137,6 @@ impl FlowMember {
         self.configs[0].get(name).filter(|value| !value.is_null())
     }
 
-    /// Returns whether the node is a reader that waits for more at the end of its input.
-    pub(crate) fn follows(&self) -> bool {
-        self.setting("follow") == Some(&Value::Bool(true))
-    }
-
     /// Returns whether the node is a stage whose type declares a state.
     pub(crate) fn lists_state(&self) -> bool {
         self.state.is_some() && matches!(self.form, Some(StreamForm::Native(Streaming::Stage(_))))
@@ -225,6 +222,7 @@ impl FlowGraph<'_> {
             spec_name: spec.name,
             state: spec.state.clone(),
             has_peer: spec.has_peer && setup_step.is_none(),
+            is_endless: node.config.is_endless(),
             peer_check,
             has_thread: blocks || matches!(form, Some(StreamForm::Adapted { body: Whole::Compute(_), .. })),
             form,
