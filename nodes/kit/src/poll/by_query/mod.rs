@@ -14,7 +14,7 @@ mod settling;
 
 use std::{sync::Arc, time::Duration};
 
-use kailash_core::{Error, Map, Result, Value, comparison::display_value, node::StageState};
+use kailash_core::{Error, Map, Result, Value, comparison::display_value, data_warnings, node::StageState};
 
 use self::{
     groups::{Groups, Page, Row},
