@@ -296,12 +296,12 @@ nodes:
     site.folder.write("inner.yaml", PRICE);
     site.folder.write(
         "plant/price.yaml",
-        &OUTER.replace("inner.yaml", &site.folder.path("inner.yaml").to_string_lossy()),
+        OUTER.replace("inner.yaml", &site.folder.path("inner.yaml").to_string_lossy()),
     );
     site.ok("apply plant");
     assert!(site.ok("apply plant --dry-run").contains("= workflow price"));
 
-    site.folder.write("inner.yaml", &PRICE.replace("10 *", "20 *"));
+    site.folder.write("inner.yaml", PRICE.replace("10 *", "20 *"));
 
     assert!(site.ok("apply plant").contains("~ workflow price"));
     assert_eq!(euros(&site), "20");

@@ -211,7 +211,7 @@ fn fill_continues_a_failed_run_with_the_present_inputs_and_repeats_no_side_effec
 #[test]
 fn fill_refuses_a_side_effect_in_doubt_and_names_the_way_out() {
     const FILL: &str = "schedule fill daily --since 2026-01-01 --until 2026-01-02";
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let config = json!({"url": format!("http://{}", silent.local_addr().unwrap()), "method": "POST"});
     let book = json!({"type": "HTTPRequest", "config": config, "timeout_ms": 50});
     let site = site::with_workflow(&json!({"format": "2.0", "nodes": {"book": book}}).to_string(), &[]);
@@ -273,7 +273,7 @@ fn notification_outlasts_an_outage_of_its_receiver() {
     });
     let settings = ["--set", "monitor.workflow=notify", "--set", "monitor.interval_s=0"];
     let site = site::with_workflow(SHARES, &settings);
-    site.folder.write("notify.json", &notify.to_string());
+    site.folder.write("notify.json", notify.to_string());
     site.ok("workflow deploy notify.json");
 
     site.expect(1, "workflow run shares");
