@@ -54,7 +54,7 @@ fn unchanged_source_misses_nothing_and_then_shows_a_frozen_broker() {
                 sent += 1;
 
                 // The broker drops what it has to queue beyond 1,000 messages.
-                if sent % 250 == 0 {
+                if sent.is_multiple_of(250) {
                     block_until("the flow keeps up", || written(&folder, "log.jsonl").len() + 250 >= sent);
                 }
             }
