@@ -97,6 +97,7 @@ where
             next: Arc::clone(&next),
             saved,
             has_started: false,
+            is_dirty: false,
         }) as Box<dyn Source>)
     };
     Body::source(open).blocking()
@@ -107,6 +108,8 @@ struct StatefulSource<S, F> {
     next: Arc<F>,
     saved: StageState,
     has_started: bool,
+    /// Whether `state` may differ from `saved`.
+    is_dirty: bool,
 }
 
 #[async_trait]
@@ -121,7 +124,14 @@ where
             self.state = from_value(saved)?;
         }
         self.has_started = true;
+        self.is_dirty = true;
         let next = (self.next)(&mut self.state).map(|item| to_value(&item)).transpose()?;
+        // Only a flow with checkpoints limits the room. A checkpoint without the state would repeat items after a crash.
+        if out.room() < usize::MAX {
+            self.saved.set(STATE_KEY, to_value(&self.state)?);
+            self.is_dirty = false;
+        }
+
         let Some(value) = next else { return Ok(Progress::End) };
         // Emit one item at a time: the state is saved with it, and the next call may block.
         out.emit(0, vec![value.into()]).await?;
@@ -129,10 +139,9 @@ where
     }
 
     fn state(&mut self) -> Option<&mut StageState> {
-        if self.has_started {
+        if self.is_dirty {
             match to_value(&self.state) {
                 Ok(state) => self.saved.set(STATE_KEY, state),
-                // A state that cannot be serialized is lost in a crash.
                 Err(error) => tracing::warn!(%error, "cannot save the state of a function"),
             }
         }

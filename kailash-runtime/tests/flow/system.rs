@@ -5,7 +5,10 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use kailash_core::{Registry, Services, format, value, workflow::Qos};
+use kailash_core::{
+    Registry, Services, format, value,
+    workflow::{Params, Qos},
+};
 use kailash_runtime::{FlowRuntime, System, testing};
 use serde::{Deserialize, Serialize};
 
@@ -100,7 +103,7 @@ async fn functions_are_ordinary_node_types() {
     let text = format::to_text(&document, document.dialect, format::Syntax::Json).expect("it serializes");
     let read = format::read(&text, format::Syntax::Json).expect("it is read");
     let rebuilt = kailash_core::WorkflowBuilder::from(read).build(system.registry()).expect("it is valid");
-    let flow = FlowRuntime::new(Services::default()).start(&rebuilt, &Default::default()).expect("it starts");
+    let flow = FlowRuntime::new(Services::default()).start(&rebuilt, &Params::new()).expect("it starts");
     flow.wait().await.expect("it runs");
     assert_eq!(by_machine(&log), expected());
 }
@@ -167,4 +170,22 @@ async fn system_reports_all_issues_together() {
     let issues = system.workflow().expect_err("it is rejected");
     let codes: Vec<_> = issues.errors().map(|issue| &*issue.code).collect();
     assert!(codes.contains(&"registry.duplicate") && codes.contains(&"node.type.unknown"), "{codes:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn source_whose_state_cannot_be_saved_fails_a_durable_flow() {
+    let mut system = System::new("cells", testing::registry());
+    // A pair is no key of a stored map.
+    let cells = system.source_from("cells", BTreeMap::new(), |seen: &mut BTreeMap<(u8, u8), bool>| {
+        seen.insert((0, 0), true).is_none().then_some(1)
+    });
+    let keep = system.sink("keep", |_: i64| {});
+    system.link(&cells).to(&keep).qos(Qos::Durable);
+    let folder = tempfile::tempdir().expect("a folder");
+
+    let runtime = FlowRuntime::new(Services::default()).in_folder(folder.path());
+    let flow = runtime.start(&system.workflow().expect("it is valid"), &Params::new()).expect("it starts");
+    let error = flow.wait().await.expect_err("a crash would repeat its items");
+
+    assert!(error.message().contains("a map key must be text"), "{error}");
 }
