@@ -254,8 +254,7 @@ nodes:
     assert_eq!(output.code, 0, "{output:?}");
 
     assert_eq!(folder.read("tu.csv"), "day\ntu\n");
-    assert_eq!(
-        folder.read("out.jsonl"),
-        "{\"day\":\"mo\",\"file\":\"mo.csv\"}\n{\"day\":\"tu\",\"file\":\"tu.csv\"}\n"
-    );
+    let line =
+        |day: &str| format!(r#"{{"day":"{day}","file":{{"file_path":"{day}.csv","rows_written":1}}}}"#);
+    assert_eq!(folder.read("out.jsonl").lines().collect::<Vec<_>>(), [line("mo"), line("tu")]);
 }
