@@ -126,8 +126,8 @@ where
         self.has_started = true;
         self.is_dirty = true;
         let next = (self.next)(&mut self.state).map(|item| to_value(&item)).transpose()?;
-        // Only a flow with checkpoints limits the room. A checkpoint without the state would repeat items after a crash.
-        if out.room() < usize::MAX {
+        // A checkpoint without the state would repeat items after a crash.
+        if out.keeps_state() {
             self.saved.set(STATE_KEY, to_value(&self.state)?);
             self.is_dirty = false;
         }
