@@ -233,7 +233,7 @@ async fn item_for_an_unusable_file_fails_alone() {
     stage.finish(&flow_context(), &mut out).await.unwrap();
     assert_eq!(
         out.failed,
-        [(value!([7, 2]), "input.kind".to_owned()), (value!(["no/such", 1]), "io.not_found".to_owned())]
+        [(value!(["no/such", 1]), "io.not_found".to_owned()), (value!([7, 2]), "input.kind".to_owned())]
     );
     assert_eq!(fs::read_to_string(folder.path().join("mo")).unwrap(), "3\n");
 }
