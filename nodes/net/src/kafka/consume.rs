@@ -56,7 +56,7 @@ pub struct KafkaConsumer {
     group_id: String,
     /// Where the group starts in a topic for which it has no offset, as it is new or its offsets have expired. With
     /// `latest` that position is committed immediately, so later runs receive everything from there on, also from
-    /// partitions that are added later. If retention has deleted the next message, reading continues with the oldest
+    /// partitions that are added later, and a flow with a durable link outlasts the expiry. If retention has deleted the next message, reading continues with the oldest
     /// remaining one.
     #[serde(default, alias = "auto_offset_reset")]
     start_from: StartFrom,

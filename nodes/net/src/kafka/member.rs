@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
-use kailash_core::{Error, Result, node::Context};
+use kailash_core::{
+    Error, Result,
+    node::{Context, StageState},
+};
 use rdkafka::{
     Offset, TopicPartitionList,
     config::FromClientConfigAndContext,
@@ -12,7 +15,7 @@ use rdkafka::{
 };
 use tokio::time::{sleep, timeout};
 
-use super::{callbacks::ClientCallbacks, consumer_settings::ConsumerSettings, error};
+use super::{callbacks::ClientCallbacks, consumer_settings::ConsumerSettings, error, positions::Positions};
 
 /// The timeout of one offset lookup.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,6 +25,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// A consumer that has subscribed to its topics. Dropping it leaves the group, which blocks.
 pub(super) struct GroupMember {
     pub(super) consumer: StreamConsumer<ClientCallbacks>,
+    pub(super) positions: Positions,
     callbacks: ClientCallbacks,
     request: Arc<ConsumerSettings>,
 }
@@ -34,11 +38,12 @@ pub(super) enum PollEvent<'m> {
 }
 
 impl GroupMember {
-    /// Starts to join the group of `request`.
+    /// Starts to join the group of `request`, with the positions that `state` has.
     pub(super) async fn subscribe(
         request: Arc<ConsumerSettings>,
         topics: &[String],
         callbacks: ClientCallbacks,
+        state: &StageState,
         cx: &Context,
     ) -> Result<Self> {
         let config = request.client_config(cx).await?;
@@ -46,7 +51,7 @@ impl GroupMember {
             .map_err(|error| error::from_kafka(&error))?;
         let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
         consumer.subscribe(&topics).map_err(|error| error::from_kafka(&error))?;
-        Ok(Self { consumer, callbacks, request })
+        Ok(Self { consumer, positions: Positions::load(&request.group_id, state), callbacks, request })
     }
 
     /// Waits for the next message or assignment. Safe to cancel.
@@ -90,23 +95,31 @@ impl GroupMember {
         Ok(())
     }
 
-    /// Returns `partitions` at their committed offsets, or at their ends if their topic is new to the group. Any other
-    /// partition was added after the group began, so none of its messages is old, and it starts at the first.
+    /// Returns `partitions` at their committed or remembered offsets, or at their ends if their topic is new to the group.
+    /// Any other partition was added after the group began, so none of its messages is old, and it starts at the first.
     fn start_offsets(&self, partitions: TopicPartitionList) -> KafkaResult<TopicPartitionList> {
         let mut starts = self.committed(partitions)?;
-        let mut uncommitted_topics = BTreeSet::new();
-        for start in starts.elements() {
-            if start.offset() == Offset::Invalid {
-                uncommitted_topics.insert(start.topic().to_owned());
+        let mut unknown_topics = BTreeSet::new();
+        for mut start in starts.elements().into_iter().filter(|start| start.offset() == Offset::Invalid) {
+            if let Some(offset) = self.positions.get(start.topic(), start.partition()) {
+                start.set_offset(Offset::Offset(offset))?;
+            } else if !self.positions.has_topic(start.topic()) {
+                unknown_topics.insert(start.topic().to_owned());
             }
         }
 
-        for topic in &uncommitted_topics {
+        for topic in &unknown_topics {
             let Some(ends) = self.skip_if_new(topic)? else { continue };
             for end in ends.elements() {
                 if starts.find_partition(topic, end.partition()).is_some() {
                     starts.set_partition_offset(topic, end.partition(), end.offset())?;
                 }
+            }
+        }
+
+        for start in starts.elements() {
+            if let Offset::Offset(offset) = start.offset() {
+                self.positions.set(start.topic(), start.partition(), offset);
             }
         }
         Ok(starts)

@@ -9,6 +9,7 @@ mod delivery;
 mod error;
 mod format;
 mod member;
+mod positions;
 mod producers;
 mod publish;
 mod record;

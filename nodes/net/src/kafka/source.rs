@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use futures_util::{FutureExt, future::OptionFuture};
 use kailash_core::{
     Error, ErrorKind, Result, Value,
-    node::{Context, Emit, Item, Outputs, Progress, Source},
+    node::{Context, Emit, Item, Outputs, Progress, Source, StageState},
 };
 use kailash_nodes_kit::pull::within_pull;
 use rdkafka::{
@@ -39,6 +39,7 @@ pub(super) struct KafkaSource {
     skipped: u64,
     /// Undecodable messages that are not reported yet, each with its error.
     invalid: Vec<(Value, Error)>,
+    state: StageState,
 }
 
 struct ConsumerSession {
@@ -75,6 +76,7 @@ impl KafkaSource {
             count: 0,
             skipped: 0,
             invalid: Vec::new(),
+            state: StageState::default(),
         }
     }
 
@@ -101,8 +103,14 @@ impl KafkaSource {
     async fn open(&mut self, cx: &Context) -> Result<()> {
         let join_deadline = Instant::now() + self.request.timeout;
         let callbacks = ClientCallbacks::default();
-        let member =
-            GroupMember::subscribe(Arc::clone(&self.request), &self.topics, callbacks.clone(), cx).await?;
+        let member = GroupMember::subscribe(
+            Arc::clone(&self.request),
+            &self.topics,
+            callbacks.clone(),
+            &self.state,
+            cx,
+        )
+        .await?;
         self.session =
             Some(ConsumerSession { member: Some(Arc::new(member)), callbacks, join_deadline, end: None });
         Ok(())
@@ -194,6 +202,16 @@ impl KafkaSource {
                 .map_err(|error| error::from_kafka(&error))?;
         }
         Ok(positions)
+    }
+
+    fn store_positions(&mut self) -> Result<()> {
+        let Some(session) = &self.session else { return Ok(()) };
+        let positions = &session.member()?.positions;
+        for ((topic, partition), offset) in &self.pending_offsets {
+            positions.set(topic, *partition, *offset);
+        }
+        positions.store(&mut self.state);
+        Ok(())
     }
 
     /// Commits the pending offsets without waiting for the response.
@@ -291,12 +309,17 @@ impl Source for KafkaSource {
             session.member()?.keep_alive_during(cx, delivery).await?;
         }
         self.invalid.clear();
+        self.store_positions()?;
         self.commit()?;
         Ok(if self.is_finished() { Progress::End } else { Progress::More })
     }
 
     async fn finish(&mut self, cx: &Context) -> Result<Outputs> {
         self.close(cx).await
+    }
+
+    fn state(&mut self) -> Option<&mut StageState> {
+        Some(&mut self.state)
     }
 }
 

@@ -5,12 +5,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use kailash_core::{
     Error, Text,
-    node::{BuildContext, Emit, Inputs, Item, NodeType as _, Streaming},
+    node::{BuildContext, Emit, Inputs, Item, NodeType as _, Source, Streaming},
 };
 use kailash_nodes_kit::testing::{FlowOutput, context};
 use kailash_test_support::wait::Wait;
 
 use super::*;
+use crate::kafka::source::KafkaSource;
 
 #[tokio::test]
 async fn groups_resume_from_their_own_offsets() {
@@ -140,6 +141,34 @@ async fn new_group_starts_at_the_latest_offset_by_default() {
         }
     };
     assert_eq!(collected(&outputs), [value!("new")]);
+}
+
+#[tokio::test]
+async fn flow_continues_after_the_offsets_of_its_group_have_expired() {
+    let cx = context(1);
+    let source_at = |mock: &MockKafka| {
+        let mut settings = consumer_settings(mock.cluster.bootstrap_servers());
+        settings.from_earliest = false;
+        settings.max_messages = Some(2);
+        KafkaSource::new(settings.into(), vec!["t".into()])
+    };
+    let mock = MockKafka::new(1);
+    mock.fill(numbers(0..3)).await;
+    let mut before = source_at(&mock);
+    while mock.committed("g", 0) == Offset::Invalid {
+        before.pull(&cx, &mut FlowOutput::default()).await.unwrap();
+    }
+    mock.fill(numbers(3..5)).await;
+    FlowOutput::drain(&mut before, &cx).await;
+
+    // The mock cannot expire offsets, so a second one has the same topic and no group.
+    let expired = MockKafka::new(1);
+    expired.fill(numbers(0..7)).await;
+    let mut after = source_at(&expired);
+    *after.state().unwrap() = before.state().unwrap().clone();
+
+    let (out, _) = FlowOutput::drain(&mut after, &cx).await;
+    assert_eq!(values(&out.items), numbers(5..7));
 }
 
 #[tokio::test]

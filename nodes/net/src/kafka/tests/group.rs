@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
-use kailash_core::node::{Emit, Item, Progress, Source};
+use kailash_core::node::{Emit, Item, Progress, Source, StageState};
 use kailash_nodes_kit::testing::context;
 use rdkafka::{
     consumer::CommitMode,
@@ -87,9 +87,15 @@ async fn latest_continues_with_the_oldest_message_after_retention_has_overtaken_
 async fn member_closes_while_an_assignment_is_pending() {
     let mock = MockKafka::new(1);
     let request = Arc::new(consumer_settings(mock.cluster.bootstrap_servers()));
-    let member = GroupMember::subscribe(request, &["t".into()], ClientCallbacks::default(), &context(1))
-        .await
-        .unwrap();
+    let member = GroupMember::subscribe(
+        request,
+        &["t".into()],
+        ClientCallbacks::default(),
+        &StageState::default(),
+        &context(1),
+    )
+    .await
+    .unwrap();
     while !matches!(member.poll().await.unwrap(), PollEvent::Assignment) {}
     let (sender, closed) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || {
