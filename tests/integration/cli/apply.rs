@@ -1,6 +1,9 @@
 //! `kailash apply` on a single host.
 
-use kailash_test_support::{host::HostProcess, wait::Wait};
+use kailash_test_support::{
+    host::HostProcess,
+    wait::{Wait, block_until},
+};
 use serde_json::json;
 
 use crate::cli::{site, support::Folder};
@@ -305,4 +308,30 @@ nodes:
 
     assert!(site.ok("apply plant").contains("~ workflow price"));
     assert_eq!(euros(&site), "20");
+}
+
+#[test]
+fn edited_workflow_file_changes_its_running_flow() {
+    let site = plant();
+    let write_inner = |text: &str| {
+        let nodes = json!({"say": {"type": "Template", "config": {"template": text}}});
+        let inputs = json!({"tick": {"to": "say.item"}});
+        let inner =
+            json!({"format": "2.0", "inputs": inputs, "outputs": {"text": "say.text"}, "nodes": nodes});
+        site.folder.write("inner.json", inner.to_string());
+    };
+    let nodes = json!({
+        "clock": {"type": "Timer", "config": {"every": 0.1}},
+        "inner": {"type": "Workflow", "from": {"tick": "clock"}, "config": {"workflow_file": site.folder.path("inner.json")}},
+        "log": {"type": "JSONLinesLog", "from": "inner.text", "config": {"folder": site.folder.path("log")}},
+    });
+    site.folder.write("plant/lines.json", json!({"format": "2.0", "nodes": nodes}).to_string());
+
+    for text in ["before", "after"] {
+        write_inner(text);
+        site.ok("apply plant");
+
+        let log = site.folder.path("log/00000001.jsonl");
+        block_until(text, || std::fs::read_to_string(&log).is_ok_and(|lines| lines.contains(text)));
+    }
 }

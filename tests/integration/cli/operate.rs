@@ -280,7 +280,11 @@ fn notification_outlasts_an_outage_of_its_receiver() {
     for status in ["503 Service Unavailable", "200 OK"] {
         let (mut connection, _) = receiver.accept().unwrap();
         BufReader::new(&connection).lines().map_while(Result::ok).find(String::is_empty);
-        write!(connection, "HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n").unwrap();
+        write!(
+            connection,
+            "HTTP/1.1 {status}\r\nretry-after: 1\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
+        )
+        .unwrap();
     }
 
     site.wait_for("runs list --trigger alert", "completed");

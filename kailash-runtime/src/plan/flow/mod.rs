@@ -24,7 +24,7 @@ use kailash_core::{
     exec::FailurePolicy,
     node::{Body, Whole},
     validate::Issues,
-    workflow::{Node, Params, Qos},
+    workflow::{DocumentFiles, Node, Params, Qos},
 };
 
 use self::cycles::cycle_membership;
@@ -50,6 +50,8 @@ pub(crate) struct FlowPlan {
     pub(crate) links: Vec<FlowLink>,
     /// The failure policy for nodes that do not set their own.
     pub(crate) on_failure: Option<FailurePolicy>,
+    /// The documents that nodes have read from files. Their configs do not show an edit of one.
+    files: DocumentFiles,
 }
 
 /// What a runtime gives to the plans of its flows.
@@ -180,6 +182,7 @@ impl FlowPlan {
             members,
             links,
             on_failure: workflow.document().on_failure,
+            files: workflow.files().clone(),
         })
     }
 
@@ -201,6 +204,7 @@ impl FlowPlan {
         let members = self.members.iter().zip(&other.members);
         self.members.len() == other.members.len()
             && (&self.links, self.on_failure) == (&other.links, other.on_failure)
+            && self.files == other.files
             && members.into_iter().all(|(current, other)| current.is_replaceable_by(other))
     }
 }
