@@ -287,8 +287,8 @@ fn notification_outlasts_an_outage_of_its_receiver() {
         .unwrap();
     }
 
-    site.wait_for("runs list --trigger alert", "completed");
-    assert_eq!(listed(&site, "--trigger alert", "status"), json!(["completed", "failed"]));
+    site.wait_for("runs list --trigger retry", "completed");
+    assert_eq!(listed(&site, "--trigger alert", "status"), json!(["failed"]));
 }
 
 #[test]
