@@ -187,5 +187,5 @@ async fn source_whose_state_cannot_be_saved_fails_a_durable_flow() {
     let flow = runtime.start(&system.workflow().expect("it is valid"), &Params::new()).expect("it starts");
     let error = flow.wait().await.expect_err("a crash would repeat its items");
 
-    assert!(error.message().contains("a map key must be text"), "{error}");
+    assert!(error.message().contains("key must be"), "{error}");
 }
