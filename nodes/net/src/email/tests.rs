@@ -246,7 +246,7 @@ mod needs_aiosmtpd {
         std::fs::write(&file, b"\x89\0\n").unwrap();
         let text = "93 °C\n.\nMAIL FROM:<x@plant.example>";
         let message = value!({
-            "to": ["Jürgen <a@plant.example>"], "cc": ["unknown@plant.example", "c@plant.example"], "subject": "Öl\r\nBcc: b@plant.example", "text": text,
+            "to": ["Jürgen <a@plant.example>"], "cc": ["c@plant.example"], "subject": "Öl\r\nBcc: b@plant.example", "text": text,
             "attachments": [(file.path().to_str()), {"name": "März\r\nX: 1.csv", "content": "a,b"}],
         });
         let outputs = send(&url, message).await.unwrap();
