@@ -83,8 +83,8 @@ pub(super) async fn two_cycles_through_the_same_nodes_iterate_together(make: Run
     harness.node("a", TestNode::add().set("b", 1)).node("b", TestNode::pass());
     harness.wire("a.out", "b.x").back("a.out", "a.a", cycle("short", None, 5)).back(
         "b.out",
-        "a.a",
+        "a.b",
         cycle("long", None, 3),
     );
-    assert_eq!(*out(&harness.ok().await, "b"), value!(3), "the cycle with fewer iterations stops both");
+    assert_eq!(*out(&harness.ok().await, "b"), value!(4), "the cycle with fewer iterations stops both");
 }
