@@ -139,5 +139,5 @@ fn feed(outer: usize, node: &str, input: &Text) -> Feed {
 }
 
 fn tap(node: &str, output: usize) -> Tap {
-    Tap { node: node.into(), output, path: None }
+    Tap { node: node.into(), output, path: None, is_implied: true }
 }

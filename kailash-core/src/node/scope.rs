@@ -22,6 +22,9 @@ pub struct Tap {
     pub output: usize,
     /// The path of a value inside that output.
     pub path: Option<Path>,
+    /// Whether the document has not asked for this output. It then reads a [report](super::Spec::reports_in) only if the
+    /// outer workflow reads it.
+    pub is_implied: bool,
 }
 
 /// What happens when the inner workflow fails for one item.

@@ -63,7 +63,7 @@ impl Plan {
             issues: Vec::new(),
         };
         let mut input_offsets = Vec::with_capacity(workflow.nodes().len());
-        let (_, extra) = compiler.compile_workflow(workflow, &[], &[], &mut input_offsets)?;
+        let (_, extra) = compiler.compile_workflow(workflow, &[], (&[], Vec::new()), &mut input_offsets)?;
         let PlanCompiler { mut scopes, template, versions, remote_nodes, warmups, issues, .. } = compiler;
         if !issues.is_empty() {
             return Err(Issues(issues));
@@ -186,7 +186,7 @@ impl PlanCompiler<'_> {
         &mut self,
         workflow: &Workflow,
         feeds: &[Feed],
-        taps: &[Tap],
+        (taps, read_taps): (&[Tap], Vec<Tap>),
         input_offsets: &mut Vec<u32>,
     ) -> Result<(u32, ExtraParams)> {
         let scope_index = reserve_scope(&mut self.scopes);
@@ -228,8 +228,16 @@ impl PlanCompiler<'_> {
         let outermost = scope_index == 0;
         let feeds = feeds.collect();
         let whole_outputs = whole_outputs(workflow, taps);
-        let mut source =
-            WorkflowSource { workflow, bodies, input_offsets, outermost, feeds, whole_outputs, is_repeated };
+        let mut source = WorkflowSource {
+            workflow,
+            bodies,
+            input_offsets,
+            outermost,
+            feeds,
+            whole_outputs,
+            read_taps,
+            is_repeated,
+        };
         let all: Vec<usize> = (0..nodes.len()).collect();
         let scoped_edges: Vec<ScopedEdge> =
             (0..workflow.edges().len()).map(|edge| (edge, EdgeRole::Forward)).collect();
@@ -247,26 +255,18 @@ impl PlanCompiler<'_> {
         intercept(&path, &build)
     }
 
-    /// Compiles the nested workflow or the foreach of node `id`.
-    pub(super) fn compile_nested(&mut self, id: &Text, scope: &Scope) -> Result<UnitWork> {
+    /// Compiles the nested workflow or the foreach of node `id`, whose inner nodes are read by `read_taps`.
+    pub(super) fn compile_nested(
+        &mut self,
+        id: &Text,
+        scope: &Scope,
+        read_taps: Vec<Tap>,
+    ) -> Result<UnitWork> {
         let workflow = &scope.workflow;
         self.enclosing.push(id.clone());
-        let (scope_index, _) = self.compile_workflow(workflow, &scope.feeds, &scope.taps, &mut Vec::new())?;
+        let (scope_index, _) =
+            self.compile_workflow(workflow, &scope.feeds, (&scope.taps, read_taps), &mut Vec::new())?;
         self.enclosing.pop();
-        // A scope that catches errors taps every output, and only an error reaches its handler.
-        let catches_errors = match scope.repeat {
-            Repeat::Once { error_at, .. } => error_at.is_some(),
-            Repeat::Saga(part) => part != SagaPart::Whole,
-            Repeat::ForEach { .. } => false,
-        };
-        if !catches_errors {
-            // The cycles of the workflow have scopes of their own, which follow its first one.
-            for inner in &mut self.scopes[scope_index as usize..] {
-                if inner.workflow.as_ref().is_some_and(|inner| inner.number() == workflow.number()) {
-                    inner.taps.clone_from(&scope.taps);
-                }
-            }
-        }
 
         let plan = &self.scopes[scope_index as usize];
         let tap = |tap: &Tap| {

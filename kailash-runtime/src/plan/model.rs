@@ -53,7 +53,7 @@ pub(crate) struct ScopePlan {
     pub(crate) outermost: bool,
     /// The workflow that has its nodes.
     pub(crate) workflow: Option<Workflow>,
-    /// The outputs that the enclosing node reads, unless that node handles the failures of the workflow itself.
+    /// What the enclosing workflow reads of its nodes.
     pub(crate) taps: Vec<Tap>,
     pub(crate) units: Vec<UnitPlan>,
     /// The ids of the nodes in the order of their slots.

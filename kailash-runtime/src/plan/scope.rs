@@ -8,7 +8,7 @@ use std::{
 use kailash_core::{
     Error, Result, Text, Workflow,
     exec::NodeOptions,
-    node::{Body, Effect, Whole},
+    node::{Body, Effect, Tap, Whole},
     workflow::{CycleLimits, Edge, Node},
 };
 
@@ -21,6 +21,7 @@ use super::{
     order::topological_order,
     pipeline,
     positions::{position, reserve_scope},
+    readers::read_taps,
     remote::worker_rules,
     scope_builder::{PendingWire, ScopeBuilder},
     sequence::sequence,
@@ -36,6 +37,8 @@ pub(super) struct WorkflowSource<'w> {
     pub(super) feeds: HashMap<(usize, usize), u32>,
     /// The outputs, as (node, output), that are read as a whole value.
     pub(super) whole_outputs: HashSet<(usize, usize)>,
+    /// What the enclosing workflow reads of its nodes.
+    pub(super) read_taps: Vec<Tap>,
     /// For each node, whether its body is a scope that calls it for each element of a list, with its options.
     pub(super) is_repeated: Vec<bool>,
 }
@@ -121,6 +124,7 @@ impl PlanCompiler<'_> {
         let pairs = pairs.map(|(from, to)| (unit_of[from], unit_of[to])).collect();
         let mut plan = builder.finish(pairs);
         plan.workflow = Some(workflow.clone());
+        plan.taps.clone_from(&source.read_taps);
         if workflow.document().is_sequential() {
             sequence(&mut plan);
         }
@@ -180,7 +184,8 @@ impl PlanCompiler<'_> {
                         }
                         let outer_count = self.enclosing_rules.len();
                         self.enclosing_rules.extend(worker_rules(source.workflow, &definition.id));
-                        let nested = self.compile_nested(&definition.id, &scope)?;
+                        let read = read_taps(&scope, source.workflow, *node, &source.read_taps);
+                        let nested = self.compile_nested(&definition.id, &scope, read)?;
                         self.enclosing_rules.truncate(outer_count);
                         nested
                     }

@@ -114,7 +114,7 @@ impl TestWorkflow {
             };
             let described = &workflow.nodes()[workflow.position(&node).expect("the tapped node exists")];
             let output = described.config.ports.output(&name).expect("the tapped output exists");
-            Tap { node, output, path }
+            Tap { node, output, path, is_implied: false }
         };
         let taps = taps.iter().map(tap).collect();
         let feeds =

@@ -67,7 +67,7 @@ impl NodeType for PipelineLoop {
         setup.ports.inputs = each.config.ports.inputs.clone();
         let feed = |(outer, input): (usize, &Text)| Feed { outer, node: EACH.into(), input: input.clone() };
         let feeds = each.inputs.iter().enumerate().map(feed).collect();
-        let taps = vec![Tap { node: EACH.into(), output: 0, path: None }];
+        let taps = vec![Tap { node: EACH.into(), output: 0, path: None, is_implied: false }];
         let repeat = Repeat::Once { results_at: None, error_at: Some(1) };
         self.scope = Some(Scope { workflow, feeds, taps, repeat });
         Ok(())

@@ -304,7 +304,7 @@ pub(super) fn declared_port(workflow: &Workflow, declared: &DeclaredOutput) -> (
     let node = workflow.nodes()[declared.node].id.clone();
     (
         Output::new(&draft.name, declared.kind, &doc),
-        Tap { node, output: declared.output, path: declared.path.clone() },
+        Tap { node, output: declared.output, path: declared.path.clone(), is_implied: false },
     )
 }
 
@@ -328,7 +328,7 @@ pub(super) fn map_output(
         _ => (name.as_str(), None),
     };
     if let Some(output) = ports.output(head) {
-        return Some(Tap { node: id.clone(), output, path });
+        return Some(Tap { node: id.clone(), output, path, is_implied: false });
     }
     let issue = Issue::error("workflow.output.unknown", format!("inner node `{id}` has no output `{head}`"));
     let candidates = ports.outputs.iter().map(|output| output.name.as_str());

@@ -89,8 +89,10 @@ impl NodeType for Workflow {
         let (mut outputs, taps): (Vec<Output>, Vec<Tap>) = match declared {
             Some(declared) => declared.iter().map(|output| nested::declared_port(&workflow, output)).unzip(),
             None => {
+                let is_implied = mapped_outputs.is_none();
                 let ends = mapped_outputs.unwrap_or_else(|| nested::exit_outputs(&index));
-                ends.iter().filter_map(|(name, end)| mapped_port(&index, name, end, setup)).unzip()
+                let ports = ends.iter().filter_map(|(name, end)| mapped_port(&index, name, end, setup));
+                ports.map(|(output, tap)| (output, Tap { is_implied, ..tap })).unzip()
             }
         };
         // `results` would expose the values that a declaration leaves out.

@@ -164,6 +164,36 @@ fn enclosing_node_reads_a_report_only_through_its_outputs() -> Result<()> {
     Ok(())
 }
 
+/// Returns a node that holds a workflow of the refused node, and names none of its outputs.
+fn unmapped_workflow() -> Json {
+    let inner = json!({"format": "1.0", "nodes": {"inner": refused_node()}});
+    json!({"type": "Workflow", "config": {"workflow": inner}})
+}
+
+#[test]
+fn workflow_without_a_mapping_passes_a_report_on() -> Result<()> {
+    let reading = |end: &str| {
+        let mut builder = import(Some("1.0"), &unmapped_workflow())?;
+        builder.add_node("Expression", "next", value!({"expression": "x"})).connect(end, "next.x");
+        run(&builder)
+    };
+
+    assert_eq!(run(&import(Some("1.0"), &unmapped_workflow())?).unwrap_err().code(), "edge.failed");
+    assert_eq!(reading("n.inner_plan").unwrap_err().code(), "edge.failed");
+    assert_eq!(reading("n.inner_status")?.read::<String>("next.result")?, "error");
+    Ok(())
+}
+
+#[test]
+fn workflow_as_a_step_fails_its_saga() -> Result<()> {
+    let steps = json!([{"id": "move", "action": unmapped_workflow()}]);
+
+    let error = run(&import(Some("1.0"), &json!({"type": "SagaCoordinator", "config": {"steps": steps}}))?);
+
+    assert!(error.unwrap_err().to_string().contains("not a host"));
+    Ok(())
+}
+
 #[test]
 fn refused_step_fails_its_saga() -> Result<()> {
     let saga =

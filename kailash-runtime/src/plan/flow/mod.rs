@@ -66,9 +66,10 @@ pub(crate) struct FlowEnvironment<'r> {
 }
 
 impl FlowEnvironment<'_> {
-    fn body_of(&self, node: &Node) -> Result<Body> {
+    fn body_of(&self, workflow: &Workflow, index: usize) -> Result<Body> {
+        let node = &workflow.nodes()[index];
         let as_call = |body: Body| match body.whole {
-            Some(Whole::Scope(_)) => nested::as_call(node, body, self.services),
+            Some(Whole::Scope(_)) => nested::as_call(workflow, index, body, self.services),
             _ => Ok(body),
         };
         // A replay must see the call of a nested workflow, to stop its clock meanwhile.
@@ -157,7 +158,9 @@ impl FlowPlan {
         let mut setup = once::setup_order(workflow, &graph.links)?;
         let is_everywhere = |index: usize| workflow.document().short_form && setup.contains(&index);
         let bodies = workflow.nodes().iter().enumerate().map(|(index, node)| {
-            (is_local(&node.id) || is_everywhere(index)).then(|| environment.body_of(node)).transpose()
+            (is_local(&node.id) || is_everywhere(index))
+                .then(|| environment.body_of(workflow, index))
+                .transpose()
         });
         let bodies = bodies.collect::<Result<Vec<_>>>()?;
         setup.retain(|index| bodies[*index].as_ref().is_some_and(|body| body.whole.is_some()));

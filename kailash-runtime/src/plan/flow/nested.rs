@@ -3,19 +3,29 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Result, RunId, Services, Text,
+    Result, RunId, Services, Text, Workflow,
     exec::NodeOptions,
-    node::{Body, Context, INNER_NODE, Inputs, Outputs, Repeat},
-    workflow::{Node, Params},
+    node::{Body, Context, INNER_NODE, Inputs, Outputs, Repeat, Whole},
+    workflow::{ConnectionField, Params},
 };
 
 use crate::{LocalRuntime, Runtime, StartOptions};
 
-/// Returns a body that runs `node`, whose own `body` is a nested workflow.
+/// Returns a body that runs the node of `flow` at `index`, whose own `body` is a nested workflow.
 ///
 /// # Errors
 /// The nested workflow cannot be planned with `services`.
-pub(super) fn as_call(node: &Node, body: Body, services: &Services) -> Result<Body> {
+pub(super) fn as_call(flow: &Workflow, index: usize, mut body: Body, services: &Services) -> Result<Body> {
+    // The run of one call has none of the flow's links, which may read a report.
+    if let Some(Whole::Scope(scope)) = &mut body.whole {
+        for (edge, field) in flow.edges_with_fields().filter(|(edge, _)| edge.from == index) {
+            if let Some(tap) = Arc::make_mut(scope).taps.get_mut(edge.output) {
+                tap.is_implied &= field == ConnectionField::After;
+            }
+        }
+    }
+
+    let node = &flow.nodes()[index];
     let workflow =
         node.alone(body, NodeOptions::default(), Repeat::Once { results_at: None, error_at: None }).workflow;
     let runtime = LocalRuntime::new(services.clone());

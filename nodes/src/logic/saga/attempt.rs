@@ -184,6 +184,7 @@ impl NodeType for AttemptNode {
             node: node.clone(),
             output,
             path: None,
+            is_implied: true,
         });
         let taps = taps.collect();
         let first = [Output::new(DONE, Kind::Map, ""), Output::new(ERROR, Kind::Map, "")];

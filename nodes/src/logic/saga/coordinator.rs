@@ -110,7 +110,9 @@ impl NodeType for SagaCoordinator {
         }
         let (inputs, feeds) = inputs(&draft, &workflow, setup);
         nested::check_names(self.rest.keys(), &inputs, &STATIC_PARAMS, setup);
-        let taps = (0..2).map(|output| Tap { node: OUTCOME.into(), output, path: None }).collect();
+        let taps = (0..2)
+            .map(|output| Tap { node: OUTCOME.into(), output, path: None, is_implied: false })
+            .collect();
         setup.effect = nested::effect(&workflow);
         let outputs = setup.ports.outputs.clone();
         setup.ports = Ports { inputs: inputs.into(), outputs, open_inputs: false };
