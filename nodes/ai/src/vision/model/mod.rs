@@ -164,6 +164,7 @@ impl NodeType for OnnxModel {
         let labels = self.class_labels(&network, cx)?;
         let config = self.task_config(task, &labels);
         let model = PictureModel::new(network, &config).map_err(|error| error.at(place))?;
+        report(model.doubt.as_slice(), cx);
 
         let frames = codec::frames_of(cx.services);
         let body = Body::compute(move |mut inputs: Inputs, cx: &Context| {

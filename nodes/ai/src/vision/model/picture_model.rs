@@ -5,11 +5,11 @@
 //! ```
 
 use image::RgbImage;
-use kailash_core::{Array, Result};
+use kailash_core::{Array, Error, Result};
 
 use super::{
     decode,
-    errors::model_error,
+    errors::{doubt, model_error},
     network::Network,
     picture_input::PictureInput,
     picture_output::{OutputSurvey, PictureOutput},
@@ -31,6 +31,8 @@ pub(in crate::vision) struct PictureModel {
     settings: TaskSettings,
     input: PictureInput,
     output: PictureOutput,
+    /// Set if the default colours may not fit the model. Its file cannot say.
+    pub(super) doubt: Option<Error>,
 }
 
 impl PictureModel {
@@ -40,7 +42,7 @@ impl PictureModel {
     /// Code `onnx.model`.
     pub(in crate::vision) fn new(network: Network, config: &TaskConfig<'_>) -> Result<Self> {
         let input = PictureInput::of(&network.inputs)?;
-        check_input(input, config)?;
+        let doubt = check_input(input, config)?;
 
         let mut defaults = config.task.defaults();
         defaults.size = input.size;
@@ -62,7 +64,7 @@ impl PictureModel {
         if matches!(output, PictureOutput::Yolo { layout: YoloLayout::FinalBoxes, .. }) {
             settings.overlap = config.overlap.unwrap_or(1.0);
         }
-        Ok(Self { network, settings, input, output })
+        Ok(Self { network, settings, input, output, doubt })
     }
 
     /// Returns the best classes with their scores, best first. Blocks.
@@ -120,8 +122,8 @@ impl PictureModel {
     }
 }
 
-/// Checks `config` against the way in which the model takes its picture.
-fn check_input(input: PictureInput, config: &TaskConfig<'_>) -> Result<()> {
+/// Checks `config` against the way in which the model takes its picture. Returns what looks like a mistake.
+fn check_input(input: PictureInput, config: &TaskConfig<'_>) -> Result<Option<Error>> {
     if let (Some(fixed), Some(wanted)) = (input.size, config.size)
         && fixed != wanted
     {
@@ -136,12 +138,12 @@ fn check_input(input: PictureInput, config: &TaskConfig<'_>) -> Result<()> {
             .with_hint("remove `mean` and `std`"));
     }
     if input.has_channels_last && !input.takes_bytes && !sets_normalisation && config.task == Task::Classify {
-        let message = "the model has its channels last, as in Keras, whose models differ in how they want their colours";
-        return Err(model_error(message).with_hint(
+        return Ok(Some(doubt(
+            "the picture is normalised as for ImageNet in PyTorch, but the model has its channels last, as in Keras",
             "set `mean` and `std` as in its training: 0.5 each for colours from -1 to 1, or 0 and 0.00392 for 0 to 255",
-        ));
+        )));
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Returns the shape of each output for an input of `size`. Runs the model once unless it declares them all.

@@ -29,10 +29,14 @@ fn with_masks(model: OnnxFile) -> OnnxFile {
     model.tensor("output1", &[1, 2, 4, 4], &[0.0; 32])
 }
 
+fn load(model: OnnxFile, config: &TaskConfig<'_>) -> kailash_core::Result<PictureModel> {
+    let network = load_file(&FileAccess::default(), model.save().path().to_str().unwrap(), 1).unwrap();
+    PictureModel::new(network, config)
+}
+
 /// Returns the message of the error with which `model` is refused.
 fn refusal(model: OnnxFile, config: &TaskConfig<'_>) -> Option<String> {
-    let network = load_file(&FileAccess::default(), model.save().path().to_str().unwrap(), 1).unwrap();
-    PictureModel::new(network, config).err().map(|error| error.message().to_owned())
+    load(model, config).err().map(|error| error.message().to_owned())
 }
 
 #[tokio::test]
@@ -103,15 +107,15 @@ async fn classifier_finds_its_scores_among_several_outputs() {
 }
 
 #[test]
-fn model_that_would_need_a_guess_is_refused() {
+fn unclear_outputs_are_refused_and_unclear_colours_are_a_warning() {
     let classify = |labels| TaskConfig { labels, ..TaskConfig::of(Task::Classify) };
     let of_keras = || OnnxFile::default().input("x", FLOAT, &[1, 8, 8, 3]).tensor("y", &[1, 2], &[0.0, 5.0]);
 
     assert_eq!(refusal(with_features("logits"), &classify(2)), None);
     assert!(refusal(with_features("logits"), &classify(3)).unwrap().contains("3 labels for the 2 classes"));
     assert!(refusal(with_features("head"), &classify(0)).unwrap().contains("several outputs"));
-    assert!(refusal(of_keras(), &classify(0)).unwrap().contains("Keras"));
-    assert_eq!(refusal(of_keras(), &TaskConfig { mean: Some([0.5; 3]), ..classify(0) }), None);
+    assert!(load(of_keras(), &classify(0)).unwrap().doubt.unwrap().message().contains("Keras"));
+    assert!(load(of_keras(), &TaskConfig { mean: Some([0.5; 3]), ..classify(0) }).unwrap().doubt.is_none());
 }
 
 #[tokio::test]
@@ -125,11 +129,7 @@ async fn each_form_of_input_gets_the_colours() {
                 .node("ReduceMean", "floats", &["colours"], &[integers("axes", &axes)])
                 .declare("colours");
 
-            let config = if element == FLOAT {
-                value!({"task": "classify", "mean": [0, 0, 0]})
-            } else {
-                value!({"task": "classify"})
-            };
+            let config = value!({"task": "classify"});
             let classes = result(&node(model, config).unwrap(), green.clone()).await.unwrap();
             assert_eq!(classes.as_list().unwrap()[0].get("class"), Some(&value!(1)), "{element} {shape:?}");
         }
