@@ -40,7 +40,7 @@ use crate::{
 #[derive(Debug, clap::Args)]
 pub(crate) struct WorkflowArgs {
     /// Workflow document in JSON or YAML, or a FlowMason pipeline; `-` reads stdin
-    file: PathBuf,
+    pub(crate) file: PathBuf,
     #[command(flatten)]
     params: ParamArgs,
     /// Base folder for relative paths in nodes [default: that of a document in format 2.0, or else the current one]

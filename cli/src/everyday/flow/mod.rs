@@ -8,7 +8,8 @@
 mod host;
 mod launch;
 mod live;
-pub(super) mod plan;
+pub(super) mod nameless;
+mod plan;
 mod record;
 mod renaming;
 mod replay;

@@ -35,7 +35,7 @@ use super::{
     IsolationMode,
     launch::RunningFlow,
     live::REFRESH_INTERVAL,
-    plan, renaming, table,
+    nameless, plan, renaming, table,
     watch::{FlowOutcome, watch, write_error},
 };
 use crate::{
@@ -106,7 +106,12 @@ fn sync_interval(text: &str) -> Result<Duration, String> {
 /// Runs the command.
 pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
     let start_dir = std::env::current_dir().unwrap_or_default();
+    let mut owner = None;
     let prepared = args.workflow.prepare(|document| {
+        if args.keep.is_none() && document.name.is_empty() {
+            owner = Some(args.workflow.file.as_path());
+            nameless::name_after_file(document, &args.workflow.file);
+        }
         let state_dir = args.keep.clone().unwrap_or_else(|| default_state_dir(document));
         // Resolve against the current directory, before `--dir` changes it.
         std::path::absolute(&state_dir).map_err(|error| Refusal::from(Error::io(&state_dir, error)))
@@ -124,7 +129,7 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
                 print_warnings(workflow.warnings().iter().filter(|warning| warning.code == UNKNOWN_NAME))?;
                 print_warnings(FlowRuntime::warnings(&workflow).iter())?;
             }
-            match execute(args, verbose, source, (&workflow, &params), &state_dir, &start_dir)? {
+            match execute(args, verbose, source, (&workflow, &params), (&state_dir, owner), &start_dir)? {
                 Ok(code) => return Ok(code),
                 Err(refused) => refused,
             }
@@ -139,7 +144,7 @@ fn execute(
     verbose: u8,
     source: SourceText,
     (workflow, params): (&Workflow, &Params),
-    state_dir: &Path,
+    (state_dir, owner): (&Path, Option<&Path>),
     start_dir: &Path,
 ) -> Result<Result<ExitCode, Refusal>> {
     let executor = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
@@ -190,6 +195,9 @@ fn execute(
         Ok(flow) => flow,
         Err(issues) => return Ok(Err(Refusal::in_source(source, issues))),
     };
+    if owner.is_some() {
+        nameless::set_owner(state_dir, owner)?;
+    }
     plan::print_outcome(&flow.change.outcome())?;
 
     let is_stopping = Arc::new(AtomicBool::new(false));
@@ -206,6 +214,9 @@ fn execute(
     }
     let mut completion = None;
     if outcome.has_ended {
+        if owner.is_some() {
+            nameless::set_owner(state_dir, None)?;
+        }
         match FlowCompletion::record(state_dir, workflow, params, &outcome.to_record()) {
             Ok(recorded) => completion = recorded,
             Err(error) => outcome.error = Some(error),

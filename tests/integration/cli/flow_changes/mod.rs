@@ -1,5 +1,6 @@
 //! A flow is changed while it holds state and items.
 
+mod nameless;
 mod needs_mosquitto;
 mod needs_redis;
 mod on_a_host;

@@ -133,6 +133,7 @@ fn record_document(
     let (source, workflow, params, state_dir) =
         WorkflowArgs::new(file, &args.params).prepare(|document| {
             Attachments::default().attach(document, file, &crate::local::load::registry())?;
+            super::nameless::name_after_file(document, file);
             let state_dir = default_state_dir(document);
             std::path::absolute(&state_dir).map_err(|error| Refusal::from(Error::io(&state_dir, error)))
         })?;
