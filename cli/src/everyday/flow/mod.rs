@@ -8,8 +8,8 @@
 mod host;
 mod launch;
 mod live;
-pub(super) mod nameless;
-mod plan;
+mod nameless;
+pub(super) mod plan;
 mod record;
 mod renaming;
 mod replay;
