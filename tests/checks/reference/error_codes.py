@@ -52,7 +52,7 @@ NOT_CODES = {
         signature.secret auth.api_key.* auth.basic.* auth.bearer auth.digest.* auth.oauth2.* config.item config.output
         config.steps config.workflow config.workflow_file item.topic meta.next nodes.*.config.* pagination.allowed_origins
         grants.* tcp.idle_timeout_s tcp.listen settings.url response.status_code services.url spec.environment targets.*
-        command.[01] table.config.* metadata.truncated page_info.truncated""",
+        command.[01] table.config.* metadata.truncated page_info.truncated response.finish_reason""",
     "events": """cycle.turned disk.full disk.has_room entry.deleted entry.put event.ordered leader.changed lease.freed
         lease.granted member.stopped members.changed node.failed node.finished node.progress node.retrying
         node.skipped node.started node.suspended node.woken peer.back peer.lost proposal.accepted quorum.lost

@@ -29,7 +29,7 @@ fn with_masks(model: OnnxFile) -> OnnxFile {
     model.tensor("output1", &[1, 2, 4, 4], &[0.0; 32])
 }
 
-fn load(model: OnnxFile, config: &TaskConfig<'_>) -> kailash_core::Result<PictureModel> {
+fn load(model: OnnxFile, config: &TaskConfig<'_>) -> Result<PictureModel> {
     let network = load_file(&FileAccess::default(), model.save().path().to_str().unwrap(), 1).unwrap();
     PictureModel::new(network, config)
 }
