@@ -24,7 +24,7 @@ struct FileBatch {
 
 /// A batch that is being written.
 #[derive(Default)]
-pub(super) struct Batch {
+pub(super) struct AppendBatch {
     /// The files that still lack their rows.
     unwritten: IndexMap<Text, FileBatch>,
     /// The result of the call for each item.
@@ -42,7 +42,7 @@ pub(super) struct StoredFile {
     pub(super) is_announced: bool,
 }
 
-impl Batch {
+impl AppendBatch {
     /// Sorts the `calls`, one for each item. A call may have its file already.
     pub(super) fn new(appender: &impl Appender, calls: Vec<Result<(Option<Text>, Inputs)>>) -> Self {
         let mut batch = Self::default();
@@ -82,7 +82,7 @@ impl<A: Appender> OpenFiles<A> {
     /// A failure that may pass, such as a full disk.
     pub(super) fn write_all(
         &mut self,
-        batch: &mut Batch,
+        batch: &mut AppendBatch,
         stored: Vec<StoredFile>,
     ) -> Result<Vec<(Text, Option<u64>)>> {
         if self.files.len() > MAX_FILES && batch.written.is_empty() {

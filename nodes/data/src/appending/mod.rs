@@ -16,7 +16,7 @@ use kailash_core::{
 };
 use kailash_nodes_kit::fingerprint;
 
-use self::files::{Batch, OpenFiles, StoredFile, is_temporary};
+use self::files::{AppendBatch, OpenFiles, StoredFile, is_temporary};
 use super::{
     blocking_rows::{BlockingHandle, writer_outputs},
     growing_file::{GrowingFile, RowEncoder},
@@ -116,7 +116,7 @@ impl<A: Appender> AppendingStage<A> {
         let items: Vec<Item> = kept.chain(new).collect();
         let call =
             |(index, item): (usize, &Item)| Ok((chosen_path(index), (self.inputs_of)(&item.value, cx)?));
-        let batch = Batch::new(&*self.appender, items.iter().enumerate().map(call).collect());
+        let batch = AppendBatch::new(&*self.appender, items.iter().enumerate().map(call).collect());
         let batch = self.write_files(batch, cx, out).await?;
 
         for file_path in batch.closed {
@@ -145,7 +145,12 @@ impl<A: Appender> AppendingStage<A> {
     }
 
     /// Writes the rows of `batch` to their files, and announces those that need it.
-    async fn write_files(&mut self, mut batch: Batch, cx: &Context, out: &mut dyn Emit) -> Result<Batch> {
+    async fn write_files(
+        &mut self,
+        mut batch: AppendBatch,
+        cx: &Context,
+        out: &mut dyn Emit,
+    ) -> Result<AppendBatch> {
         loop {
             let stored_file = |file_path: &Text| StoredFile {
                 length: self.state.get(&length_key(file_path)).and_then(Value::as_u64),
