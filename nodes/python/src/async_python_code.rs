@@ -34,9 +34,9 @@ pub struct AsyncPythonCode {
     /// The trust level of the code. Restricted code cannot use files, sockets or processes.
     #[serde(default)]
     sandbox_mode: SandboxMode,
-    /// The timeout of one execution, in seconds. Defaults to the timeout of the host's Python pool, 30.
-    #[serde(default)]
-    timeout: Option<f64>,
+    /// The timeout of one execution, in seconds.
+    #[serde(default = "default_timeout")]
+    timeout: f64,
     /// Has no effect: the code starts its own tasks. A value other than the default 10 causes a warning.
     #[serde(default = "default_tasks")]
     max_concurrent_tasks: u32,
@@ -71,6 +71,10 @@ pub struct AsyncPythonCode {
     is_short_form: bool,
 }
 
+fn default_timeout() -> f64 {
+    30.0
+}
+
 fn default_tasks() -> u32 {
     10
 }
@@ -85,8 +89,9 @@ impl NodeType for AsyncPythonCode {
         self.is_short_form = setup.nesting.is_short_form();
         setup.effect = self.sandbox_mode.effect();
         script::set_outputs(self.outputs.as_deref(), setup);
-        time_limit(self.timeout, setup);
-        script::check_policy_timeout(self.timeout, setup);
+        time_limit(Some(self.timeout), setup);
+        // A stricter policy only shortens the default.
+        script::check_policy_timeout(setup.config.contains_key("timeout").then_some(self.timeout), setup);
         check_source(&self.code, self.max_code_lines, setup);
         if self.max_concurrent_tasks != default_tasks() {
             let issue = Issue::warning("python.no_effect", "`max_concurrent_tasks` has no effect here");
@@ -104,7 +109,7 @@ impl NodeType for AsyncPythonCode {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let timeout = self.timeout.and_then(|seconds| std::time::Duration::try_from_secs_f64(seconds).ok());
+        let timeout = std::time::Duration::try_from_secs_f64(self.timeout).ok();
         let code = self.code.as_str().into();
         let environment = ScriptEnvironment {
             variables: self.variables.clone(),
