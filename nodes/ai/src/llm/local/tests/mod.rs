@@ -90,7 +90,8 @@ async fn node_embeds_with_the_default_model_without_a_network_and_counts_tokens(
     let texts: Value = cases.iter().map(|case| Value::from(case.text.as_str())).collect();
     let tokens: u64 = cases.iter().map(|case| case.tokens.len() as u64).sum();
 
-    let config = value!({"provider": "local", "operation": "embed_batch", "batch_size": 2});
+    let config =
+        value!({"provider": "local", "operation": "embed_batch", "batch_size": 2, "allow_cut": true});
     let node = NodeTest::new::<Embedding>(config, &services).unwrap();
     let outputs = node.run(value!({"input_texts": texts})).await.unwrap();
     let vectors = outputs.get("embeddings").and_then(Value::as_list).unwrap();
