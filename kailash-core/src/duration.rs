@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 
-use crate::{Value, comparison::as_number};
+use crate::{Value, reading::as_number};
 
 /// Returns the duration that `value` states, or `None` if it states none or a negative one.
 #[must_use]

@@ -34,6 +34,7 @@ pub mod lru;
 mod memory;
 pub mod node;
 pub mod path_text;
+pub mod reading;
 mod registry;
 pub mod secrets;
 mod services;

@@ -4,7 +4,7 @@
 //! so every value counts that could be a time. The clock only has to be late enough.
 
 use jiff::{civil, tz::TimeZone};
-use kailash_core::{Value, Workflow, comparison::as_number, exec::Timestamp, time_text::ParsedTime};
+use kailash_core::{Value, Workflow, exec::Timestamp, reading::as_number, time_text::ParsedTime};
 
 use super::flow_test::TimedItems;
 

@@ -16,11 +16,12 @@ use super::{
     library::durations,
     misses,
 };
-use crate::value::{
-    comparison::{display_value, text_order},
-    number::Number,
-    order_check::{number_to_match, record_unordered},
-    time_key::text_equal,
+use crate::{
+    reading::{Number, text_equal},
+    value::{
+        comparison::{display_value, text_order},
+        order_check::{number_to_match, record_unordered},
+    },
 };
 
 /// Registers the filters and tests in `environment`.

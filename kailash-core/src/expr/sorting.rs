@@ -13,10 +13,9 @@ use super::{
     library::{Arguments, bind_optional},
     operators::{invalid_operation, items, lookup_path, number},
 };
-use crate::value::{
-    number::Number,
-    order_check::{OrderClass, check_classes},
-    time_key::TimeKey,
+use crate::{
+    reading::{Number, TimeKey},
+    value::order_check::{OrderClass, check_classes},
 };
 
 /// The steps charged per key, for the comparisons that involve it.

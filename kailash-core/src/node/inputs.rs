@@ -5,7 +5,7 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use super::Woken;
-use crate::{Error, Map, Result, Text, Value, comparison::as_number};
+use crate::{Error, Map, Result, Text, Value, reading::as_number};
 
 /// The input values of a node, indexed in the order of its declared inputs.
 #[derive(Clone, Debug, Default, PartialEq)]

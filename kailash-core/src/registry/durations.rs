@@ -167,7 +167,7 @@ fn find_in_forms<'s>(schema: &'s Json, look: &dyn Fn(&'s Json) -> Option<&'s Jso
 fn in_unit(text: &str, unit: TimeUnit) -> Option<Value> {
     let value = Value::from(text);
     // A bare number is already counted in the unit of its parameter.
-    if let Some(number) = crate::comparison::as_number(&value) {
+    if let Some(number) = crate::reading::as_number(&value) {
         return Some(number);
     }
 

@@ -5,9 +5,9 @@ use std::collections::HashSet;
 use super::Subflow;
 use crate::{
     Map, Text, Value,
-    comparison::parse_number,
     computed::{escape_data, mentions},
     nearest,
+    reading::parse_number,
     validate::Issue,
     workflow::{InputType, VarDraft},
 };

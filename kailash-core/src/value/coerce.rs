@@ -16,13 +16,11 @@ use serde::{
     forward_to_deserialize_any,
 };
 
-use super::{
-    Array, Map, Value,
-    comparison::{as_number, parse_number},
-    de::Mismatch,
-    to_value,
+use super::{Array, Map, Value, de::Mismatch, to_value};
+use crate::{
+    Error, Result,
+    reading::{as_number, parse_number},
 };
-use crate::{Error, Result};
 
 /// The length at which a message is cut, because serde quotes a mismatched text in full.
 const MAX_MESSAGE_CHARS: usize = 300;

@@ -4,7 +4,8 @@
 
 use std::cmp::Ordering;
 
-use super::{Value, number::Number};
+use super::Value;
+use crate::reading::Number;
 
 impl PartialEq for Value {
     fn eq(&self, other: &Self) -> bool {

@@ -18,17 +18,15 @@ use std::cmp::Ordering;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use super::order_check::{is_total_label, may_be_total_label};
 use super::{
-    Map, Value,
-    number::Number,
+    Value,
     order_check::{OrderClass, check_classes, number_to_match, record_unordered},
-    time_key::{TimeKey, compare_by_day, starts_with_date, text_equal},
 };
-pub use super::{
-    order_check::{is_missing_marker, is_total_label, may_be_total_label},
-    time_key::canonical_time,
+use crate::{
+    Error,
+    reading::{Number, TimeKey, compare_by_day, starts_with_date, text_equal},
 };
-use crate::{Error, Result, data_warnings::DataWarnings};
 
 /// How text is compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -226,103 +224,6 @@ impl PartialEq for SortKey<'_> {
 }
 
 impl Eq for SortKey<'_> {}
-
-/// Returns `value` as a number, parsing it if it is text. Integers beyond 64 bits become doubles.
-#[must_use]
-pub fn as_number(value: &Value) -> Option<Value> {
-    match value {
-        Value::Str(text) => parse_number(text),
-        Value::Int(_) | Value::UInt(_) | Value::Float(_) => Some(value.clone()),
-        _ => None,
-    }
-}
-
-/// Parses `text` as a number, as [`as_number`] does.
-#[must_use]
-pub fn parse_number(text: &str) -> Option<Value> {
-    Number::parse(text).map(Number::into_value)
-}
-
-/// Parses `text` as a number if that loses no character. Returns `None` for zip codes, phone numbers, codes such as
-/// `1E5`, and ids with more digits than a number can hold.
-#[must_use]
-pub fn plain_number(text: &str) -> Option<Value> {
-    /// The significant decimal digits that every double preserves.
-    const MAX_DIGITS: usize = 15;
-    let digits = text.strip_prefix('-').unwrap_or(text);
-    let leading_zero = digits.len() > 1 && digits.starts_with('0') && !digits.starts_with("0.");
-    let simple = digits.starts_with(|c: char| c.is_ascii_digit())
-        && digits.ends_with(|c: char| c.is_ascii_digit())
-        && digits.bytes().all(|b| b.is_ascii_digit() || b == b'.');
-    if leading_zero || !simple {
-        return None;
-    }
-    match Number::parse(text)?.into_value() {
-        Value::Float(_) if digits.len() > MAX_DIGITS + 1 || !digits.contains('.') => None,
-        number => Some(number),
-    }
-}
-
-/// Returns the form in which `key` is matched, or `None` if it has that form. `1.0` and `"1"` become `1`, also in lists
-/// and maps, and `"01"` stays. The partitions of stored flows depend on this rule.
-#[doc(hidden)]
-#[must_use]
-pub fn matching_form(key: &Value) -> Option<Value> {
-    match key {
-        Value::Float(_) => key.as_i64().map(Value::Int),
-        Value::Str(text) => key_number(text),
-        Value::List(parts) => {
-            let mut matched = None;
-            for (index, part) in parts.iter().enumerate() {
-                if let Some(part) = matching_form(part) {
-                    matched.get_or_insert_with(|| parts.to_vec())[index] = part;
-                }
-            }
-            matched.map(Value::list)
-        }
-        Value::Map(parts) => {
-            let mut matched = None;
-            for (name, part) in parts.iter() {
-                if let Some(part) = matching_form(part) {
-                    matched.get_or_insert_with(|| Map::clone(parts)).insert(name.clone(), part);
-                }
-            }
-            matched.map(Value::from)
-        }
-        _ => None,
-    }
-}
-
-/// Returns the number that `text` stands for in a key. A whole number is an integer.
-#[doc(hidden)]
-#[must_use]
-pub fn key_number(text: &str) -> Option<Value> {
-    if !text.starts_with(|c: char| c.is_ascii_digit() || c == '-') {
-        return None;
-    }
-
-    let number = match text.bytes().filter(|byte| *byte == b'.').count() {
-        0 => plain_number(text)?,
-        // A key such as `1.250` is not calculated with, so its point puts no result in doubt.
-        1 => DataWarnings::default().collect(|| plain_number(text))?,
-        // Such as the version `10.100.200`, whose points separate no thousands.
-        _ => return None,
-    };
-    Some(number.as_i64().map_or(number, Value::Int))
-}
-
-/// Returns the key by which rows with this value are looked up. Numbers use their shortest text, so `7`, `7.0` and
-/// `"7"` are the same key, and `"007"` is a different one. Equal times are the same key.
-///
-/// # Errors
-/// Kind `Invalid` for a value that JSON cannot represent.
-pub fn key_text(value: &Value) -> Result<String> {
-    match (matching_form(value), value.as_str().and_then(canonical_time)) {
-        (Some(matched), _) => matched.to_json(),
-        (None, Some(time)) => Value::from(time).to_json(),
-        (None, None) => value.to_json(),
-    }
-}
 
 /// Returns the error for a non-numeric operand, with the value in its message.
 #[must_use]

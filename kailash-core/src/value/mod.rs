@@ -27,7 +27,6 @@ mod kind;
 mod literal;
 mod map;
 mod map_iter;
-pub(crate) mod number;
 #[doc(hidden)]
 pub mod order_check;
 mod path;
@@ -35,7 +34,6 @@ mod ser;
 mod serializer;
 mod size;
 mod text;
-pub(crate) mod time_key;
 
 use std::sync::Arc;
 

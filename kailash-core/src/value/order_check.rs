@@ -1,8 +1,9 @@
 //! Recognises the values that have no order among numbers and times, and records their warnings.
 
-use super::{Value, comparison::display_value, data_warnings::record, number::Number, time_key::TimeKey};
+use super::{Value, comparison::display_value, data_warnings::record};
 use crate::{
     Error,
+    reading::{Number, TimeKey, is_missing_marker},
     time_text::{DateOrder, ParsedTime},
 };
 
@@ -13,13 +14,6 @@ const ZONE: &str = "compare.zone";
 /// The way out for a value that is not read as a number or a time.
 pub const READING_HINT: &str =
     "give the column a type in the reader, convert the values with `Map`, or filter such items out first";
-
-/// What devices, loggers and spreadsheets write in place of a value.
-#[rustfmt::skip]
-const MISSING_MARKERS: [&str; 22] = [
-    "", "-", "--", "---", "?", "na", "n/a", "n.a.", "nan", "-nan", "null", "none", "nil", "missing",
-    "offline", "unavailable", "unknown", "#n/a", "#div/0!", "#num!", "#ref!", "#value!",
-];
 
 #[rustfmt::skip]
 const TOTAL_LABELS: [&str; 15] = [
@@ -42,13 +36,6 @@ pub fn may_be_total_label(text: &str) -> bool {
     is_total_label(text)
         || is_total_label(first_word)
         || matches!(text, "All" | "Alle" | "合计" | "总计" | "合計" | "Итого" | "Всего")
-}
-
-/// Returns whether `text` stands for a missing value, such as `n/a` or `unavailable`.
-#[must_use]
-pub fn is_missing_marker(text: &str) -> bool {
-    let text = text.trim();
-    MISSING_MARKERS.iter().any(|marker| marker.eq_ignore_ascii_case(text))
 }
 
 /// Returns whether a person takes `text` for a number or a time: `21 °C`, `$5`, `1,250`, `9:30` or `01/02/2024`.

@@ -9,7 +9,7 @@ use std::{
     sync::Mutex,
 };
 
-use kailash_core::{Path, comparison::matching_form, exec::Distinct, locks::MutexExt, node::Item};
+use kailash_core::{Path, exec::Distinct, locks::MutexExt, node::Item, reading::matching_form};
 use serde::Serialize;
 
 use super::codec;

@@ -16,7 +16,7 @@ use std::{
 };
 
 use kailash_core::{
-    Path, Value, comparison::matching_form, locks::MutexExt, node::Item, workflow::Link as LinkConfig,
+    Path, Value, locks::MutexExt, node::Item, reading::matching_form, workflow::Link as LinkConfig,
 };
 use tokio::sync::Notify;
 

@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-pub use kailash_core::comparison::{as_number, parse_number};
+pub use kailash_core::reading::{as_number, parse_number};
 use kailash_core::{Error, Result, Value, comparison::Comparison};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

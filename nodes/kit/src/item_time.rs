@@ -7,8 +7,9 @@ use jiff::{
 };
 use kailash_core::{
     Error, Result, Value,
-    comparison::{as_number, display_value},
+    comparison::display_value,
     data_warnings,
+    reading::as_number,
     time_text::{DateOrder, ParsedTime, parse_zone},
 };
 

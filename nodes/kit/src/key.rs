@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use kailash_core::{Error, Map, Result, Text, Value, comparison::matching_form, expr::Expr, node::Role};
+use kailash_core::{Error, Map, Result, Text, Value, expr::Expr, node::Role, reading::matching_form};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -1,6 +1,6 @@
 //! Converts between the bits of a number in a machine and its scaled value.
 
-use kailash_core::{Value, comparison::as_number};
+use kailash_core::{Value, reading::as_number};
 
 use crate::reading::widened;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use kailash_core::{Error, Map, Result, Value, comparison::parse_number, from_value, nearest, node::Role};
+use kailash_core::{Error, Map, Result, Value, from_value, nearest, node::Role, reading::parse_number};
 use kailash_nodes_data::table::{
     Table, TableSettings,
     edited::{plain_name, read_settled, trim_cell},

@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use kailash_core::{
     Error, Kind, Map, Result, Value,
-    comparison::{as_number, not_a_number},
+    comparison::not_a_number,
     data_warnings::reporting,
     expr::Expr,
     import::SdkNode,
     node::{Body, BuildContext, Inputs, NodeType, Outputs, Role, Setup, Spec},
     ports,
+    reading::as_number,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;

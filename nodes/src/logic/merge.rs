@@ -4,10 +4,10 @@ use std::collections::HashMap;
 
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Retry, Value,
-    comparison::key_text,
     import::SdkNode,
     node::{Body, BuildContext, Context, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec},
     ports,
+    reading::key_text,
 };
 use kailash_nodes_kit::field::Field;
 use schemars::JsonSchema;

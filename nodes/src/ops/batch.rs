@@ -2,10 +2,10 @@
 
 use kailash_core::{
     Error, ErrorKind, Kind, Path, Result, Retry, Text, Value,
-    comparison::matching_form,
     import::SdkNode,
     node::{Body, BuildContext, Context, Inputs, NodeType, Outputs, Role, Setup, Spec},
     ports,
+    reading::matching_form,
     validate::Issue,
 };
 use schemars::JsonSchema;

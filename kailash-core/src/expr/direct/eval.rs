@@ -6,11 +6,10 @@ use crate::{
     Value,
     columns::{Cell, Decimal},
     expr::budget::LARGE_TEXT_BYTES,
+    reading::{Number, text_equal},
     value::{
         comparison::text_order,
-        number::Number,
         order_check::{number_to_match, record_unordered},
-        time_key::text_equal,
     },
 };
 

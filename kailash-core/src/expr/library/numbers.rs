@@ -5,7 +5,7 @@ use minijinja::{Error, State, Value, filters, value::Kwargs};
 use super::{Arguments, bad_value, bind, formats};
 use crate::{
     expr::operators::{as_float, coerce_number, invalid_operation, items, number},
-    value::number::Number,
+    reading::Number,
 };
 
 pub(super) fn real(value: &Value) -> Result<f64, Error> {

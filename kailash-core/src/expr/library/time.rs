@@ -16,8 +16,8 @@ use minijinja::{Error, Value, value::Kwargs};
 use super::{Arguments, bad_value, bind, durations, numbers, or_default};
 use crate::{
     expr::{EvaluationTime, budget, operators::invalid_operation},
+    reading::starts_with_date,
     time_text::{ParsedTime, parse_zone},
-    value::time_key::starts_with_date,
 };
 
 /// The work of reading or writing one time.

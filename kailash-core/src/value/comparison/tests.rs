@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::{data_warnings::DataWarnings, value};
+use crate::{data_warnings::DataWarnings, reading::*, value};
 
 const NUMBER: Comparison = Comparison::Number;
 

@@ -2,9 +2,9 @@
 
 use kailash_core::{
     Error, Result, Text, Value,
-    comparison::is_missing_marker,
     data_warnings::{self, DataWarnings},
     expr::PartialExpr,
+    reading::is_missing_marker,
 };
 use kailash_nodes_kit::field::{ITEM, missing_step};
 

@@ -8,9 +8,10 @@ use std::collections::HashMap;
 use kailash_core::{
     Error, ErrorKind, Map, Reservation, Result, Retry, Text, Value,
     columns::Cell,
-    comparison::{Comparison, SortKey, canonical_time, key_number, matching_form},
+    comparison::{Comparison, SortKey},
     data_warnings::{DataWarnings, SEPARATORS},
     node::Context,
+    reading::{canonical_time, key_number, matching_form},
 };
 use kailash_nodes_kit::field::{Field, at_item};
 

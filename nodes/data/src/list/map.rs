@@ -3,13 +3,14 @@
 use kailash_core::{
     Error, Kind, Result, Size, Text, Value,
     columns::{Column, Columns, segments},
-    comparison::{as_number, not_a_number},
+    comparison::not_a_number,
     data_warnings::reporting,
     node::{
         Body, BuildContext, Context, Inputs, NodeType, Outcome, Outputs, Role, Run, Setup, Spec,
         StreamAdapter,
     },
     ports,
+    reading::as_number,
 };
 use kailash_nodes_kit::field::{CANCEL_CHECK_ITEMS, Field, at_item, record_columns, with_streamed_item};
 use schemars::JsonSchema;

@@ -12,12 +12,11 @@ use std::{collections::HashSet, fmt};
 use kailash_core::{
     Error, Result, Size, Text, Value,
     columns::Cell,
-    comparison::{
-        Comparison, SortKey, as_number, display_value, is_missing_marker, parse_number, plain_number,
-    },
+    comparison::{Comparison, SortKey, display_value},
     data_warnings::record,
     node::Role,
     order_check::{READING_HINT, record_unreadable, resembles_measure},
+    reading::{as_number, is_missing_marker, parse_number, plain_number},
 };
 use kailash_nodes_kit::field::Field;
 use schemars::JsonSchema;

@@ -5,8 +5,9 @@
 use kailash_core::{
     Error, Value,
     columns::{Cell, Columns, Decimal, segments},
-    comparison::{is_total_label, may_be_total_label, parse_number},
+    comparison::{is_total_label, may_be_total_label},
     node::Context,
+    reading::parse_number,
 };
 use kailash_nodes_kit::field::Field;
 

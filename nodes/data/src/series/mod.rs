@@ -6,11 +6,7 @@ mod logged_model;
 #[cfg(test)]
 mod tests;
 
-use kailash_core::{
-    Registry, Result,
-    comparison::{as_number, not_a_number},
-    expr::PartialExpr,
-};
+use kailash_core::{Registry, Result, comparison::not_a_number, expr::PartialExpr, reading::as_number};
 
 use crate::keyed::{Event, KeyedSettings, TimeBase, eval_unless_gap, is_gap};
 

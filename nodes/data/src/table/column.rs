@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use kailash_core::{Error, Result, Text, Value, columns::Cell, comparison::is_missing_marker};
+use kailash_core::{Error, Result, Text, Value, columns::Cell, reading::is_missing_marker};
 
 use super::{
     number::{NumberFormat, ParsedNumber},

@@ -2,7 +2,7 @@
 
 mod series;
 
-use kailash_core::{Error, Result, columns::Decimal, comparison::is_missing_marker};
+use kailash_core::{Error, Result, columns::Decimal, reading::is_missing_marker};
 
 use self::series::SeriesProfile;
 use super::{

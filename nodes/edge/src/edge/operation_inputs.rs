@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use kailash_core::{
     Error, Result, Text, Value,
-    comparison::as_number,
     node::{Inputs, MAIN_PORT, Ports},
+    reading::as_number,
 };
 use kailash_nodes_kit::{output_form::OutputForm, seconds::seconds};
 

@@ -3,10 +3,7 @@
 use std::ops::Range;
 
 use jiff::tz::TimeZone;
-use kailash_core::{
-    Error, Result, Value,
-    comparison::{as_number, display_value},
-};
+use kailash_core::{Error, Result, Value, comparison::display_value, reading::as_number};
 use kailash_edge::plant::history::Micros;
 use kailash_nodes_kit::{
     item_time::read_time,

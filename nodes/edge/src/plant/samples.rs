@@ -5,9 +5,10 @@ use std::{borrow::Cow, sync::Arc};
 use jiff::tz::TimeZone;
 use kailash_core::{
     Error, Map, Result, Text, Value,
-    comparison::{as_number, display_value},
+    comparison::display_value,
     data_warnings,
     expr::Expr,
+    reading::as_number,
     secrets::{is_sensitive_name, mask_data, mask_known},
 };
 use kailash_edge::plant::history::{MAX_TEXT_BYTES, Micros, Quality, Sample, SampleValue};

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use kailash_core::{
     Error, Reservation, Result, Size, Text, Value,
-    comparison::matching_form,
     node::{Context, StageState},
+    reading::matching_form,
 };
 
 /// What an entry takes beside its name and its value: its places in the table of entries and in that of changes.

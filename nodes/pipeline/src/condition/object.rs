@@ -4,8 +4,9 @@ use std::{cmp::Ordering, sync::Arc};
 
 use kailash_core::{
     Error, List, Map, Text, Value,
-    comparison::{Comparison, SortKey, as_number, display_value},
+    comparison::{Comparison, SortKey, display_value},
     data_warnings::record,
+    reading::as_number,
 };
 
 use super::budget::{EvalResult, WorkBudget, raise};

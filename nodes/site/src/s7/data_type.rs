@@ -1,6 +1,6 @@
 //! The data types of a PLC, and the conversion between their bytes and values.
 
-use kailash_core::{Value, comparison::as_number};
+use kailash_core::{Value, reading::as_number};
 
 use super::times::{CalendarType, big_endian, decode_s5_time, encode_s5_time};
 use crate::number_format::{NumberEncoding, NumberFormat, Scaling, as_flag};

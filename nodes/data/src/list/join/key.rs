@@ -3,7 +3,7 @@
 //! Two texts match if they are identical or the same time, and two numbers if they are equal. A text matches a number
 //! if it parses as that number. The normalized form therefore depends on which key values are text on each side.
 
-use kailash_core::{Error, Result, Text, Value, comparison::canonical_time};
+use kailash_core::{Error, Result, Text, Value, reading::canonical_time};
 use kailash_nodes_kit::compare::parse_number;
 
 use super::super::field::Field;

@@ -8,7 +8,7 @@
 //! 100  103  9000   104        the same for a leap
 //! ```
 
-use kailash_core::{Value, comparison::as_number};
+use kailash_core::{Value, reading::as_number};
 
 /// The share of its value by which a counter may dip, unless a tolerance is set.
 const DEFAULT_TOLERANCE: f64 = 0.1;

@@ -7,10 +7,12 @@ use std::sync::Arc;
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    comparison::{Comparison, as_number, is_missing_marker, not_a_number},
+    comparison::{Comparison, not_a_number},
     expr::PartialExpr,
     node::{Body, BuildContext, Item, NodeType, Role, Setup, Spec, StateSetting},
-    ports, value,
+    ports,
+    reading::{as_number, is_missing_marker},
+    value,
 };
 use kailash_nodes_kit::field::ITEM;
 use serde::{Deserialize, Serialize};

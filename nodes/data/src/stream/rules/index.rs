@@ -3,9 +3,7 @@
 use std::collections::HashMap;
 
 use kailash_core::{
-    Error, Result, Text, Value,
-    comparison::{as_number, display_value},
-    node::Context,
+    Error, Result, Text, Value, comparison::display_value, node::Context, reading::as_number,
 };
 use kailash_nodes_kit::field::Field;
 use smallvec::SmallVec;

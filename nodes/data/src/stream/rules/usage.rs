@@ -5,8 +5,8 @@
 use std::{collections::HashMap, sync::Mutex, time::Duration};
 
 use kailash_core::{
-    Error, Map, Text, Value, comparison::as_number, data_warnings, exec::Monotonic, locks::MutexExt,
-    node::Context,
+    Error, Map, Text, Value, data_warnings, exec::Monotonic, locks::MutexExt, node::Context,
+    reading::as_number,
 };
 use kailash_nodes_kit::field::Field;
 

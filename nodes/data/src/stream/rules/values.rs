@@ -1,10 +1,7 @@
 //! Reads the values of an item that rules compare, and leaves out its gaps.
 
 use kailash_core::{
-    Result, Value,
-    comparison::{as_number, not_a_number},
-    data_warnings,
-    expr::PartialExpr,
+    Result, Value, comparison::not_a_number, data_warnings, expr::PartialExpr, reading::as_number,
 };
 use kailash_nodes_kit::field::Field;
 

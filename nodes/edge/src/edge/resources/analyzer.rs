@@ -2,10 +2,11 @@
 
 use kailash_core::{
     Kind, Map, Result,
-    comparison::as_number,
     import::SdkNode,
     node::{Effect, NodeType, Output, Spec},
-    ports, value,
+    ports,
+    reading::as_number,
+    value,
 };
 use kailash_edge::resources::{
     Allocation, Routine,

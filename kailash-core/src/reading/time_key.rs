@@ -14,7 +14,7 @@ const DATE_BYTES: usize = 10;
 pub(crate) struct TimeKey {
     /// The instant. A time without an offset counts as UTC.
     pub(crate) instant: Timestamp,
-    pub(super) has_offset: bool,
+    pub(crate) has_offset: bool,
 }
 
 impl TimeKey {
@@ -40,7 +40,7 @@ impl TimeKey {
     }
 
     /// Returns whether the order of two times depends on the zone that one of them lacks.
-    pub(super) fn needs_zone(self, other: Self) -> bool {
+    pub(crate) fn needs_zone(self, other: Self) -> bool {
         self.has_offset != other.has_offset
             && self.instant.as_second().abs_diff(other.instant.as_second()) <= MAX_OFFSET_SECONDS
     }
@@ -53,7 +53,7 @@ pub(crate) fn starts_with_date(text: &str) -> bool {
 }
 
 /// Returns whether one text is an ISO 8601 date, and the other starts with one. They compare by the day as written.
-pub(super) fn compare_by_day(a: &str, b: &str) -> bool {
+pub(crate) fn compare_by_day(a: &str, b: &str) -> bool {
     a.len().min(b.len()) == DATE_BYTES && starts_with_date(a) && starts_with_date(b)
 }
 

@@ -2,8 +2,47 @@
 
 use std::cmp::Ordering;
 
-use super::{Value, data_warnings};
-use crate::columns::{Cell, Decimal};
+use crate::{
+    Value,
+    columns::{Cell, Decimal},
+    data_warnings,
+};
+
+/// Returns `value` as a number, parsing it if it is text. Integers beyond 64 bits become doubles.
+#[must_use]
+pub fn as_number(value: &Value) -> Option<Value> {
+    match value {
+        Value::Str(text) => parse_number(text),
+        Value::Int(_) | Value::UInt(_) | Value::Float(_) => Some(value.clone()),
+        _ => None,
+    }
+}
+
+/// Parses `text` as a number, as [`as_number`] does.
+#[must_use]
+pub fn parse_number(text: &str) -> Option<Value> {
+    Number::parse(text).map(Number::into_value)
+}
+
+/// Parses `text` as a number if that loses no character. Returns `None` for zip codes, phone numbers, codes such as
+/// `1E5`, and ids with more digits than a number can hold.
+#[must_use]
+pub fn plain_number(text: &str) -> Option<Value> {
+    /// The significant decimal digits that every double preserves.
+    const MAX_DIGITS: usize = 15;
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    let leading_zero = digits.len() > 1 && digits.starts_with('0') && !digits.starts_with("0.");
+    let simple = digits.starts_with(|c: char| c.is_ascii_digit())
+        && digits.ends_with(|c: char| c.is_ascii_digit())
+        && digits.bytes().all(|b| b.is_ascii_digit() || b == b'.');
+    if leading_zero || !simple {
+        return None;
+    }
+    match Number::parse(text)?.into_value() {
+        Value::Float(_) if digits.len() > MAX_DIGITS + 1 || !digits.contains('.') => None,
+        number => Some(number),
+    }
+}
 
 /// A number. Integers are exact up to 38 digits, so that long ids in text do not become equal.
 #[derive(Clone, Copy, Debug)]

@@ -1,0 +1,53 @@
+//! Which values are true or false.
+
+use std::cmp::Ordering;
+
+use super::Number;
+use crate::Value;
+
+const WORDS: [(&str, bool); 6] =
+    [("true", true), ("false", false), ("yes", true), ("no", false), ("on", true), ("off", false)];
+
+/// Returns whether `value` is true or false: a boolean, a number, which is false if it is zero, or a text that spells
+/// one of these. Returns `None` for anything else, such as `STOPPED`.
+#[must_use]
+pub fn truth(value: &Value) -> Option<bool> {
+    match value {
+        Value::Bool(truth) => Some(*truth),
+        Value::Str(text) => text_truth(text),
+        number => is_nonzero(Number::from_value(number)?),
+    }
+}
+
+/// Returns the [`truth`] of a text.
+#[must_use]
+pub fn text_truth(text: &str) -> Option<bool> {
+    let text = text.trim();
+    match WORDS.iter().find(|(word, _)| word.eq_ignore_ascii_case(text)) {
+        Some((_, truth)) => Some(*truth),
+        None => is_nonzero(Number::parse(text)?),
+    }
+}
+
+fn is_nonzero(number: Number) -> Option<bool> {
+    number.order(Number::Int(0)).map(Ordering::is_ne)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::value;
+
+    #[test]
+    fn only_booleans_numbers_and_their_words_are_true_or_false() {
+        for (expected, values) in [
+            (Some(true), value!([true, "TRUE", " on ", "Yes", 1, "1", "-2,5"])),
+            (Some(false), value!([false, "false", "OFF", "no", 0, "0", "0.0"])),
+            (None, value!([null, "", "STOPPED", "offline", (f64::NAN), [1]])),
+        ] {
+            for value in values.as_list().unwrap() {
+                assert_eq!(truth(value), expected, "{value:?}");
+            }
+        }
+    }
+}
