@@ -10,7 +10,7 @@ use std::{
 
 use kailash_core::{
     Error, ErrorKind, Result,
-    exec::{Monotonic, Timestamp},
+    exec::{Clock, Monotonic, Timestamp},
     locks::MutexExt,
     node::{Context, PeerCheck},
 };
@@ -119,7 +119,7 @@ pub(super) struct PeerStatus {
     /// The failure of the latest attempt, if the peer is its cause.
     attempt: Option<Error>,
     /// When the node became connected or lost its connection. `None` until either is known.
-    since: Option<Timestamp>,
+    since: Option<(Timestamp, Monotonic)>,
     pub(super) first_pull: FirstPull,
 }
 
@@ -140,17 +140,17 @@ impl PeerStatus {
         self.reported.as_ref().or(self.attempt.as_ref())
     }
 
-    fn update(&mut self, now: Timestamp, change: impl FnOnce(&mut Self)) {
+    fn update(&mut self, clock: &dyn Clock, change: impl FnOnce(&mut Self)) {
         let was_lost = self.loss().is_some();
         change(self);
         if self.since.is_none() || self.loss().is_some() != was_lost {
-            self.since = Some(now);
+            self.since = Some((clock.now(), clock.monotonic()));
         }
     }
 
     /// Records what the node says about its connection.
-    pub(super) fn report(&mut self, state: Result<(), &Error>, now: Timestamp) {
-        self.update(now, |status| {
+    pub(super) fn report(&mut self, state: Result<(), &Error>, clock: &dyn Clock) {
+        self.update(clock, |status| {
             if status.first_pull == FirstPull::Connecting {
                 status.first_pull = FirstPull::Reported;
             }
@@ -161,13 +161,13 @@ impl PeerStatus {
 
     /// Records whether the latest attempt has reached the peer. A report of a loss outlasts it, because a source may
     /// still emit what it had received.
-    pub(super) fn record_attempt(&mut self, state: Result<(), &Error>, now: Timestamp) {
-        self.update(now, |status| status.attempt = state.err().cloned());
+    pub(super) fn record_attempt(&mut self, state: Result<(), &Error>, clock: &dyn Clock) {
+        self.update(clock, |status| status.attempt = state.err().cloned());
     }
 
     /// Records that a source was closed after `error`. Its reports end with it.
-    pub(super) fn record_closed(&mut self, error: &Error, now: Timestamp) {
-        self.update(now, |status| {
+    pub(super) fn record_closed(&mut self, error: &Error, clock: &dyn Clock) {
+        self.update(clock, |status| {
             status.reported = None;
             status.attempt = Some(error.clone());
         });
@@ -179,7 +179,13 @@ impl PeerStatus {
 
     pub(super) fn connection(&self) -> Option<PeerConnection> {
         let reason = self.loss().map(|error| error.message().to_owned());
-        Some(PeerConnection { is_connected: reason.is_none(), since: self.since?, reason })
+        Some(PeerConnection { is_connected: reason.is_none(), since: self.since?.0, reason })
+    }
+
+    /// Returns since when the node is connected, if it is.
+    pub(super) fn connected_at(&self) -> Option<Monotonic> {
+        let (_, since) = self.since?;
+        self.loss().is_none().then_some(since)
     }
 }
 
@@ -334,4 +340,26 @@ pub(super) async fn watch_peer(control: FlowControl, index: usize, cx: Context) 
         () = flow.wait_for_phase(FlowPhase::Stopping) => {}
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::exec::ManualClock;
+
+    use super::*;
+
+    #[test]
+    fn connection_counts_from_the_end_of_its_last_loss() {
+        let clock = ManualClock::default();
+        let mut peer = PeerStatus::default();
+        peer.report(Err(&Error::invalid("config.invalid", "refused")), &clock);
+        assert_eq!(peer.connected_at(), None);
+
+        clock.advance(Duration::from_secs(3));
+        let connected_at = clock.monotonic();
+        peer.report(Ok(()), &clock);
+        clock.advance(Duration::from_secs(1));
+        peer.record_attempt(Ok(()), &clock);
+        assert_eq!(peer.connected_at(), Some(connected_at));
+    }
 }

@@ -121,15 +121,15 @@ impl NodeCounters {
 
     /// Records what the node, or the check of its peer, says about its connection.
     pub(super) fn report_connection(&self, state: Result<(), &Error>) {
-        self.peer.locked().report(state, self.clock.now());
+        self.peer.locked().report(state, &*self.clock);
     }
 
     /// Records that a source has been pulled for the first time since it was opened, or was closed after an error.
     pub(super) fn record_pull(&self, result: Result<(), &Error>) {
         match result {
             _ if !self.has_peer => {}
-            Ok(()) => self.peer.locked().record_attempt(Ok(()), self.clock.now()),
-            Err(error) => self.peer.locked().record_closed(error, self.clock.now()),
+            Ok(()) => self.peer.locked().record_attempt(Ok(()), &*self.clock),
+            Err(error) => self.peer.locked().record_closed(error, &*self.clock),
         }
     }
 
@@ -137,7 +137,7 @@ impl NodeCounters {
     pub(super) fn record_retry(&self, error: &Error) {
         self.record_failed(0, error);
         if self.has_peer && matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout) {
-            self.peer.locked().record_attempt(Err(error), self.clock.now());
+            self.peer.locked().record_attempt(Err(error), &*self.clock);
         }
     }
 
@@ -191,7 +191,7 @@ impl NodeCounters {
             self.is_failing.store(false, Relaxed);
             let mut peer = self.peer.locked();
             if peer.has_failed_attempt() {
-                peer.record_attempt(Ok(()), self.clock.now());
+                peer.record_attempt(Ok(()), &*self.clock);
             }
         }
     }

@@ -173,13 +173,9 @@ impl Round {
             return !source.has_failed || reach < Reach::Peers;
         }
 
-        let connection = flow.counters[node].peer.locked().connection();
-        let Some(connection) = connection.filter(|connection| connection.is_connected) else {
+        let Some(connected_at) = flow.counters[node].peer.locked().connected_at() else {
             return reach < Reach::Peers;
         };
-        // The distance also ends the grace if the clock has been set back.
-        let connected_micros = flow.clock.now().unix_micros().abs_diff(connection.since.unix_micros());
-        u128::from(connected_micros) >= BROKER_GRACE.as_micros()
-            && flow.clock.monotonic() >= source.settles_at
+        flow.clock.monotonic() >= connected_at.after(BROKER_GRACE).max(source.settles_at)
     }
 }
