@@ -10,6 +10,7 @@ mod number;
 mod quality;
 mod time_key;
 mod truth;
+mod typed;
 
 pub use self::{
     gap::{is_gap, is_missing_marker},
@@ -18,6 +19,7 @@ pub use self::{
     quality::Quality,
     time_key::canonical_time,
     truth::{text_truth, truth},
+    typed::typed_number,
 };
 pub(crate) use self::{
     number::Number,
