@@ -38,6 +38,7 @@ nodes:
         - {chart: "*.temperature", unit: °C, span: 7d}
         - {timeline: "*.state", span: 8h, stale: 1h}
         - {number: "*.setpoint", min: 20, max: 260, step: 5, unit: °C, confirm: true, stale: 1h}
+        - {number: "*.order", min: 0, max: 9223372036854775807, confirm: true, stale: 1h}
         - {switch: "*.fan", stale: 1h}
         - {table: ["*.temperature", "*.setpoint"], stale: 1h}
   write:
@@ -106,6 +107,12 @@ fn wait_for_value(browser: &mut Browser, name: &str, state: &str, text: &str) {
 fn wait_for_attribute(browser: &mut Browser, selector: &str, attribute: &str, value: &str) {
     let element = format!("document.querySelector({})", json!(selector));
     browser.wait_until(&format!("{element}.getAttribute('{attribute}') === '{value}'"));
+}
+
+/// The browser logs each request that the host refuses.
+fn assert_only_refusals(browser: &mut Browser) {
+    let log = browser.take_errors();
+    assert!(log.iter().all(|line| line.contains("status of 422")), "{log:?}");
 }
 
 /// Waits until the flow has written `count` presses, and returns all that it has written.
@@ -216,7 +223,8 @@ fn controls_send_checked_values_and_show_what_the_machine_reports() {
     let mut browser = open_panel(&host);
     browser.enter(FIELD, "900");
     browser.click(SET);
-    browser.wait_for_text("Not sent: enter 20 to 260 °C");
+    browser.wait_for_text("Not sent: oven1.setpoint takes a number from 20 to 260, not 900");
+    assert_only_refusals(&mut browser);
 
     // A new oven changes the layout in the middle of the typing.
     browser.js(&format!("document.querySelector({}).value = ''", json!(FIELD)));
@@ -241,6 +249,60 @@ fn controls_send_checked_values_and_show_what_the_machine_reports() {
     wait_for_attribute(&mut browser, FAN, "aria-checked", "false");
     report(&host, "oven1.fan", &json!(true));
     wait_for_attribute(&mut browser, FAN, "aria-checked", "true");
+    assert_eq!(browser.take_errors(), [""; 0]);
+}
+
+#[test]
+fn typed_number_is_confirmed_and_sent_as_the_host_reads_it() {
+    const FIELD: &str = "[aria-label='New value of oven1 order']";
+    const SEND: &str = "[aria-label='Set oven1 order']";
+    const LARGE: i64 = (1 << 53) + 1;
+    let host = start_oven("Oven line");
+    let mut browser = open_panel(&host);
+    report(&host, "oven1.order", &json!(LARGE));
+    wait_for_value(&mut browser, "oven1.order", "good", "9007199254740993");
+
+    browser.enter(FIELD, "1.200");
+    browser.click(SEND);
+    browser.wait_for_text("Not sent: 1.200 has two readings: write 1200 or 1.2");
+
+    browser.js(&format!("document.querySelector({}).value = ''", json!(FIELD)));
+    browser.enter(FIELD, "21,5");
+    wait_for_attribute(&mut browser, SEND, "aria-disabled", "false");
+    browser.click(SEND);
+    browser.wait_for_text("Set oven1 order to 21.5?");
+    browser.click(".question .first");
+    browser.wait_for_text("Sent, waiting for the machine");
+    assert_eq!(wait_for_presses(&host, 1)[0]["value"], 21.5);
+
+    wait_for_attribute(&mut browser, SEND, "aria-disabled", "false");
+    browser.click("[aria-label='Raise oven1 order']");
+    browser.click(SEND);
+    browser.wait_for_text("Set oven1 order to 9007199254740994?");
+    browser.click(".question .first");
+    assert_eq!(wait_for_presses(&host, 2)[1]["value"], LARGE + 1);
+    assert_only_refusals(&mut browser);
+}
+
+#[test]
+fn unknown_word_is_neither_on_nor_off() {
+    let host = start_oven("Oven line");
+    let mut browser = open_panel(&host);
+
+    report(&host, "oven1.door", &json!("STOPPED"));
+    wait_for_value(&mut browser, "oven1.door", "good", "STOPPED");
+    assert_eq!(browser.js("document.querySelectorAll('.lamp.lit').length"), 0);
+    report(&host, "oven1.door", &json!("no"));
+    wait_for_value(&mut browser, "oven1.door", "good", "Off");
+    report(&host, "oven1.door", &json!("YES"));
+    browser.wait_until("document.querySelector('.lamp.lit')");
+
+    report(&host, "oven1.fan", &json!("RUNNING"));
+    wait_for_value(&mut browser, "oven1.fan", "good", "RUNNING");
+    browser.click(FAN);
+    browser.wait_for_text("Switch oven1 fan on or off?");
+    browser.click(".question button:nth-child(2)");
+    assert_eq!(wait_for_presses(&host, 1), [json!({"name": "oven1.fan", "value": false})]);
     assert_eq!(browser.take_errors(), [""; 0]);
 }
 

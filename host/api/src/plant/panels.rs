@@ -9,14 +9,14 @@ use axum::{
     response::Response,
 };
 use futures_util::StreamExt;
-use kailash_core::Text;
+use kailash_core::{Text, Value};
 use kailash_edge::plant::{
     history::unknown_series,
     panels::{Panel, PressRequest},
 };
 use kailash_host_base::keys::Scope::{Execute, Read};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{
@@ -65,6 +65,12 @@ pub(super) fn routes() -> Vec<Route> {
             api.named("watchPanelCameras", "Stream the frames of the cameras of a panel")
                 .with(returns_videos)
                 .with(panel_in_path)
+        }),
+        Route::get("/panels/{panel}/number", number).access(Read, ByPanel).describe(|api| {
+            api.named("readPanelNumber", "Read a typed number as a press would, without sending it")
+                .with(panel_in_path)
+                .query::<TypedNumberQuery>()
+                .returns::<TypedNumber>(200, "The field allows the number.")
         }),
         Route::post("/panels/{panel}/presses", press).access(Execute, ByPanel).describe(|api| {
             api.named("pressControl", "Press a control of a panel")
@@ -115,6 +121,26 @@ struct ListedPanel {
     title: Text,
     /// The flow that has it.
     flow: Text,
+}
+
+/// The query parameters for reading a typed number.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct TypedNumberQuery {
+    /// The name of the number field.
+    name: String,
+    /// The position of its widget, if several have that name.
+    widget: Option<usize>,
+    /// What a person has typed, such as `21,5`.
+    text: String,
+}
+
+/// What a typed text means.
+#[derive(Serialize, JsonSchema)]
+struct TypedNumber {
+    /// The number that a press with this text sends.
+    #[schemars(with = "f64")]
+    value: Value,
 }
 
 /// Says that a press counts.
@@ -190,6 +216,19 @@ async fn video(
     let frames = video_events(&app.0.host, &panel.spec.flow, |node| panel.shows_camera(node))?;
     let permit = StreamPermit::acquire(&app, &caller)?;
     Ok(event_stream(permit, frames.take_until(async move { panel.closed().await })))
+}
+
+async fn number(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    query: Result<Query<TypedNumberQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let panel = panel_of(&app, &caller, &name)?;
+    let query = parse_query(query)?;
+
+    let value = panel.read_number(&query.name, query.widget, query.text.into())?;
+    json_response(StatusCode::OK, &TypedNumber { value })
 }
 
 async fn press(

@@ -51,6 +51,8 @@ pub(super) struct Series {
 pub struct LiveValue {
     /// The value, which is null if the quality is `bad`.
     pub value: Value,
+    /// Whether the value is true or false. Null if it is neither, as for the word `STOPPED`.
+    pub truth: Option<bool>,
     /// Its quality.
     pub quality: Quality,
     /// The time of its sample.
@@ -104,7 +106,14 @@ impl Series {
         let stale_after = usual_distance.saturating_mul(MISSED_SAMPLES).max(MIN_STALE_AFTER).min(self.hold);
 
         let Point { time, value, quality } = self.newest();
-        LiveValue { value, quality, time, age_s: age.as_secs_f64(), stale_after_s: stale_after as f64 / 1e6 }
+        LiveValue {
+            truth: kailash_core::reading::truth(&value),
+            value,
+            quality,
+            time,
+            age_s: age.as_secs_f64(),
+            stale_after_s: stale_after as f64 / 1e6,
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, Text, exec::Timestamp, locks::MutexExt};
+use kailash_core::{Error, ErrorKind, Result, Retry, Text, Value, exec::Timestamp, locks::MutexExt};
 use tokio::sync::watch;
 
 use self::queue::PressQueue;
@@ -81,6 +81,15 @@ impl Panel {
     #[must_use]
     pub fn shows_camera(&self, node: &str) -> bool {
         self.spec.widgets.iter().any(|widget| widget.camera.as_deref() == Some(node))
+    }
+
+    /// Returns the number that a press of the field `name` would send for the typed `text`. `widget` is as in a press.
+    ///
+    /// # Errors
+    /// Those of a press with that text as its value.
+    pub fn read_number(&self, name: &str, widget: Option<usize>, text: Text) -> Result<Value> {
+        let (control, _) = press::find_control(&self.spec.widgets, name, widget)?;
+        press::check_value(control, name, &text.into())
     }
 
     /// Checks a press, and waits until the flow has stored it. Returns it, and whether it had been stored before.

@@ -20,8 +20,8 @@ fn widget(kind: WidgetKind, name: &str) -> Widget {
         label: None,
         unit: None,
         decimals: None,
-        min: Some(20.0),
-        max: Some(260.0),
+        min: Some(20.into()),
+        max: Some(260.into()),
         step: Some(0.1),
         span_s: 0.0,
         ahead_s: 0.0,
@@ -111,7 +111,9 @@ async fn press_beyond_the_declaration_is_refused() {
     for (fields, code) in [
         (value!({"value": 260.1}), "press.range"),
         (value!({"value": 180.05}), "press.range"),
-        (value!({"value": "180"}), "press.range"),
+        (value!({"value": "260,1"}), "press.range"),
+        (value!({"value": "hot"}), "press.range"),
+        (value!({"value": "180.000"}), "number.ambiguous"),
         (value!({"value": true}), "press.range"),
         (value!({"confirmed": false}), "press.unconfirmed"),
         (value!({"name": "heat.a"}), "press.control"),
@@ -123,6 +125,36 @@ async fn press_beyond_the_declaration_is_refused() {
     ] {
         assert_eq!(fixture.press(fields.clone()).await.unwrap_err().code(), code, "{fields}");
     }
+}
+
+#[tokio::test]
+async fn press_sends_the_number_that_its_text_was_read_as() {
+    let fixture = Fixture::new();
+    let read = fixture.open.panel.read_number("a.set", None, "21,5".into()).unwrap();
+    assert_eq!(read, value!(21.5));
+
+    let take = async {
+        fixture.open.wait_for_press().await;
+        let taken = fixture.open.take_presses();
+        taken.receipts.into_iter().for_each(Receipt::confirm);
+        taken.new
+    };
+    let (pressed, sent) = tokio::join!(fixture.press(value!({"value": "21,5"})), take);
+    pressed.unwrap();
+    assert_eq!(sent[0].value, read);
+}
+
+#[test]
+fn large_whole_number_is_checked_with_all_its_digits() {
+    let mut field = widget(WidgetKind::Number, "order");
+    field.min = Some(1.into());
+    field.max = Some(Value::Int(9_007_199_254_740_995));
+    field.step = Some(2.0);
+    let check = |text: &str| press::check_value(&field, "order", &text.into());
+
+    assert_eq!(check("9007199254740993").unwrap().to_string(), "9007199254740993");
+    assert!(check("9007199254740994").unwrap_err().message().contains("steps of 2"));
+    assert!(check("9007199254740996").unwrap_err().message().contains("to 9007199254740995"));
 }
 
 #[test]

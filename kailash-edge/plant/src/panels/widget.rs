@@ -73,9 +73,11 @@ pub struct Widget {
     /// The number of decimal places.
     pub decimals: Option<u8>,
     /// The lowest number of its scale, or that it can send.
-    pub min: Option<f64>,
+    #[schemars(with = "Option<f64>")]
+    pub min: Option<Value>,
     /// The highest such number.
-    pub max: Option<f64>,
+    #[schemars(with = "Option<f64>")]
+    pub max: Option<Value>,
     /// The distance between the numbers that it can send.
     pub step: Option<f64>,
     /// How far a chart or a timeline looks back, in seconds.

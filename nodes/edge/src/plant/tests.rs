@@ -99,6 +99,7 @@ fn widget_with_a_setting_that_would_be_ignored_is_refused() {
         (value!({"value": "a", "confirm": true}), "`confirm` does not go with `value`"),
         (value!({"number": "a", "min": 0}), "`number` needs `min` and `max`"),
         (value!({"gauge": "a", "min": 1, "max": 1}), "less than `max`"),
+        (value!({"gauge": "a", "min": "low", "max": 1}), "must be numbers"),
         (value!({"switch": "*.fan", "reports": "running"}), "`reports` must have a `*`"),
         (value!({"chart": []}), "names no series"),
         (value!({"chart": "*.*"}), "no name of a series"),

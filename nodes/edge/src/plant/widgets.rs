@@ -1,7 +1,8 @@
 //! Reads the entries of a panel's `show`.
 
-use kailash_core::node::Role;
-use kailash_core::{Error, Result, Text, Value};
+use std::cmp::Ordering;
+
+use kailash_core::{Error, Result, Text, Value, comparison::Comparison, node::Role};
 use kailash_edge::plant::{
     NamePattern,
     panels::{LampColor, Widget, WidgetKind},
@@ -70,9 +71,11 @@ pub(super) struct WidgetConfig {
     /// The number of decimal places to show.
     decimals: Option<u8>,
     /// The lowest number of the scale, or that can be sent.
-    min: Option<f64>,
+    #[schemars(with = "Option<f64>")]
+    min: Option<Value>,
     /// The highest such number.
-    max: Option<f64>,
+    #[schemars(with = "Option<f64>")]
+    max: Option<Value>,
     /// The distance between the numbers that can be sent.
     step: Option<f64>,
     /// How far a chart or a timeline looks back at first. Defaults to `1h`.
@@ -128,8 +131,8 @@ impl WidgetConfig {
             label: self.label.clone(),
             unit: self.unit.clone(),
             decimals: self.decimals,
-            min: self.min,
-            max: self.max,
+            min: self.min.clone(),
+            max: self.max.clone(),
             step: self.step,
             span_s: self.span.map_or(DEFAULT_SPAN_S, seconds),
             ahead_s: self.ahead.map_or(0.0, seconds),
@@ -198,8 +201,12 @@ impl WidgetConfig {
     }
 
     fn check_numbers(&self, kind: WidgetKind, keyword: &str) -> Result<()> {
-        match (self.min, self.max) {
-            (Some(min), Some(max)) if min >= max => {
+        // The limits are values, because a float would round a large whole number.
+        if [&self.min, &self.max].into_iter().flatten().any(|limit| limit.as_f64().is_none()) {
+            return Err(invalid("`min` and `max` must be numbers".to_owned()));
+        }
+        match (&self.min, &self.max) {
+            (Some(min), Some(max)) if Comparison::Number.order(min, max) != Some(Ordering::Less) => {
                 return Err(invalid("`min` must be less than `max`".to_owned()));
             }
             (None, _) | (_, None) if matches!(kind, WidgetKind::Gauge | WidgetKind::Number) => {

@@ -36,7 +36,7 @@ export async function api(path, options) {
   const response = await request(path, options);
   if (!response.ok) throw await problemOf(response);
   const text = await response.text();
-  return text ? exact(text) : null;
+  return text ? parseJson(text) : null;
 }
 
 /** Sends JSON text. */
@@ -52,7 +52,8 @@ export const pathOf = (...segments) => `/${segments.map(encodeURIComponent).join
 
 export async function problemOf(response) {
   const { status } = response;
-  return new Problem(status, await response.json().catch(() => ({ detail: `the host returned status ${status}` })));
+  const body = response.text().then(parseJson);
+  return new Problem(status, await body.catch(() => ({ detail: `the host returned status ${status}` })));
 }
 
 // Browsers that expose a number's source also have `rawJSON`.
@@ -61,7 +62,7 @@ BigInt.prototype.toJSON = function () {
 };
 
 /** Parses JSON; integers that would be rounded become BigInts. */
-function exact(text) {
+export function parseJson(text) {
   return JSON.parse(text, (_, value, context) => {
     const source = context?.source;
     const rounded = typeof value === "number" && !Number.isSafeInteger(value) && /^-?\d+$/.test(source ?? "");

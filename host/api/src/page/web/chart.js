@@ -3,7 +3,7 @@
 import { valueScale } from "./axis.js";
 import { fill, h, svg } from "./dom.js";
 import { area, line, styleOfSeries, swatch } from "./drawing.js";
-import { valueText, withUnit } from "./format.js";
+import { numberOf, valueText, withUnit } from "./format.js";
 import { figure, nameOfItem, titleOf } from "./indicators.js";
 import { Series } from "./series.js";
 import { MAX_ITEMS, placed, trend } from "./trend.js";
@@ -80,8 +80,8 @@ function extremesOf(series, { from, to }) {
 }
 
 /** The declared range is always shown. The scale grows beyond it, so that no spike is cut off. */
-function scaleOf({ min, max }, low, high) {
-  const ends = [low, high, min, max].filter(Number.isFinite);
+function scaleOf({ min = null, max = null }, low, high) {
+  const ends = [low, high, numberOf(min), numberOf(max)].filter(Number.isFinite);
   if (ends.length === 0) return valueScale(0, 1);
   return valueScale(Math.min(...ends), Math.max(...ends));
 }

@@ -1,6 +1,6 @@
 // Reads, buffers and dispatches host events. Uses fetch, because the key is sent in a header.
 
-import { problemOf, request } from "./api.js";
+import { parseJson, problemOf, request } from "./api.js";
 import { hostTime } from "./format.js";
 import { untilShown, whileShown } from "./visibility.js";
 
@@ -72,7 +72,7 @@ export async function readEvents(body, onEvent, alive = () => {}) {
     for (const line of lines) {
       const [, field, text] = /^([^:]*)(?::\s?(.*))?$/.exec(line.replace(/\r$/, "")) ?? [];
       if (line.trim() === "") {
-        if (data.length > 0) onEvent(name, JSON.parse(data.join("\n")));
+        if (data.length > 0) onEvent(name, parseJson(data.join("\n")));
         name = "";
         data = [];
       } else if (field === "event") name = text;

@@ -22,6 +22,8 @@ export function field(name, schema, required) {
   const about = { id, "aria-required": String(required), "aria-describedby": `${id}-doc ${id}-fault` };
   const typed = { ...about, ...RAW, placeholder: preset };
   const choices = type === "boolean" ? [true, false] : schema.enum;
+  // The number pad of a phone may lack the minus and the point of JSON.
+  const hasOnlyDigits = type === "integer" && schema.minimum >= 0;
   const control = choices
     ? h(
         "select",
@@ -36,7 +38,7 @@ export function field(name, schema, required) {
         ),
       )
     : type === "integer" || type === "number"
-      ? h("input", { ...typed, inputmode: "decimal" })
+      ? h("input", { ...typed, inputmode: hasOnlyDigits && "numeric" })
       : h("textarea", { ...typed, rows: 1 });
   const fault = h("div.fault", { id: `${id}-fault`, "aria-live": "polite" });
   const element = h(

@@ -104,11 +104,16 @@ export function roughSpan(ms) {
   return `${Math.floor(ms / 86_400_000)} days`;
 }
 
+/** Returns a value of a series as a number to draw, or null. The host has decided: what it sends as text is no number. */
+export const numberOf = (value) => (value === null || typeof value === "string" ? null : Number(value));
+
 /** Formats a value of a series. Without `decimals`, a fraction is rounded to about four digits. */
 export function valueText(value, decimals) {
   if ((value ?? null) === null) return "–";
   if (typeof value === "boolean") return value ? "On" : "Off";
   if (typeof value !== "number") return String(value);
+  // Such a number is a statistic, or the browser has rounded it. An exact one is a BigInt.
+  if (Math.abs(value) > Number.MAX_SAFE_INTEGER) return `≈${value}`;
 
   let text = String(Math.abs(value) >= 1000 ? Math.round(value) : Number(value.toPrecision(4)));
   if (typeof decimals === "number") text = value.toFixed(Math.min(decimals, 20));

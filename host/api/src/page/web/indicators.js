@@ -1,7 +1,7 @@
 // The widgets that show present values: numbers, gauges, lamps and tables.
 
 import { fill, h, setText, svg } from "./dom.js";
-import { roughSpan, valueText } from "./format.js";
+import { numberOf, roughSpan, valueText } from "./format.js";
 
 const FLAGS = { bad: "Bad", uncertain: "Uncertain", missing: "No value", offline: "Not live" };
 /** Three quarters of a circle, open at the bottom. */
@@ -15,8 +15,6 @@ export function nameOfItem({ columns }, { key, column }) {
   return columns.length > 1 ? `${key} ${columns[column]}` : key;
 }
 
-export const isOn = (value) => Boolean(value) && !["0", "false", "off"].includes(String(value).toLowerCase());
-
 /** The present value of an item, with a word for each reason not to trust it. Its `update` returns the reading. */
 export function figure(widget, item, source) {
   const isOnOff = widget.kind === "lamp" || widget.kind === "switch";
@@ -27,26 +25,28 @@ export function figure(widget, item, source) {
 
   function update() {
     const reading = source.readingOf(item.series, widget);
-    const { value, state, ageMs } = reading;
-    setText(number, valueText(isOnOff && value !== null ? isOn(value) : value, widget.decimals));
+    const { value, truth, state, ageMs } = reading;
+    setText(number, valueText(isOnOff ? (truth ?? value) : value, widget.decimals));
     setText(flag, state === "stale" ? `Stale ${roughSpan(ageMs)}` : (FLAGS[state] ?? ""));
     if (element.dataset.state !== state) element.dataset.state = state;
+    element.classList.toggle("on-or-off", state === "good" && truth !== null);
     return reading;
   }
   return { element, update };
 }
 
 export function gauge(widget, item, source) {
-  const min = widget.min ?? 0;
-  const max = widget.max ?? 100;
+  const min = Number(widget.min ?? 0);
+  const max = Number(widget.max ?? 100);
   const present = figure(widget, item, source);
   const bar = svg("path", { class: "filled", d: ARC, pathLength: 100 });
   const dial = svg("svg", { viewBox: "0 0 100 86", "aria-hidden": "true" }, svg("path", { d: ARC }), bar);
-  const element = h("div.gauge", dial, present.element, h("p.quiet", h("span", min), h("span", max)));
+  const ends = h("p.quiet", h("span", widget.min ?? min), h("span", widget.max ?? max));
+  const element = h("div.gauge", dial, present.element, ends);
 
   function update() {
     const { value } = present.update();
-    const share = (Number(value ?? min) - min) / (max - min) || 0;
+    const share = ((numberOf(value) ?? min) - min) / (max - min) || 0;
     const dashes = `${(Math.min(Math.max(share, 0), 1) * 100).toFixed(1)} 200`;
     if (bar.getAttribute("stroke-dasharray") !== dashes) bar.setAttribute("stroke-dasharray", dashes);
     element.classList.toggle("beyond", share < 0 || share > 1);
@@ -59,8 +59,8 @@ export function lamp(widget, item, source) {
   const element = h("div.lamp", { "data-color": widget.color }, h("i"), present.element);
 
   function update() {
-    const { value, state } = present.update();
-    element.classList.toggle("lit", state === "good" && isOn(value));
+    const { truth, state } = present.update();
+    element.classList.toggle("lit", state === "good" && truth === true);
   }
   return { element, update };
 }

@@ -31,7 +31,7 @@ function line(event) {
 
 function text({ attempt = 1, data = {} }) {
   const parts = Object.entries(data).map(([name, value]) => {
-    if (name.endsWith("_ms")) return span(value);
+    if (name.endsWith("_ms")) return span(Number(value));
     if (value?.length === 0) return "";
     return typeof value === "string" ? value : `${name.replace("_", " ")} ${value}`;
   });

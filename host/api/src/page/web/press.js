@@ -1,4 +1,4 @@
-// Sends a press to the host, and finds out whether it has counted.
+// Sends a press to the host, and finds out what it would send and whether it has counted.
 
 import { api } from "./api.js";
 
@@ -10,6 +10,12 @@ const RETRY_MS = 6000;
 function randomId() {
   const bytes = crypto.getRandomValues(new Uint8Array(16));
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+/** Returns the number that the host reads in the `text` of a field, or throws why the field does not take it. */
+export async function readNumber(source, { widget, name, text }) {
+  const query = new URLSearchParams({ widget, name, text });
+  return (await api(`${source.path}/number?${query}`, { signal: AbortSignal.timeout(ATTEMPT_MS) })).value;
 }
 
 /** Returns the `outcome`, which is `stored`, `refused` or `unknown`, and for a refusal its `problem`. */

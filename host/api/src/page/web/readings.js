@@ -8,16 +8,16 @@ import { hostTime } from "./format.js";
 const SILENCE_MS = 3000;
 const MAX_WAIT_MS = 3000;
 
-/** Returns the value of a sample with its state: `good`, `uncertain`, `stale`, `bad`, `missing` or `offline`. */
+/** Returns the value of a sample with its state: `good`, `uncertain`, `stale`, `bad`, `missing` or `offline`.
+ * Its quality, and its `truth` of true, false or null, are as the host has read them. */
 export function judge(sample, { isLive, staleS }) {
-  if (!sample) return { value: null, state: "missing" };
+  if (!sample) return { value: null, truth: null, state: "missing" };
   const ageMs = sample.age_s * 1000 + performance.now() - sample.arrivedAt;
 
   let state = sample.quality;
   if (!isLive) state = "offline";
   else if (state !== "bad" && ageMs > (staleS ?? sample.stale_after_s ?? Infinity) * 1000) state = "stale";
-  else if (state !== "bad" && sample.value === null) state = "missing";
-  return { value: sample.value, state, ageMs };
+  return { value: sample.value, truth: sample.truth, state, ageMs };
 }
 
 export class PanelSource {

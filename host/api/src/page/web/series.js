@@ -2,6 +2,7 @@
 
 import { api } from "./api.js";
 import { runsOf } from "./drawing.js";
+import { numberOf } from "./format.js";
 
 const HOUR_MS = 3_600_000;
 const TIMEOUT_MS = 20_000;
@@ -24,8 +25,6 @@ function queued(path, signal) {
   lanes[lane] = answer.then(ignore, ignore);
   return answer;
 }
-
-const numberOf = (value) => (value === null || typeof value === "string" ? null : Number(value));
 
 export class Series {
   /** One point for each interval. Live samples change the points, and never add one. */

@@ -25,18 +25,19 @@ export function strips(widget, source, signal) {
   /** The states in the order of their first appearance, so that each keeps its look. */
   const states = [];
 
-  function styleOf(text) {
-    if (text === "Off") return "state-off";
+  function styleOf(value) {
+    if (value === false) return "state-off";
+    const text = valueText(value, widget.decimals);
     if (!states.includes(text) && states.length < MAX_STATES) states.push(text);
     return states.includes(text) ? `state-${states.indexOf(text) % STYLES}` : "state-off";
   }
 
-  const showLegend = redraw(legend, (texts) => texts.map((text) => h("li", h(`i.${styleOf(text)}`), text)));
+  const showLegend = redraw(legend, (entries) => entries.map(([text, style]) => h("li", h(`i.${style}`), text)));
 
   function draw(range) {
     const x = range.placer();
     const width = frame.surface.clientWidth;
-    const seen = new Set();
+    const seen = new Map();
 
     for (const { series, strip } of rows) {
       const pieces = [];
@@ -47,10 +48,11 @@ export function strips(widget, source, signal) {
 
         const text = valueText(run[0].last, widget.decimals);
         const fits = ((end - start) / 100) * width > (text.length + 2) * PIXELS_PER_LETTER;
-        const piece = placed(h(`i.${styleOf(text)}`, fits && h("span", text)), start);
+        const style = styleOf(run[0].last);
+        const piece = placed(h(`i.${style}`, fits && h("span", text)), start);
         piece.style.width = `${end - start}%`;
         pieces.push(piece);
-        seen.add(text);
+        seen.set(text, style);
       }
       fill(strip, pieces);
     }

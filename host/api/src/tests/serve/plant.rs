@@ -172,6 +172,19 @@ async fn key_for_a_panel_reaches_what_that_shows_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn typed_number_is_read_for_a_confirmation_or_refused_with_its_spellings() {
+    let site = Site::start().await;
+    site.report("a.set", 100).await;
+    let tablet = site.panel_client("read,execute", "ovens");
+
+    assert_eq!(tablet.get("/panels/ovens/number?name=a.set&text=21,5").await.1, json!({"value": 21.5}));
+
+    let (status, refusal) = tablet.get("/panels/ovens/number?name=a.set&text=21.500").await;
+    assert_eq!(status, 422);
+    assert_eq!(refusal["detail"], "`21.500` has two readings: write `21500` or `21.5`");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn page_of_another_origin_cannot_press() {
     let site = Site::start().await;
     site.report("a.set", 100).await;
