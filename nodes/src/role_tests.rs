@@ -194,3 +194,19 @@ fn types_with_an_address_act_outside_the_host_and_logs_do_not() {
         }
     }
 }
+
+#[cfg(feature = "http")]
+#[test]
+fn only_the_content_of_a_request_is_plain_data() {
+    let content = ["body", "json_data", "data", "variables", "message", "messages"];
+    let registry = catalog();
+
+    for name in ["HTTPRequest", "RateLimitedAPI", "RESTClient", "GraphQL", "WebSocket"] {
+        let registered = registry.get(name).unwrap();
+        for input in registered.spec().ports.inputs.iter() {
+            if registered.role(&input.name) == Some(Role::Data) {
+                assert!(content.contains(&input.name.as_str()), "{name}.{}", input.name);
+            }
+        }
+    }
+}

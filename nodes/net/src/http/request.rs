@@ -74,7 +74,7 @@ ports! {
         ),
         METHOD as Selector: with_default(Kind::Text, "GET", "GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS"),
         HEADERS as Selector: optional(Kind::Map, "Headers by name. Use `auth` for secrets."),
-        PARAMS as Data: optional(Kind::Map, "Query parameters by name; a list repeats the parameter."),
+        PARAMS as Selector: optional(Kind::Map, "Query parameters by name; a list repeats the parameter."),
         BODY as Data: optional(
             Kind::Any,
             "The request body: text, bytes, or a map, list or other value that is sent as JSON.",

@@ -336,6 +336,7 @@ async fn execute_key_chooses_no_target() {
         (json!({"nested": {"place": "a.txt"}}), "it chooses the file"),
         (json!({"fetch": {"method": "DELETE"}}), "it chooses the selector"),
         (json!({"method": "DELETE"}), "it chooses the selector"),
+        (json!({"fetch": {"params": {"customer": "other"}}}), "it chooses the selector"),
     ] {
         let (status, response) = execute(&server, &key, "targets", &json!({"inputs": inputs})).await;
         assert_eq!(status, StatusCode::FORBIDDEN, "{response}");

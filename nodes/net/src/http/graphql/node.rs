@@ -58,7 +58,7 @@ ports! {
         // Values belong in `variables`, where they cannot change the query.
         QUERY as Statement: required(Kind::Text, "The GraphQL document: a query or a mutation."),
         VARIABLES as Data: optional(Kind::Map, "The values of the query's variables, by name."),
-        OPERATION_NAME as Data: optional(Kind::Text, "The operation to execute, if the query has several."),
+        OPERATION_NAME as Selector: optional(Kind::Text, "The operation to execute, if the query has several."),
         HEADERS as Selector: optional(Kind::Map, "Headers by name. Use `auth` for secrets."),
     }
     pub(super) outputs Out {

@@ -85,8 +85,8 @@ ports! {
             "The path below the base URL, with `{name}` for path parameters.",
         ),
         METHOD as Selector: with_default(Kind::Text, "GET", "GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS"),
-        PATH_PARAMS as Data: optional(Kind::Map, "The values of `{name}` in the resource, by name."),
-        QUERY_PARAMS as Data: optional(Kind::Map, "Query parameters by name; a list repeats the parameter."),
+        PATH_PARAMS as Selector: optional(Kind::Map, "The values of `{name}` in the resource, by name."),
+        QUERY_PARAMS as Selector: optional(Kind::Map, "Query parameters by name; a list repeats the parameter."),
         HEADERS as Selector: optional(Kind::Map, "Headers by name. Use `auth` for secrets."),
         DATA as Data: optional(
             Kind::Any,
