@@ -155,6 +155,13 @@ impl Setup<'_> {
         self.nesting.constant_start(input)
     }
 
+    /// Returns whether the node stands in a document of the Kailash SDK for Python, whose results it then keeps.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_translated(&self) -> bool {
+        self.nesting.is_translated
+    }
+
     /// Returns the node's `into`, for a type that [places its answer](Spec::places_answer).
     #[doc(hidden)]
     #[must_use]

@@ -29,7 +29,7 @@ pub struct Nesting {
     pub(super) vars: Rc<Vars>,
     is_short_form: bool,
     /// Whether this document or one around it was translated from the SDK, whose rules it then keeps.
-    pub(super) is_translated: bool,
+    pub(crate) is_translated: bool,
     folder: Rc<Path>,
     /// The documents from files, which all levels share.
     pub(crate) files: Rc<RefCell<DocumentFiles>>,

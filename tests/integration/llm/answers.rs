@@ -116,3 +116,25 @@ async fn answer_that_the_server_cuts_off_fails_the_run_unless_that_is_expected()
         assert_eq!(output.status.success(), succeeds, "{document:?}: {output:?}");
     }
 }
+
+#[tokio::test]
+async fn sdk_document_accepts_a_cut_without_a_key_in_its_config() {
+    let cut = json!({"message": {"content": "The oven is"}, "done": true, "done_reason": "length"});
+    let server = ScriptedServer::start(move |_| reply(200, cut.clone())).await;
+    let config = calling(&server, value!({"prompt": "hi"}));
+    let document =
+        value!({"nodes": [{"id": "ask", "type": "LLMAgentNode", "config": config}], "connections": []});
+
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("sdk.json"), document.to_json().unwrap()).unwrap();
+    let kailash = async |arguments: &[&str]| {
+        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_kailash"));
+        let output = command.args(arguments).current_dir(&folder).output().await.unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+
+    let converted = kailash(&["convert", "sdk.json"]).await;
+    assert!(!converted.contains("allow_cut"), "{converted}");
+    kailash(&["run", "sdk.json"]).await;
+}

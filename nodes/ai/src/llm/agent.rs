@@ -80,7 +80,6 @@ impl NodeType for LlmAgent {
         const COSTS: &str = "the node has no prices; the host's metrics and the output `usage` count tokens";
         let any_bool = || [true.into(), false.into()];
         SdkNode::new()
-            .set("allow_cut", true)
             .rename("timeout", "timeout_s")
             .only("tools", value!([]), TOOLS)
             .only("tool_execution_config", value!({}), TOOLS)
@@ -106,6 +105,9 @@ impl NodeType for LlmAgent {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        // The SDK accepts a cut. Its import writes no key for that, because 0.2.0 could not load it after a rollback.
+        self.allow_cut |= setup.is_translated();
+
         node_config::validate(&self.server()?, false, setup)?;
         generation_config(setup.config.get("generation_config"))?;
         messages(setup.config.get("messages")).map(drop)

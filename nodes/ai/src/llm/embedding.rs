@@ -119,7 +119,6 @@ impl NodeType for Embedding {
     fn sdk(_: &str) -> SdkNode {
         const CACHE: &str = "the node has no cache; put a `Cache` node before it";
         SdkNode::new()
-            .set("allow_cut", true)
             .rename("timeout", "timeout_s")
             .only(
                 "mcp_resource_uri",
@@ -133,6 +132,9 @@ impl NodeType for Embedding {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        // The SDK accepts a cut. Its import writes no key for that, because 0.2.0 could not load it after a rollback.
+        self.allow_cut |= setup.is_translated();
+
         node_config::validate(&self.server()?, true, setup)?;
         if !(1..=MAX_BATCH_SIZE).contains(&self.batch_size) {
             let message = format!("`batch_size` must be from 1 to {MAX_BATCH_SIZE}, not {}", self.batch_size);
