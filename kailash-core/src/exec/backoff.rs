@@ -1,6 +1,9 @@
 //! The retry policy that all components share: attempts, backoff and jitter.
 
-use std::time::Duration;
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    time::Duration,
+};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -100,6 +103,18 @@ impl RetryPolicy {
         };
         Some(delay.mul_f64(factor).max(requested))
     }
+}
+
+/// Returns the `random` of [`RetryPolicy::next_delay`] for `seed`, which names a client and its attempt. A replay thus
+/// computes the same delay.
+#[doc(hidden)]
+#[must_use]
+pub fn jitter_of(seed: impl Hash) -> f64 {
+    let mut hasher = DefaultHasher::new();
+    seed.hash(&mut hasher);
+    #[expect(clippy::cast_precision_loss, reason = "53 bits fit a double exactly")]
+    let fraction = (hasher.finish() >> 11) as f64 / (1_u64 << 53) as f64;
+    fraction
 }
 
 /// The endless sequence of doubling delays behind a [`RetryPolicy`], for a loop that decides itself when to give up.

@@ -12,9 +12,9 @@ mod priority;
 mod run_log;
 mod steady_time;
 
-#[doc(hidden)]
-pub use backoff::RetryDelays;
 pub use backoff::{Backoff, Jitter, RetryPolicy};
+#[doc(hidden)]
+pub use backoff::{RetryDelays, jitter_of};
 pub use blob::{BlobRef, BlobStore, MemoryBlobStore};
 pub use breaker::{Admitted, Breaker, BreakerPolicy, BreakerState};
 pub use clock::{Clock, ManualClock, Monotonic, SystemClock, Timestamp};

@@ -1,16 +1,11 @@
 //! Runs one unit under its policies: circuit breaker, timeout, and retries with backoff.
 
-use std::{
-    hash::{DefaultHasher, Hash, Hasher},
-    pin::pin,
-    sync::Arc,
-    time::Duration,
-};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId,
     event::EventKind,
-    exec::{Admitted, Breaker, Monotonic, NodeOptions},
+    exec::{Admitted, Breaker, Monotonic, NodeOptions, jitter_of},
     node::{CallLimits, Context, Inputs, Outcome, UnitKey},
 };
 use tracing::Span;
@@ -205,11 +200,7 @@ pub(crate) fn timeout_error(limit: Duration) -> Error {
 
 /// Returns a deterministic number in [0, 1) for an attempt, so that a replay computes the same backoff.
 pub(crate) fn jitter(run: RunId, unit: UnitKey, attempt: u32) -> f64 {
-    let mut hasher = DefaultHasher::new();
-    (run, unit, attempt).hash(&mut hasher);
-    #[expect(clippy::cast_precision_loss, reason = "53 bits fit a double exactly")]
-    let fraction = (hasher.finish() >> 11) as f64 / (1_u64 << 53) as f64;
-    fraction
+    jitter_of((run, unit, attempt))
 }
 
 /// A call that a circuit breaker admitted. A call that is dropped early counts as neither success nor failure.

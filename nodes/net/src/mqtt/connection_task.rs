@@ -4,7 +4,10 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use kailash_core::{Error, Result, Retry};
+use kailash_core::{
+    Error, Result, Retry,
+    exec::{Backoff, Jitter, RetryPolicy, jitter_of},
+};
 use rumqttc::{AsyncClient, ConnAck, ConnectionError, Event, EventLoop, Packet};
 use tokio::{
     sync::{oneshot, watch},
@@ -13,13 +16,12 @@ use tokio::{
 
 use super::{
     announcer::Announcer,
-    backoff::Backoff,
     closing::ClosingConnection,
     connection::{BrokerCapabilities, ConnectionStatus, SessionOptions},
     error,
     inbox::SubscriptionInbox,
     linger::LingerPolicy,
-    session_watch::SessionWatch,
+    session_watch::{MIN_STABLE_UPTIME, SessionWatch},
     transport::BrokerTransport,
     version::{self, ProtocolVersion},
 };
@@ -27,6 +29,14 @@ use super::{
 /// How many packets rumqttc reads or writes at a time. At every acknowledgement it scans the packets that wait for the
 /// broker's Receive Maximum, so a larger batch would be slower.
 pub(super) const PACKET_BATCH: usize = 64;
+
+const RECONNECT_POLICY: RetryPolicy = RetryPolicy {
+    max_attempts: u32::MAX,
+    delay_ms: 100,
+    max_delay_ms: 5000,
+    backoff: Backoff::Exponential,
+    jitter: Jitter::Equal,
+};
 
 /// The task that maintains a connection to a broker.
 pub(super) struct ConnectionTask {
@@ -43,7 +53,8 @@ pub(super) struct ConnectionTask {
     is_negotiating: bool,
     /// Whether the broker has granted the subscription in its current session.
     is_subscribed: bool,
-    backoff: Backoff,
+    /// Consecutive attempts without a stable connection.
+    attempts: u32,
     session_watch: SessionWatch,
     /// When the current connection was established.
     connected_at: Option<Instant>,
@@ -79,7 +90,7 @@ impl ConnectionTask {
             is_v311,
             is_negotiating: version == ProtocolVersion::Auto,
             is_subscribed: false,
-            backoff: Backoff::default(),
+            attempts: 0,
             session_watch: SessionWatch::new(session.persistent),
             connected_at: None,
             pending_capabilities: None,
@@ -262,7 +273,7 @@ impl ConnectionTask {
     }
 
     fn log_connection(&self, session_present: bool) {
-        if self.backoff.attempts > 0 {
+        if self.attempts > 0 {
             tracing::info!(
                 target: "kailash_nodes::mqtt::connection_task",
                 broker = self.broker,
@@ -308,11 +319,15 @@ impl ConnectionTask {
             subscription.record_loss(loss.at(self.broker.clone()));
         }
 
+        let was_stable = uptime.is_some_and(|uptime| uptime >= MIN_STABLE_UPTIME);
+        self.attempts = if was_stable { 1 } else { self.attempts + 1 };
+
         let client_id = self.events.options.client_id();
-        let Some(wait) = self.backoff.next_delay(&error, uptime, &client_id) else {
+        let random = jitter_of((&client_id, self.attempts));
+        let Some(wait) = RECONNECT_POLICY.next_delay(self.attempts, &error, random) else {
             return Err(error.with_retry(Retry::Never));
         };
-        if uptime.is_some() || self.backoff.attempts.is_power_of_two() {
+        if uptime.is_some() || self.attempts.is_power_of_two() {
             let hint = error.hint();
             tracing::warn!(
                 target: "kailash_nodes::mqtt::connection_task",

@@ -3,7 +3,6 @@
 mod address;
 mod announcer;
 mod backlog;
-mod backoff;
 mod clients;
 mod closing;
 mod codec;

@@ -5,7 +5,10 @@ use std::time::Duration;
 use kailash_core::Error;
 use rumqttc::ConnAck;
 
-use super::{backoff::MIN_STABLE_UPTIME, error};
+use super::error;
+
+/// A connection that is lost sooner than this counts as a failed attempt.
+pub(super) const MIN_STABLE_UPTIME: Duration = Duration::from_secs(5);
 
 pub(super) struct SessionWatch {
     is_persistent: bool,

@@ -5,18 +5,13 @@
 //!    ^ also read while emit blocks: pings get replies, and a full buffer blocks or drops its oldest message
 //! ```
 
-use std::{
-    collections::VecDeque,
-    hash::{DefaultHasher, Hash, Hasher},
-    pin::pin,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::VecDeque, pin::pin, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Value,
+    exec::jitter_of,
     node::{Backpressure, Context, Emit, Item, Outputs, Progress, Source},
 };
 use kailash_nodes_kit::pull::within_pull;
@@ -152,8 +147,9 @@ impl WebSocketSource {
         let is_transient = matches!(error.code(), "websocket.io" | "websocket.silent" | frame::CLOSED_CODE);
         let error = if is_transient { error.with_retry(Retry::After(Duration::ZERO)) } else { error };
         let policy = self.settings.reconnect.as_ref();
-        let delay =
-            policy.and_then(|policy| policy.next_delay(self.failures, &error, jitter(cx, self.reconnects)));
+        let delay = policy.and_then(|policy| {
+            policy.next_delay(self.failures, &error, jitter_of((cx.idempotency_key(), self.reconnects)))
+        });
         let Some(delay) = delay else { return Err(error.at(self.inputs.display_url())) };
         if self.deadline.is_some_and(|deadline| deadline <= Instant::now() + delay) {
             self.finished = true;
@@ -354,11 +350,4 @@ pub(super) fn check_close(code: u16, cx: &Context) -> Result<()> {
 /// away, failed, restarts or requests a retry.
 fn is_transient_close(code: u16) -> bool {
     matches!(code, 1001 | 1006 | 1011 | 1012 | 1013)
-}
-
-/// Returns a number in [0, 1) that is deterministic for a given run and attempt.
-fn jitter(cx: &Context, attempt: u32) -> f64 {
-    let mut hasher = DefaultHasher::new();
-    (cx.idempotency_key(), attempt).hash(&mut hasher);
-    f64::from((hasher.finish() >> 32) as u32) / f64::from(u32::MAX) * 0.999_999
 }
