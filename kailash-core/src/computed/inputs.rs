@@ -80,6 +80,7 @@ impl ComputedInputs {
         let mut read: BTreeMap<Text, bool> = BTreeMap::new();
         for (name, value) in &computed {
             for expression in value.expressions() {
+                config.reads_time |= expression.reads_time();
                 config.warnings.extend(expression.warnings(name).map(Issue::in_config));
                 for variable in expression.variables() {
                     *read.entry(variable.name.clone()).or_default() |= variable.required;

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     Error, Map, Result, Text, Value,
-    expr::{EvaluationTime, Expr, MAX_TEXT},
+    expr::{Expr, MAX_TEXT},
     validate::Nesting,
 };
 
@@ -54,7 +54,7 @@ impl Tag {
             Some(name) => nesting.vars().plain(name)?.clone(),
             None => {
                 let expression = Expr::compile(&tags::bind_expression(source, nesting)?)?;
-                if !expression.variables().is_empty() || EvaluationTime::may_be_read_by(source) {
+                if !expression.variables().is_empty() || expression.reads_time() {
                     return Ok(Self { value: TagValue::Expression(Box::new(expression)), is_trusted });
                 }
                 nesting.constants().evaluate(&expression)?

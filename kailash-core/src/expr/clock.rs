@@ -4,6 +4,9 @@ use std::cell::Cell;
 
 use crate::exec::Timestamp;
 
+/// The functions that read that time.
+pub(super) const TIME_FUNCTIONS: [&str; 3] = ["now", "utcnow", "today_at"];
+
 thread_local! {
     static NOW: Cell<Option<Timestamp>> = const { Cell::new(None) };
 }
@@ -25,12 +28,6 @@ impl EvaluationTime {
         Self { previous: NOW.replace(Some(now)) }
     }
 
-    /// Returns whether an expression in `source` may read that time. It goes by the names of the functions alone.
-    #[must_use]
-    pub fn may_be_read_by(source: &str) -> bool {
-        source.contains("now") || source.contains("today_at")
-    }
-
     pub(super) fn current() -> Option<Timestamp> {
         NOW.get()
     }
@@ -40,5 +37,20 @@ impl Drop for EvaluationTime {
     #[inline]
     fn drop(&mut self) {
         NOW.set(self.previous);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::expr::Expr;
+
+    #[test]
+    fn expression_reads_the_time_only_by_a_call() {
+        for source in ["now()", "utcnow()[:10]", "at if at else today_at('06:00')"] {
+            assert!(Expr::compile(source).unwrap().reads_time(), "{source}");
+        }
+        for source in ["snow", "item.now", "'now()'"] {
+            assert!(!Expr::compile(source).unwrap().reads_time(), "{source}");
+        }
     }
 }

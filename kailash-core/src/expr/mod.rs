@@ -184,6 +184,11 @@ impl Expr {
         &self.names.variables
     }
 
+    /// Returns whether the result may depend on the [`EvaluationTime`].
+    pub(crate) fn reads_time(&self) -> bool {
+        self.names.reads_time
+    }
+
     /// Returns a warning for each unknown filter, function, method or test, at `place`. Such a name fails only the
     /// evaluations that reach it.
     pub fn warnings(&self, place: &str) -> impl Iterator<Item = Issue> {

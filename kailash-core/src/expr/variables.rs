@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use super::{
     catalog::{self, CallKind},
+    clock::TIME_FUNCTIONS,
     syntax::tree::{self, BinOpKind, Call, CallArg, Expr, Stmt, StmtKind},
 };
 use crate::{Text, validate::Issue};
@@ -57,6 +58,8 @@ pub(super) struct NameUsage {
     pub(super) variables: Box<[Variable]>,
     pub(super) macros: Vec<String>,
     pub(super) warnings: Box<[Issue]>,
+    /// Whether it calls one of the [`TIME_FUNCTIONS`].
+    pub(super) reads_time: bool,
 }
 
 pub(super) fn of_expression(root: &Expr<'_>) -> NameUsage {
@@ -106,7 +109,8 @@ impl<'s> VariableCollector<'s> {
         for name in &self.macros {
             self.calls.remove(&(CallKind::Function, name.clone()));
         }
-        NameUsage { variables, macros: self.macros, warnings: catalog::warnings(&self.calls) }
+        let reads_time = self.calls.iter().any(|(_, name)| TIME_FUNCTIONS.contains(&name.as_str()));
+        NameUsage { variables, macros: self.macros, warnings: catalog::warnings(&self.calls), reads_time }
     }
 
     fn conditionally(&mut self, visit: impl FnOnce(&mut Self)) {

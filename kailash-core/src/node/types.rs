@@ -128,6 +128,8 @@ pub struct Setup<'a> {
     pub issues: Vec<Issue>,
     /// The nesting level of the workflow that contains the node.
     pub nesting: Nesting,
+    /// Whether one of the [expressions](Self::expression) reads the time.
+    pub(crate) reads_time: bool,
 }
 
 impl Setup<'_> {
@@ -138,6 +140,7 @@ impl Setup<'_> {
     pub fn expression(&mut self, key: &str, source: &str) -> Result<Expr> {
         let expression = Expr::compile(source).map_err(|error| error.at(key))?;
         self.issues.extend(expression.warnings(key).map(Issue::in_config));
+        self.reads_time |= expression.reads_time();
         Ok(expression)
     }
 

@@ -128,13 +128,21 @@ pub(super) fn configure_parsed(
     let ports = spec_ports.clone();
     let effect = registered.spec().effect;
     let honours_key = registered.spec().honours_key;
-    let mut setup =
-        Setup { registry, config, ports, effect, honours_key, issues: Vec::new(), nesting: nesting.clone() };
+    let mut setup = Setup {
+        registry,
+        config,
+        ports,
+        effect,
+        honours_key,
+        issues: Vec::new(),
+        nesting: nesting.clone(),
+        reads_time: false,
+    };
     if let Err(error) = node.configure(&mut setup) {
         setup.issues.push(Issue::from_error(&error).in_config());
     }
 
-    let Setup { ports, effect, honours_key, mut issues, .. } = setup;
+    let Setup { ports, effect, honours_key, mut issues, reads_time, .. } = setup;
     let inputs = ports.inputs.iter().map(|input| input_value(input, config, &mut issues)).collect();
     if issues.iter().any(Issue::is_error) {
         // A mapping that is rejected leaves the variables that it was meant for without a value.
@@ -145,6 +153,7 @@ pub(super) fn configure_parsed(
         effect,
         honours_key,
         warnings: issues,
+        reads_time,
         ..NodeConfig::new(node.into_shared(), ports, registered.spec(), inputs)
     })
 }

@@ -24,6 +24,9 @@ pub struct NodeConfig {
     pub inputs: Vec<Option<Value>>,
     /// Warnings about the config.
     pub warnings: Vec<Issue>,
+    /// Whether an expression or a tag of the config calls a function such as `now()`.
+    #[doc(hidden)]
+    pub reads_time: bool,
     /// The config that the type has parsed, if the document is in the short form.
     pub(crate) constants: Option<Arc<Map>>,
     pub(crate) computed: Option<Arc<ComputedInputs>>,
@@ -54,6 +57,7 @@ impl NodeConfig {
             honours_key: spec.honours_key,
             inputs,
             warnings: Vec::new(),
+            reads_time: false,
             constants: None,
             computed: None,
             guarded: None,

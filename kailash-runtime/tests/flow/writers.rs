@@ -48,6 +48,8 @@ pub(crate) struct Writer {
     append: bool,
     /// Whether it stores its state before each batch.
     announces: bool,
+    /// An expression that stands for a computed column.
+    column: Option<String>,
 }
 
 ports! {
@@ -68,6 +70,9 @@ impl NodeType for Writer {
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         if self.append {
             setup.effect = Effect::Effectful;
+        }
+        if let Some(column) = &self.column {
+            setup.expression("column", column)?;
         }
         Ok(())
     }
@@ -174,7 +179,7 @@ async fn first_batch_twice(config: Value) -> [Vec<Item>; 2] {
 
 #[tokio::test]
 async fn interrupted_batch_comes_again_with_its_time() {
-    let [first, again] = first_batch_twice(value!({"file": "now()", "append": true})).await;
+    let [first, again] = first_batch_twice(value!({"file": "all", "append": true, "column": "now()"})).await;
     assert_eq!(again[0].value, first[0].value);
 }
 

@@ -5,7 +5,6 @@ use std::{collections::BTreeSet, sync::Arc};
 use kailash_core::{
     Error, Kind, Map, Path, Result, Text, Value,
     exec::{FlowOptions, NodeOptions},
-    expr::EvaluationTime,
     node::{
         Body, CallLimits, Context, Effect, Inputs, Outputs, PeerCheck, Role, StateSpec, StreamAdapter,
         Streaming, Warmup, Whole,
@@ -233,7 +232,7 @@ impl FlowGraph<'_> {
             has_effects,
             acts_outside: has_effects && node.registered.reaches_outside(),
             writes_files,
-            writes_time: writes_files && EvaluationTime::may_be_read_by(&format!("{:?}", draft.config)),
+            writes_time: writes_files && node.config.reads_time,
             file: written_file(node, values),
             // Appending is not idempotent.
             replaces_file: node.config.effect == Effect::Idempotent,
