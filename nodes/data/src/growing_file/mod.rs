@@ -6,31 +6,22 @@
 //! Rows go elsewhere if the file is new, has another writer, or needs a further column. The writer *announces* such a batch
 //! in a checkpoint first. After a crash it then searches the rest of the file for exactly these rows.
 
+mod encoded_rows;
+mod stage;
+
 use std::{
     fs::{File, OpenOptions},
-    io::{self, BufReader, Read, Seek, SeekFrom, Write},
+    io::{self, Write},
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
 };
 
-use async_trait::async_trait;
-use kailash_core::{
-    Error, Result, Text, Value,
-    folders::sync_parent,
-    node::{Context, Emit, Item, MAIN_PORT, Outputs, Stage, StageState},
-};
+use kailash_core::{Error, Result, Value, folders::sync_parent};
 
-use super::blocking_rows::{BlockingHandle, writer_outputs};
+use self::encoded_rows::{EncodedRows, find};
 
 /// The rows that cannot be written, by their position, with the reason.
 type RejectedRows = Vec<(usize, Error)>;
-
-/// The state keys: the path as configured, the length of the file, and the number of rows written.
-const PATH_KEY: &str = "path";
-const LENGTH_KEY: &str = "length";
-const ROWS_KEY: &str = "rows";
-/// The state key that marks an announced batch.
-const ANNOUNCED_KEY: &str = "announced";
 
 /// The format of a growing file. The same rows must yield the same bytes after a restart.
 pub(crate) trait RowEncoder: Send + 'static {
@@ -59,36 +50,6 @@ pub(crate) enum Appended {
     Unannounced,
     /// Nothing was written, because of this error of a row. These rows are not in the file.
     Blocked(Vec<Value>, Error),
-}
-
-/// The bytes of a batch.
-struct EncodedRows {
-    bytes: Vec<u8>,
-    /// Where the header ends, and then each row.
-    ends: Vec<usize>,
-    rejected: RejectedRows,
-}
-
-impl EncodedRows {
-    /// Returns how many of the bytes `file` has at `start`: whole rows, or any part with which it ends at `length`.
-    fn present_at(&self, file: &File, start: u64, length: u64) -> io::Result<usize> {
-        let mut present =
-            vec![0; self.bytes.len().min(usize::try_from(length - start).unwrap_or(usize::MAX))];
-        file.read_exact_at(&mut present, start)?;
-
-        let equal = present.iter().zip(&self.bytes).take_while(|(one, other)| one == other).count();
-        if equal == present.len() {
-            return Ok(equal);
-        }
-        Ok(self.ends.iter().copied().rfind(|end| *end <= equal).unwrap_or(0))
-    }
-
-    /// Returns those of their `rows` that a file lacks which has the first `present` bytes.
-    fn missing(&self, rows: &[Value], present: usize) -> Vec<Value> {
-        let is_missing =
-            |row: usize| self.ends[row + 1] > present || self.rejected.iter().any(|(other, _)| *other == row);
-        (0..rows.len()).filter(|row| is_missing(*row)).map(|row| rows[row].clone()).collect()
-    }
 }
 
 /// A file that rows are appended to in place.
@@ -231,40 +192,13 @@ impl<E: RowEncoder> GrowingFile<E> {
 
         let mut end = start + present as u64;
         if mode.is_announced && present < encoded.bytes.len() {
-            let found = self.find(&encoded.bytes[present..], file, end, actual);
+            let found = find(&encoded.bytes[present..], &self.encoder.line_end(), file, end, actual);
             if let Some((at, count)) = found.map_err(|error| Error::io(&self.path, error))? {
                 present += count;
                 end = at + count as u64;
             }
         }
         Ok((encoded, present, Some(end)))
-    }
-
-    /// Returns the first line from `start` on at which `file` has all `bytes`, or ends with some of them, and their number.
-    fn find(
-        &self,
-        bytes: &[u8],
-        mut file: &File,
-        start: u64,
-        length: u64,
-    ) -> io::Result<Option<(u64, usize)>> {
-        let line_end = self.encoder.line_end();
-        file.seek(SeekFrom::Start(start))?;
-
-        let mut begins_line = true;
-        for (at, byte) in (start..length).zip(BufReader::new(file).bytes()) {
-            let byte = byte?;
-            if begins_line && bytes.first() == Some(&byte) {
-                let mut present =
-                    vec![0; bytes.len().min(usize::try_from(length - at).unwrap_or(usize::MAX))];
-                file.read_exact_at(&mut present, at)?;
-                if bytes.starts_with(&present) {
-                    return Ok(Some((at, present.len())));
-                }
-            }
-            begins_line = line_end.last().is_none_or(|last| *last == byte);
-        }
-        Ok(None)
     }
 
     fn encode(&mut self, rows: &[Value], is_empty: bool) -> Result<EncodedRows> {
@@ -285,16 +219,6 @@ impl<E: RowEncoder> GrowingFile<E> {
         }
         Ok(EncodedRows { bytes, ends, rejected })
     }
-
-    /// Returns the stage of a writer whose config names the file as `file_path`.
-    pub(crate) fn into_stage(self, file_path: Text, replaces: bool) -> Box<dyn Stage> {
-        Box::new(GrowingFileStage {
-            file: BlockingHandle::Ready(self),
-            file_path,
-            replaces,
-            state: StageState::default(),
-        })
-    }
 }
 
 /// Locks the directory of `path` against other writers that append, because a file that one of them copies would lose
@@ -305,82 +229,4 @@ pub(crate) fn lock_directory(path: &Path) -> Option<File> {
     let directory = File::open(directory.unwrap_or(Path::new("."))).ok()?;
     directory.lock().ok()?;
     Some(directory)
-}
-
-struct GrowingFileStage<E> {
-    file: BlockingHandle<GrowingFile<E>>,
-    file_path: Text,
-    /// Whether the first start empties the file.
-    replaces: bool,
-    state: StageState,
-}
-
-impl<E: RowEncoder> GrowingFileStage<E> {
-    fn stored(&self, key: &str) -> Option<u64> {
-        self.state.get(key).and_then(Value::as_u64)
-    }
-
-    /// Continues at the stored length, or else begins the file.
-    async fn begin(&mut self, cx: &Context) -> Result<()> {
-        let is_same = self.state.get(PATH_KEY).and_then(Value::as_str) == Some(&self.file_path);
-        let stored = self.stored(LENGTH_KEY).filter(|_| is_same);
-        let replaces = self.replaces;
-        // The inner result keeps the handle usable after a failure.
-        let begin = move |file: &mut GrowingFile<E>| {
-            file.length = stored;
-            Ok(stored.map_or_else(|| file.begin(replaces), Ok))
-        };
-        let length = self.file.with(cx, begin).await??;
-        self.state.set(PATH_KEY, self.file_path.clone());
-        self.state.set(LENGTH_KEY, length);
-        Ok(())
-    }
-}
-
-#[async_trait]
-impl<E: RowEncoder> Stage for GrowingFileStage<E> {
-    async fn resume(&mut self, cx: &Context) -> Result<()> {
-        match self.begin(cx).await {
-            // The first batch meets the same failure, and the flow retries it.
-            Err(error) if error.kind() == kailash_core::ErrorKind::Unavailable => Ok(()),
-            begun => begun,
-        }
-    }
-
-    async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
-        if self.state.get(PATH_KEY).and_then(Value::as_str) != Some(&self.file_path) {
-            self.begin(cx).await?;
-        }
-        let rejected = loop {
-            let rows: Vec<Value> = items.iter().map(|item| item.value.clone()).collect();
-            let mode = AppendMode { is_announced: self.state.get(ANNOUNCED_KEY).is_some(), is_atomic: false };
-            let (appended, length) =
-                self.file.with(cx, move |file| Ok((file.append(&rows, mode)?, file.length))).await?;
-            self.state.set(LENGTH_KEY, length);
-            if let Appended::Done(rejected) = appended {
-                break rejected;
-            }
-
-            self.state.set(ANNOUNCED_KEY, true);
-            out.commit(&mut self.state)?;
-            out.flush().await?;
-        };
-
-        self.state.remove(ANNOUNCED_KEY);
-        self.state.set(ROWS_KEY, self.stored(ROWS_KEY).unwrap_or(0) + (items.len() - rejected.len()) as u64);
-        for (position, error) in rejected {
-            out.leave_out(items[position].clone(), error).await?;
-        }
-        Ok(())
-    }
-
-    fn state(&mut self) -> Option<&mut StageState> {
-        Some(&mut self.state)
-    }
-
-    async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {
-        // A file without rows gets its header.
-        self.process(MAIN_PORT, Vec::new(), cx, out).await?;
-        Ok(writer_outputs(&self.file_path, self.stored(ROWS_KEY).unwrap_or(0)))
-    }
 }
