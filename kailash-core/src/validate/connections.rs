@@ -262,8 +262,11 @@ fn misspelt_input_warning(target: &Node, edge: &Edge, is_translated: bool) -> Op
     let name = &target.inputs[edge.input];
     let intended = target.registered.misspelt_input(name)?;
     let message = format!("`{}` has no input `{name}`, and would ignore its value", target.id);
-    let code = if is_translated { "connection.order" } else { MISSPELT_INPUT };
-    Some(Issue::warning(code, message).hint(format!("did you mean `{intended}`?")))
+    let issue = match is_translated {
+        true => Issue::warning("connection.order", message),
+        false => Issue::error(MISSPELT_INPUT, message).tolerated_if_stored(),
+    };
+    Some(issue.hint(format!("did you mean `{intended}`?")))
 }
 
 /// Checks that output `output` of `source` can be connected to input `input` of `target`.

@@ -37,6 +37,9 @@ pub struct Issue {
     /// The class of the failure: `Invalid`, unless the host caused it.
     #[serde(skip)]
     pub kind: ErrorKind,
+    /// See [`Issue::tolerated_if_stored`].
+    #[serde(skip)]
+    pub(crate) refuses_new: bool,
 }
 
 impl Issue {
@@ -51,6 +54,7 @@ impl Issue {
             hint: None,
             place: None,
             kind: ErrorKind::Invalid,
+            refuses_new: false,
         }
     }
 
@@ -68,6 +72,14 @@ impl Issue {
         issue.place = error.place().map(str::to_owned);
         issue.kind = error.kind();
         issue
+    }
+
+    /// Turns an error into a warning that only a stored document may keep. That must still build after an upgrade or under
+    /// a stricter policy, whereas a new one is [refused](Issues::check_new).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn tolerated_if_stored(self) -> Self {
+        Self { severity: Severity::Warning, refuses_new: true, ..self }
     }
 
     /// Sets a hint.
@@ -139,6 +151,18 @@ pub struct Issues(pub Vec<Issue>);
 impl Issues {
     /// The number of issues after which a check of a caller's input may stop.
     pub const ENOUGH: usize = 100;
+
+    /// Checks the `warnings` of a document that is not stored yet.
+    ///
+    /// # Errors
+    /// Those that are only [tolerated if stored](Issue::tolerated_if_stored), as errors.
+    #[doc(hidden)]
+    pub fn check_new<'w>(warnings: impl IntoIterator<Item = &'w Issue>) -> Result<(), Self> {
+        let refused = warnings.into_iter().filter(|warning| warning.refuses_new);
+        let errors: Vec<_> =
+            refused.map(|warning| Issue { severity: Severity::Error, ..warning.clone() }).collect();
+        if errors.is_empty() { Ok(()) } else { Err(Self(errors)) }
+    }
 
     /// Returns the kind of the first error.
     #[must_use]

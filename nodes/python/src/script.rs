@@ -9,7 +9,7 @@ use std::{
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Retry, Services, Text, Value,
     node::{Body, BuildContext, Context, Effect, Inputs, Output, Role, Setup, Spec},
-    validate::{Issue, Severity},
+    validate::Issue,
     workflow::DocumentFolder,
 };
 use kailash_nodes_kit::{files::WorkDir, policy::NodePolicy, variables};
@@ -257,9 +257,7 @@ fn pool(services: &Services) -> Result<&PythonPool> {
 pub(crate) fn check_policy_timeout(seconds: Option<f64>, setup: &mut Setup<'_>) {
     let Some(seconds) = seconds else { return };
     if let Err(error) = setup.registry.check_value(Role::PythonTimeout, &seconds.into(), Path::new("")) {
-        let mut issue = Issue::from_error(&error).at("config.timeout");
-        issue.severity = Severity::Warning;
-        setup.issues.push(issue);
+        setup.issues.push(Issue::from_error(&error).at("config.timeout").tolerated_if_stored());
     }
 }
 

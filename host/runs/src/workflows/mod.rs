@@ -16,7 +16,7 @@ use kailash_core::{
     Error, ErrorKind, Registry, Result, Retry, SyncBox, Text, Workflow, WorkflowBuilder,
     exec::{Clock, SystemClock, Timestamp},
     locks::{MutexExt, RwLockExt},
-    validate::{Issues, MISSPELT_INPUT},
+    validate::Issues,
     workflow::Document,
 };
 use kailash_host_base::{config::Config, keys::Keys, unusable_files::UnusableFiles};
@@ -138,7 +138,7 @@ impl Workflows {
     ///
     /// # Errors
     /// Kind `Invalid`, code `workflow.name`, for an invalid name, and `config.masked` if a mask would replace a stored
-    /// secret; the warnings `policy.python` and `connection.misspelt`; kind `Limit` for too many workflows; kind
+    /// secret; a warning that only a stored version may keep; kind `Limit` for too many workflows; kind
     /// `Unavailable`, code `workflow.storage`, for a storage failure. Its cause is only logged, because it names files of
     /// the host. Kind `Conflict`, code `workflow.rolled_out`, if a rollout owns the name.
     pub async fn register(&self, workflow: Workflow) -> Result<(Version, bool)> {
@@ -153,19 +153,16 @@ impl Workflows {
         let stored = self.newest(workflow.name()).ok();
         let stored = stored.as_ref().map(|stored| stored.workflow.warnings()).unwrap_or_default();
 
-        for warning in workflow.warnings() {
-            let is_refused = match warning.code.as_str() {
-                // Otherwise it stays a warning, because a document that redacts data contains the same text.
-                "config.masked" => stored.iter().any(|issue| issue.code == "config.secret"),
-                // A set registers its members again whenever one of them changes.
-                "policy.python" | MISSPELT_INPUT => !stored.contains(warning),
-                _ => false,
-            };
-            if is_refused {
-                return Err(warning.clone().into());
-            }
+        // Without a stored secret, a mask is only a warning, because a document that redacts data contains the same text.
+        if stored.iter().any(|issue| issue.code == "config.secret")
+            && let Some(mask) = workflow.warnings().iter().find(|issue| issue.code == "config.masked")
+        {
+            return Err(mask.clone().into());
         }
-        Ok(())
+
+        // A set registers its members again whenever one of them changes.
+        let new = workflow.warnings().iter().filter(|warning| !stored.contains(warning));
+        Issues::check_new(new).map_err(|Issues(mut errors)| errors.swap_remove(0).into())
     }
 
     /// Applies a change on a thread that may block, after all earlier changes.
