@@ -96,7 +96,7 @@ pub fn record(code: &str, example: impl FnOnce() -> Error) {
 }
 
 /// Notes a number such as `21,5`.
-pub(super) fn note_decimal_comma(text: &str) {
+pub(crate) fn note_decimal_comma(text: &str) {
     with_current(|warnings| {
         warnings.comma.get_or_insert_with(|| text.into());
     });
@@ -104,7 +104,7 @@ pub(super) fn note_decimal_comma(text: &str) {
 
 /// Notes a number such as `1.250`.
 #[cold]
-pub(super) fn note_ambiguous_point(text: &str) {
+pub(crate) fn note_ambiguous_point(text: &str) {
     with_current(|warnings| {
         warnings.point.get_or_insert_with(|| text.into());
     });
