@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kailash_core::{
-    Map, Result, Text, Value, Workflow,
+    Map, Result, Text, Value,
     artifact::ArtifactHash,
     format::{document_of, write},
     from_value, to_ordered_value,
@@ -45,16 +45,6 @@ pub(super) struct SetDocument {
     pub(super) files: Option<Text>,
 }
 
-/// Returns [`SetDocument::files`] for `workflow`.
-pub(super) fn hash_of_files(workflow: &Workflow) -> Result<Option<Text>> {
-    if workflow.files().is_empty() {
-        return Ok(None);
-    }
-    let documents: Result<Vec<Value>> =
-        workflow.files().values().map(|file| write(file, Dialect::Own)).collect();
-    Ok(Some(SubjectVersion::of(Value::list(documents?))?.hash))
-}
-
 impl SetDocument {
     pub(super) fn former_name(&self) -> Option<&str> {
         self.document.get("former_name")?.as_str()
@@ -66,6 +56,9 @@ impl SetDocument {
 pub(super) struct PlacedDefinition {
     pub(super) document: Value,
     pub(super) parameters: Map,
+    /// As [`SetDocument::files`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) files: Option<Text>,
 }
 
 /// All members of a set.
@@ -175,7 +168,11 @@ impl SetContent {
             .map(|(name, member)| {
                 Ok((
                     name.clone(),
-                    PlacedDefinition { document: self.with_vars(member)?, parameters: Map::new() },
+                    PlacedDefinition {
+                        document: self.with_vars(member)?,
+                        parameters: Map::new(),
+                        files: member.files.clone(),
+                    },
                 ))
             })
             .collect()

@@ -17,7 +17,7 @@ use kailash_runtime::FlowChange;
 
 use super::{
     ChangeAction, SetChange, SetRequest, Sets, conflict,
-    content::{MemberKind, SetContent, SetDocument, SetStep, hash_of_files},
+    content::{MemberKind, SetContent, SetDocument, SetStep},
     merge::within,
     subject::stateful_node,
 };
@@ -195,7 +195,7 @@ impl Planner<'_> {
         let workflow = versions.build(name, &self.next.member_version(self.name, &member)?).await?;
         versions.check_warnings(&workflow)?;
         member.kind = self.kind_of(name, &workflow)?;
-        member.files = hash_of_files(&workflow)?;
+        member.files = workflow.hash_of_files()?;
         self.check_free(name, member.kind)?;
 
         let document = self.next.with_vars(&member)?;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use kailash_core::{
     Error, ErrorKind, Map, Result, Text, Workflow, format::document_of, workflow::PlaceSection,
 };
+use kailash_edge::orchestration::FlowSpec;
 use kailash_host_fleet::{
     placement::Placement,
     schedules::{ScheduleRecord, Schedules},
@@ -108,9 +109,8 @@ impl SharedMembers {
     }
 
     pub(super) fn placed_definition(&self, name: &str) -> Option<PlacedDefinition> {
-        self.placement
-            .definition(name)
-            .map(|(document, parameters)| PlacedDefinition { document, parameters })
+        let FlowSpec { document, parameters, files, .. } = self.placement.definition(name)?;
+        Some(PlacedDefinition { document, parameters, files })
     }
 
     pub(super) async fn check_placeable(&self, workflow: &Workflow) -> Result<FlowChange> {

@@ -183,6 +183,18 @@ impl Workflow {
         self.0.files.get_or_init(DocumentFiles::new)
     }
 
+    /// Returns a hash of those [documents](Self::files), if there are any, so that an edit of one makes a new version.
+    #[doc(hidden)]
+    pub fn hash_of_files(&self) -> crate::Result<Option<Text>> {
+        if self.files().is_empty() {
+            return Ok(None);
+        }
+        let documents: Vec<_> =
+            self.files().values().map(|file| write(file, Dialect::Own)).collect::<crate::Result<_>>()?;
+        let text = crate::Value::list(documents).to_json()?;
+        Ok(Some(blake3::hash(text.as_bytes()).to_hex().as_str().into()))
+    }
+
     /// Returns the document with each var fixed at its value, for a process that lacks the deployment's sources.
     #[must_use]
     pub fn document_with_vars(&self) -> Document {

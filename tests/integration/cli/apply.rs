@@ -310,9 +310,8 @@ nodes:
     assert_eq!(euros(&site), "20");
 }
 
-#[test]
-fn edited_workflow_file_changes_its_running_flow() {
-    let site = plant();
+/// Applies a flow with the section `place` twice, and edits its `workflow_file` in between.
+fn assert_flow_follows_its_workflow_file(site: &HostProcess, place: Option<serde_json::Value>) {
     let write_inner = |text: &str| {
         let nodes = json!({"say": {"type": "Template", "config": {"template": text}}});
         let inputs = json!({"tick": {"to": "say.item"}});
@@ -325,7 +324,11 @@ fn edited_workflow_file_changes_its_running_flow() {
         "inner": {"type": "Workflow", "from": {"tick": "clock"}, "config": {"workflow_file": site.folder.path("inner.json")}},
         "log": {"type": "JSONLinesLog", "from": "inner.text", "config": {"folder": site.folder.path("log")}},
     });
-    site.folder.write("plant/lines.json", json!({"format": "2.0", "nodes": nodes}).to_string());
+    let mut flow = json!({"format": "2.0", "nodes": nodes});
+    if let Some(place) = place {
+        flow["place"] = place;
+    }
+    site.folder.write("plant/lines.json", flow.to_string());
 
     for text in ["before", "after"] {
         write_inner(text);
@@ -334,4 +337,18 @@ fn edited_workflow_file_changes_its_running_flow() {
         let log = site.folder.path("log/00000001.jsonl");
         block_until(text, || std::fs::read_to_string(&log).is_ok_and(|lines| lines.contains(text)));
     }
+}
+
+#[test]
+fn edited_workflow_file_changes_its_running_flow() {
+    assert_flow_follows_its_workflow_file(&plant(), None);
+}
+
+#[test]
+fn edited_workflow_file_changes_its_placed_flow() {
+    let cluster = ["--set", "cluster.listen=127.0.0.1:0", "--set", "cluster.bootstrap_wait_ms=0"];
+    let site = site::start(&Folder::new(), &cluster);
+    std::fs::create_dir(site.folder.path("plant")).unwrap();
+
+    assert_flow_follows_its_workflow_file(&site, Some(json!({})));
 }

@@ -113,7 +113,7 @@ pub(super) fn check_may_tap(host: &Host, caller: &Caller, name: &str) -> Result<
     caller.check_may_see_values(false)?;
 
     let declares_outputs = if is_placed(host, name) {
-        host.placement.definition(name).is_none_or(|(document, _)| document.get("outputs").is_some())
+        host.placement.definition(name).is_none_or(|flow| flow.document.get("outputs").is_some())
     } else {
         let version = host.workflows.version(name, host.flows.get(name)?.version).ok();
         version.is_none_or(|version| version.workflow.outputs().is_some())

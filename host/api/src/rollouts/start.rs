@@ -103,13 +103,18 @@ async fn start(caller: Caller, State(app): State<App>, content: RequestBody) -> 
     if let Some((set, _)) = host.sets.holding_document(&name) {
         return Err(held_by_set(&set, &name).into());
     }
-    let named_by_hash = SubjectVersion::of(payload.into())?;
-    let version = SubjectVersion { version: version.unwrap_or(named_by_hash.version), ..named_by_hash };
 
     let documents = DocumentHost { workflows: host.workflows.clone(), device: host.device.clone() };
     let versions = DocumentVersions::new(document_kind, documents);
     versions.check_name(&name, None)?;
-    versions.check_warnings(&versions.build(&name, &version).await?)?;
+    let workflow = versions.build(&name, &SubjectVersion::of(payload.clone().into())?).await?;
+    versions.check_warnings(&workflow)?;
+
+    if let Some(files) = workflow.hash_of_files()? {
+        payload.insert("files", files);
+    }
+    let named_by_hash = SubjectVersion::of(payload.into())?;
+    let version = SubjectVersion { version: version.unwrap_or(named_by_hash.version), ..named_by_hash };
 
     let location = HeaderValue::try_from(format!("/rollouts/{kind}/{name}"));
     let status = host.rollouts.start(RolloutRequest { kind, name, version, selector, options }).await?;

@@ -165,7 +165,7 @@ async fn of_flow(
     let OpenQuery { open } = parse_query(params)?;
     let host = &app.0.host;
     let document = match host.placement.definition(&name).filter(|_| is_placed(host, &name)) {
-        Some((document, _)) => document_of(&document)?,
+        Some(flow) => document_of(&flow.document)?,
         None => host.workflows.version(&name, host.flows.get(&name)?.version)?.workflow.document().clone(),
     };
     json_response(StatusCode::OK, &GraphLayout::folded(&app, &document, &open).await?)

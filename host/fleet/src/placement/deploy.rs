@@ -193,11 +193,11 @@ impl Placement {
         Ok(change)
     }
 
-    /// Returns the document and the parameters of the placed flow `name`, as far as this host knows.
+    /// Returns the record of the placed flow `name`, as far as this host knows.
     #[doc(hidden)]
-    pub fn definition(&self, name: &str) -> Option<(Value, Map)> {
+    pub fn definition(&self, name: &str) -> Option<FlowSpec> {
         let view = self.0.cluster().ok()?.view();
-        view.flows.get(name).map(|flow| (flow.value.document.clone(), flow.value.parameters.clone()))
+        view.flows.get(name).map(|flow| FlowSpec::clone(&flow.value))
     }
 
     /// Returns, for each part of `workflow`, where it would run and why. Deploys nothing.
@@ -270,7 +270,8 @@ async fn flow_spec(
         let whole = builder.plan(&workflow, &params, &nodes)?;
         let id = RunId::generate();
         let topology = whole.topology();
-        Ok(FlowSpec { id, version: 1, document, parameters, topology, parts, is_stopped: false })
+        let files = workflow.hash_of_files()?;
+        Ok(FlowSpec { id, version: 1, document, files, parameters, topology, parts, is_stopped: false })
     })
     .await
 }
@@ -287,7 +288,9 @@ fn updated(current: &FlowSpec, new: FlowSpec) -> FlowSpec {
                 .collect::<Map>()
         })
     };
-    let is_same = without_rules(current) == without_rules(&new) && current.parameters == new.parameters;
+    let is_same = without_rules(current) == without_rules(&new)
+        && current.parameters == new.parameters
+        && current.files == new.files;
     let version = current.version + u32::from(!is_same);
     FlowSpec { id: current.id, version, topology: current.topology.clone(), ..new }
 }

@@ -222,6 +222,7 @@ mod tests {
             id: RunId::from_u128(id),
             version: 1,
             document: Value::Null,
+            files: None,
             parameters: Map::new(),
             topology: id.to_string().into(),
             parts: BTreeMap::new(),

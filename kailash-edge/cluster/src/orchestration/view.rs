@@ -29,10 +29,13 @@ const MIGRATOR: &str = "migrator";
 pub struct FlowSpec {
     /// The id of the deployment. It stays the same until the flow is removed, or gets other nodes or links.
     pub id: RunId,
-    /// The version, which increases with each deployment of another document or other parameters.
+    /// The version, which increases with each deployment of other documents or parameters.
     pub version: u32,
     /// The workflow document.
     pub document: Value,
+    /// A hash of the documents that its nodes read from files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<Text>,
     /// The run parameters.
     pub parameters: Map,
     /// A hash of the nodes and links. All versions of a deployment share it, so that their parts can be connected.

@@ -55,6 +55,7 @@ pub(crate) fn flow(parts: &[(&str, &str)]) -> FlowSpec {
         id: RunId::from_u128(0),
         version: 1,
         document: Value::Null,
+        files: None,
         parameters: Map::new(),
         topology: Text::default(),
         parts: parts.iter().map(|(name, text)| (Text::from(*name), part(name, text))).collect(),

@@ -77,6 +77,7 @@ pub(crate) fn flow_spec(rules: &PlaceRules) -> FlowSpec {
         id: part_id(SOURCE).deployment,
         version: 1,
         document: Value::Null,
+        files: None,
         parameters: Map::new(),
         topology: "chain".into(),
         parts: (0..PARTS.len()).map(part).collect(),

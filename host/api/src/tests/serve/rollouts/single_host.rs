@@ -263,3 +263,21 @@ async fn flow_that_has_added_its_first_durable_links_returns_without_a_dead_lett
     let flow = server.poll("/flows/ticks", has_emitted, async || {}).await;
     assert_eq!(flow["dead_letters"], 0, "{flow}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn edited_workflow_file_is_a_new_version() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("inner.json");
+    let config = json!({"workflow_file": file, "output_mapping": {"answer": "n.result"}});
+    let document = json!({"format": "1.0", "nodes": {"inner": {"type": "Workflow", "config": config}}});
+    let request = json!({"kind": "workflow", "name": "price", "document": document});
+    let server = TestServer::new().await;
+
+    for answer in [1, 2] {
+        std::fs::write(&file, computing(&answer.to_string()).to_string()).unwrap();
+        server.succeed(Method::POST, "/rollouts", &request).await;
+        server.expect_end("workflow/price", "completed", &[]).await;
+
+        assert_eq!(server.execute("price").await["inner"]["answer"], answer);
+    }
+}
