@@ -147,6 +147,9 @@ fn check(args: &Args) -> Result<ValidDocument, Refusal> {
             if is_flow {
                 warnings.extend(FlowRuntime::warnings(&workflow));
             }
+            if let Err(issues) = Issues::check_new(&warnings) {
+                return Err(Refusal::in_source(source, issues));
+            }
             Ok(ValidDocument { source, nodes, connections, is_flow, warnings })
         }
         Err(RunError::Refused(Issues(mut issues))) => {

@@ -67,8 +67,8 @@ impl Validator<'_> {
         }
     }
 
-    /// Warns about templates that build the URL of a request from values that they do not escape.
-    pub(super) fn warn_unescaped_urls(&mut self, nodes: &[Option<Node>], edges: &[Edge]) {
+    /// Reports templates that build the URL of a request from values that they do not escape.
+    pub(super) fn check_url_templates(&mut self, nodes: &[Option<Node>], edges: &[Edge]) {
         let feeds_url = |edge: &&Edge| {
             nodes[edge.to].as_ref().is_some_and(|node| node.sets_destination(&node.inputs[edge.input]))
         };
@@ -80,7 +80,10 @@ impl Validator<'_> {
                 let message =
                     "a value can change the host, path or query of the URL that the template builds";
                 let hint = "end each value with `|urlpart`, in the query with `|urlencode`, or with `|safe` if you trust it";
-                let issue = Issue::warning("template.url", message).hint(hint).at("config.template");
+                let issue = Issue::error("template.url", message)
+                    .tolerated_if_stored()
+                    .hint(hint)
+                    .at("config.template");
                 self.issues.push(issue.in_node(&node.id, &document.node_place(index)));
             }
         }

@@ -85,7 +85,7 @@ pub(crate) fn validate(
     }
     validator.warn_multiple_connections(&nodes, &edges);
     validator.warn_connected_code(&nodes, &edges);
-    validator.warn_unescaped_urls(&nodes, &edges);
+    validator.check_url_templates(&nodes, &edges);
     validator.warn_literal_secrets(&nodes);
     validator.check_signal_links(&nodes, &edges, nesting);
     let inputs = validator.check_inputs(&mut nodes, &edges);

@@ -147,6 +147,12 @@ fn execute(
     (state_dir, owner): (&Path, Option<&Path>),
     start_dir: &Path,
 ) -> Result<Result<ExitCode, Refusal>> {
+    if !state_dir.exists()
+        && let Err(issues) = Issues::check_new(workflow.warnings())
+    {
+        return Ok(Err(Refusal::in_source(source, issues)));
+    }
+
     let executor = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
     let planned = {
         let _guard = executor.enter();

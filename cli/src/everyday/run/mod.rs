@@ -19,6 +19,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use kailash_core::{
     Workflow,
     exec::{FailurePolicy, Priority},
+    validate::Issues,
 };
 
 #[cfg(feature = "redis")]
@@ -150,5 +151,8 @@ fn prepare(args: &Args) -> Result<(SourceText, Workflow, RunRequest), Refusal> {
         }
         args.options.journal.as_deref().map(journal::open).transpose()
     })?;
+    if let Err(issues) = Issues::check_new(workflow.warnings()) {
+        return Err(Refusal::in_source(source, issues));
+    }
     Ok((source, workflow, RunRequest::Start { params, priority: args.priority, journal }))
 }

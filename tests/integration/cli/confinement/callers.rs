@@ -4,6 +4,7 @@ use kailash_test_support::host::HostProcess;
 use serde_json::{Value, json};
 
 use super::{RecordingServer, assert_denied, outputs, single_node, start_host};
+use crate::cli::{site, support::Folder};
 
 /// Starts a host with these workflows and switches to a key that can only execute and read. Also returns the `manage`
 /// key.
@@ -63,12 +64,21 @@ async fn code_never_comes_from_an_execute_key() {
 }
 
 #[tokio::test]
-async fn unescaped_url_is_a_finding() {
-    let open = json!({"format": "1.0", "nodes": {
+async fn unescaped_url_is_refused_when_new_and_a_finding_when_stored() {
+    let open = json!({"format": "1.0", "name": "w", "nodes": {
         "link": {"type": "Template", "config": {"template": "http://127.0.0.1/{{ id }}"}},
         "get": {"type": "HTTPRequest"},
     }, "connections": [{"from": "link.text", "to": "get.url"}]});
-    let (host, _) = host_with_execute_key(&[("w", open)]).await;
+    let (status, problem) = start_host("").register("w", &open).await;
+    assert_eq!(status, 422, "{problem}");
+    assert_eq!(problem["code"], "template.url");
+
+    let folder = Folder::with("w.json", open.to_string());
+    let run = folder.kailash(&["run", "w.json", "--param", "link.id=7"]);
+    assert_eq!(run.code, 2, "{run:?}");
+    assert!(run.err.contains("template.url"), "{run:?}");
+
+    let host = site::start(&folder, &["--workflows", "."]);
     let findings = host.get("/security").await.to_string();
     assert!(findings.contains("workflow.unescaped"), "{findings}");
 }
