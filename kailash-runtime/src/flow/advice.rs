@@ -1,5 +1,7 @@
 //! Warnings about a valid document that would not do, as a flow, what its author expects.
 
+use std::collections::BTreeSet;
+
 use kailash_core::{Value, Workflow, validate::Issue, workflow::Node};
 
 use super::FlowRuntime;
@@ -12,7 +14,8 @@ impl FlowRuntime {
         let mut warnings = Vec::new();
         for (index, (node, draft)) in workflow.nodes().iter().zip(&document.nodes).enumerate() {
             let topic = draft.config.get("topic").and_then(Value::as_str).filter(|_| document.short_form);
-            let found = [nested_state(node), topic.and_then(topic_in_a_level)];
+            let gets_items = workflow.edges().iter().any(|edge| edge.to == index);
+            let found = [nested_state(node).filter(|_| gets_items), topic.and_then(topic_in_a_level)];
             warnings.extend(
                 found.into_iter().flatten().map(|issue| issue.in_node(&node.id, &document.node_place(index))),
             );
@@ -25,16 +28,44 @@ impl FlowRuntime {
 fn nested_state(node: &Node) -> Option<Issue> {
     let inner = stateful_node_within(node)?;
     let message = format!("the state of the nested node `{}` is lost after each item of the flow", inner.id);
-    Some(Issue::warning("flow.nested_state", message).hint("move that node out of the nested workflow"))
+    let hint = "move that node out, or use a sub-flow; if each item holds a series of its own, put a `Split` before it";
+    Some(Issue::error("flow.nested_state", message).tolerated_if_stored().hint(hint))
 }
 
-fn stateful_node_within(node: &Node) -> Option<&Node> {
-    let is_stateful = |inner: &Node| {
-        let spec = inner.registered.spec();
-        spec.category == "stream" && spec.state.as_ref().is_some_and(|state| state.key.is_some())
-    };
-    let nodes = node.config.scope()?.workflow.nodes();
-    nodes.iter().find(|inner| is_stateful(inner)).or_else(|| nodes.iter().find_map(stateful_node_within))
+/// Returns a node with state that gets the item of `outer`. A series that is made of that item needs no lasting state.
+fn stateful_node_within(outer: &Node) -> Option<&Node> {
+    let scope = outer.config.scope()?;
+    let workflow = &scope.workflow;
+    let mut pending: Vec<usize> =
+        scope.feeds.iter().filter_map(|feed| workflow.position(&feed.node)).collect();
+    let mut visited = BTreeSet::new();
+
+    while let Some(index) = pending.pop() {
+        let node = &workflow.nodes()[index];
+        if !visited.insert(index) || makes_series(node) {
+            continue;
+        }
+        if is_stateful(node) {
+            return Some(node);
+        }
+        if let Some(inner) = stateful_node_within(node) {
+            return Some(inner);
+        }
+        pending.extend(workflow.edges().iter().filter(|edge| edge.from == index).map(|edge| edge.to));
+    }
+    None
+}
+
+fn is_stateful(node: &Node) -> bool {
+    let spec = node.registered.spec();
+    spec.category == "stream" && spec.state.as_ref().is_some_and(|state| state.key.is_some())
+}
+
+/// Returns whether `node` makes many items of one, as a reader does of the name of a file.
+fn makes_series(node: &Node) -> bool {
+    let spec = node.registered.spec();
+    let takes_items = spec.ports.inputs.iter().any(|input| input.streams);
+    spec.name == "Split" || !takes_items && spec.ports.outputs.iter().any(|output| output.streams)
 }
 
 /// The topic of a message nearly always has several levels, and a tag without `safe` stands for only one.

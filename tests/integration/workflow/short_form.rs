@@ -175,3 +175,29 @@ async fn run_calls_a_node_for_as_many_elements_at_a_time_as_it_has_replicas() {
 
     runtime.execute_async(&workflow, Params::new()).await.unwrap();
 }
+
+#[test]
+fn new_flow_is_refused_if_a_nested_node_would_forget_each_item() {
+    let check = |first: &str| {
+        let body = format!(
+            "nodes:
+  clock: {{ type: Timer, config: {{ every: 1 }} }}
+  inner:
+    type: Workflow
+    from: {{ tick: clock }}
+    config:
+      workflow:
+        format: '2.0'
+        inputs: {{ tick: {{ to: first.data }} }}
+        nodes:
+          first: {first}
+          count: {{ type: Counter, from: first }}"
+        );
+        let workflow = build(Path::new("."), &body).unwrap();
+        Issues::check_new(&FlowRuntime::warnings(&workflow))
+    };
+
+    let refused = check("{ type: Filter, config: { condition: tick > 0 } }").unwrap_err();
+    assert_eq!(refused.0[0].code, "flow.nested_state");
+    check("{ type: Split }").unwrap();
+}

@@ -148,7 +148,8 @@ fn execute(
     start_dir: &Path,
 ) -> Result<Result<ExitCode, Refusal>> {
     if !state_dir.exists()
-        && let Err(issues) = Issues::check_new(workflow.warnings())
+        && let Err(issues) =
+            Issues::check_new(workflow.warnings().iter().chain(&FlowRuntime::warnings(workflow)))
     {
         return Ok(Err(Refusal::in_source(source, issues)));
     }

@@ -9,9 +9,9 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry, Text, Workflow,
     exec::{Clock, SystemClock},
     locks::MutexExt,
-    validate::Issues,
+    validate::{Issue, Issues},
 };
-use kailash_runtime::task;
+use kailash_runtime::{FlowRuntime, task};
 
 use super::{Version, Workflows, name, rollout::rollout_kind};
 
@@ -37,18 +37,19 @@ impl Workflows {
     /// stored secret.
     #[doc(hidden)]
     pub fn check_warnings(&self, workflow: &Workflow) -> Result<()> {
-        let stored = self.newest(workflow.name()).ok();
-        let stored = stored.as_ref().map(|stored| stored.workflow.warnings()).unwrap_or_default();
+        let warnings = warnings_of(workflow);
+        let stored =
+            self.newest(workflow.name()).map(|stored| warnings_of(&stored.workflow)).unwrap_or_default();
 
         // Without a stored secret, a mask is only a warning, because a document that redacts data contains the same text.
         if stored.iter().any(|issue| issue.code == "config.secret")
-            && let Some(mask) = workflow.warnings().iter().find(|issue| issue.code == "config.masked")
+            && let Some(mask) = warnings.iter().find(|issue| issue.code == "config.masked")
         {
             return Err(mask.clone().into());
         }
 
         // A set registers its members again whenever one of them changes.
-        let new = workflow.warnings().iter().filter(|warning| !stored.contains(warning));
+        let new = warnings.iter().filter(|warning| !stored.contains(warning));
         Issues::check_new(new).map_err(|Issues(mut errors)| errors.swap_remove(0).into())
     }
 
@@ -175,6 +176,15 @@ impl Workflows {
     fn highest(&self) -> MutexGuard<'_, HashMap<Text, u32>> {
         self.0.highest.locked()
     }
+}
+
+/// Returns the warnings of `workflow`, with those of a flow if it can only run as one.
+fn warnings_of(workflow: &Workflow) -> Vec<Issue> {
+    let mut warnings = workflow.warnings().to_vec();
+    if workflow.endless_source().is_some() {
+        warnings.extend(FlowRuntime::warnings(workflow));
+    }
+    warnings
 }
 
 /// Logs a storage failure, and returns an error that names no files.
