@@ -3,7 +3,7 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc, Mutex,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -16,7 +16,6 @@ use crate::{
     Error, ErrorKind, MemoryBudget, Reservation, Result, RunId, Text, UnitId,
     event::EventKind,
     exec::{Clock, Monotonic, Priority, Timestamp},
-    locks::MutexExt,
 };
 
 /// The key of a unit within its run: the frame of its scope and its node index in that frame.
@@ -86,6 +85,8 @@ pub trait RunScope: Send + Sync {
     fn warn(&self, _unit: UnitKey, _code: &str, _count: u64, _example: Box<dyn FnOnce() -> Error + '_>) {}
     /// See [`Context::report_connection`].
     fn report_connection(&self, _unit: UnitKey, _state: Result<(), &Error>) {}
+    /// See [`Context::report_field`].
+    fn report_field(&self, _unit: UnitKey, _state: Result<(), &Error>) {}
     /// See [`Context::print`].
     fn print(&self, _unit: UnitKey, _text: &str) {}
     /// Runs a job on a thread that may block.
@@ -115,7 +116,8 @@ pub struct Context {
 pub struct StreamProgress {
     items: AtomicU64,
     settled: AtomicBool,
-    warning: Mutex<Option<Error>>,
+    warning: OnceLock<Error>,
+    is_warning_taken: AtomicBool,
 }
 
 impl StreamProgress {
@@ -124,7 +126,7 @@ impl StreamProgress {
         self.items.fetch_add(count as u64, Ordering::Relaxed)
     }
 
-    /// Returns whether the node's check of the stream is settled: it found what it expects, or reported its absence.
+    /// Returns whether the node's check of the stream is settled, because it has found what it expects.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.settled.load(Ordering::Relaxed)
@@ -137,13 +139,15 @@ impl StreamProgress {
 
     /// Sets the warning that the runtime reports if the stream ends unsettled. Only the first call has an effect.
     pub fn warn_at_end(&self, warning: impl FnOnce() -> Error) {
-        self.warning.locked().get_or_insert_with(warning);
+        self.warning.get_or_init(warning);
     }
 
-    /// Takes the warning of an ended stream, unless the stream was settled. For runtime implementations.
+    /// Returns that warning once, unless the stream is settled.
     #[must_use]
     pub fn take_warning(&self) -> Option<Error> {
-        self.warning.locked().take().filter(|_| !self.is_settled())
+        let warning = self.warning.get().filter(|_| !self.is_settled())?;
+        let was_taken = self.is_warning_taken.swap(true, Ordering::Relaxed);
+        (!was_taken).then(|| warning.clone())
     }
 }
 
@@ -377,6 +381,13 @@ impl Context {
     /// at each change, because the flow sees no failure. Runs ignore it.
     pub fn report_connection(&self, state: Result<(), &Error>) {
         self.run.report_connection(self.unit, state);
+    }
+
+    /// Reports that an item has had the field that the node needs, or that none has so far. A run fails for a list without
+    /// it, but a flow cannot know what follows, so its node is failing until then.
+    #[doc(hidden)]
+    pub fn report_field(&self, state: Result<(), &Error>) {
+        self.run.report_field(self.unit, state);
     }
 
     /// Adds `text` to what the node has printed. A journal keeps the end of that, with secrets masked.

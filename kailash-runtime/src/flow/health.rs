@@ -189,6 +189,33 @@ impl PeerStatus {
     }
 }
 
+/// Whether the items of a node have the field that its config names.
+#[derive(Default)]
+pub(super) enum FieldStatus {
+    #[default]
+    Unknown,
+    Missing(Error),
+    /// One item has had it, at any replica.
+    Found,
+}
+
+impl FieldStatus {
+    pub(super) fn report(&mut self, state: Result<(), &Error>) {
+        match (&*self, state) {
+            (Self::Found, _) => {}
+            (_, Ok(())) => *self = Self::Found,
+            (_, Err(error)) => *self = Self::Missing(error.clone()),
+        }
+    }
+
+    fn error(&self) -> Option<Error> {
+        match self {
+            Self::Missing(error) => Some(error.clone()),
+            Self::Unknown | Self::Found => None,
+        }
+    }
+}
+
 /// What tells a node that hangs from one that has nothing to do.
 #[derive(Default)]
 pub(super) struct NodeActivity {
@@ -237,9 +264,14 @@ impl FlowControl {
             health.connection = counters.peer.locked().connection();
             health.stall = self.stall_of(index, counters);
             health.is_busy = counters.received() > 0 && !self.waits_for_items(index, counters);
-            health.is_failing |= self.disk_fault(index).is_some();
+            health.is_failing |= self.lasting_fault(index, counters).is_some();
         }
         health
+    }
+
+    /// Returns what makes a node fail although its attempts succeed: a full disk, or a field that no item has had.
+    fn lasting_fault(&self, index: usize, counters: &NodeCounters) -> Option<Error> {
+        self.disk_fault(index).or_else(|| counters.field.locked().error())
     }
 
     /// Returns the error of a full disk, while that keeps the checkpoints of the node at `index` waiting.
@@ -250,9 +282,9 @@ impl FlowControl {
         self.scope.commits.as_ref()?.obstacle()
     }
 
-    /// Returns the present fault of a node that no failed attempt shows: a full disk, a lost peer, or a stall.
+    /// Returns the present fault of a node that no failed attempt shows: a lasting one, a lost peer, or a stall.
     pub(super) fn silent_fault(&self, index: usize, counters: &NodeCounters) -> Option<Error> {
-        if let Some(error) = self.disk_fault(index).filter(|_| !counters.has_ended()) {
+        if let Some(error) = self.lasting_fault(index, counters).filter(|_| !counters.has_ended()) {
             return Some(error);
         }
 

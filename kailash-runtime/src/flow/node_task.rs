@@ -31,6 +31,7 @@ use super::{
     dedup::Deduplicator,
     durable::CheckpointWriter,
     error_handling::ErrorHandler,
+    health::FieldStatus,
     health::FirstPull,
     inbox::Inbox,
     outbox::Outbox,
@@ -260,6 +261,7 @@ impl NodeTask {
             if let Some(checkpoints) = self.checkpoints.as_mut().filter(|_| plan.ports.is_empty()) {
                 checkpoints.set_inputs(&plan.inputs_debug());
             }
+            *self.errors.counters.field.locked() = FieldStatus::Unknown;
             self.plan = plan;
         }
     }

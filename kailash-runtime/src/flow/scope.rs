@@ -231,6 +231,10 @@ impl RunScope for FlowScope {
         self.counters[self.node_index(unit)].report_connection(state);
     }
 
+    fn report_field(&self, unit: UnitKey, state: Result<(), &Error>) {
+        self.counters[self.node_index(unit)].field.locked().report(state);
+    }
+
     fn flow_start(&self) -> Option<RunId> {
         Some(self.id)
     }

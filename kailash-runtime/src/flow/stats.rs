@@ -17,7 +17,7 @@ use kailash_core::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    health::{FirstPull, NodeActivity, NodeHealth, PeerStatus},
+    health::{FieldStatus, FirstPull, NodeActivity, NodeHealth, PeerStatus},
     recent_items::RecentItems,
     tap::Taps,
     video::FirstItems,
@@ -80,6 +80,7 @@ pub(super) struct NodeCounters {
     pub(super) input_taps: Taps,
     pub(super) recent_items: RecentItems,
     pub(super) peer: Mutex<PeerStatus>,
+    pub(super) field: Mutex<FieldStatus>,
     pub(super) activity: NodeActivity,
 }
 
@@ -106,6 +107,7 @@ impl NodeCounters {
             input_taps: Taps::default(),
             recent_items: RecentItems::default(),
             peer: Mutex::default(),
+            field: Mutex::default(),
             activity: NodeActivity::default(),
         }
     }

@@ -64,8 +64,8 @@ impl Field {
 
     /// Rejects a field that no map in `items` has, so that a typo is not mistaken for missing data.
     ///
-    /// A stream may provide the field later. There it only warns, after `MISSING_FIELD_WARN_ITEMS` items or
-    /// at the end, whichever comes first.
+    /// A stream may provide the field later. Until then the node of a flow is failing, and it warns after
+    /// `MISSING_FIELD_WARN_ITEMS` items or at the end, whichever comes first.
     ///
     /// # Errors
     /// Kind `Missing`, code `data.field`, with the most similar field name as the hint.
@@ -76,14 +76,18 @@ impl Field {
         let has_maps = items.iter().any(|item| item.as_map().is_some());
         let is_present = items.iter().any(|item| self.get(item).is_some());
         match cx.stream() {
-            Some(stream) if is_present => stream.settle(),
-            Some(stream)
-                if has_maps && stream.advance(0) + items.len() as u64 >= MISSING_FIELD_WARN_ITEMS =>
-            {
-                stream.settle();
-                self.warn(items, cx);
+            Some(stream) if is_present => settle(stream, cx),
+            Some(stream) if has_maps => {
+                stream.warn_at_end(|| {
+                    let error = self.missing_error(items);
+                    cx.report_field(Err(&error));
+                    error
+                });
+                let is_due = stream.advance(0) + items.len() as u64 >= MISSING_FIELD_WARN_ITEMS;
+                if is_due && stream.take_warning().is_some() {
+                    self.warn(items, cx);
+                }
             }
-            Some(stream) if has_maps => stream.warn_at_end(|| self.missing_error(items)),
             None if has_maps && !is_present => return Err(self.missing_error(items)),
             _ => {}
         }
@@ -163,7 +167,14 @@ impl UnseenFields {
 pub fn record_columns(columns: &Columns, cx: &Context) {
     if let Some(stream) = cx.stream() {
         stream.advance(columns.len());
+        settle(stream, cx);
+    }
+}
+
+fn settle(stream: &StreamProgress, cx: &Context) {
+    if !stream.is_settled() {
         stream.settle();
+        cx.report_field(Ok(()));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Documents of format 2.0, as runs and as flows.
 
-use std::{fs, path::Path};
+use std::{fs, io::Write, path::Path};
 
 use kailash_core::{
     Value, Workflow, WorkflowBuilder,
@@ -200,4 +200,28 @@ fn new_flow_is_refused_if_a_nested_node_would_forget_each_item() {
     let refused = check("{ type: Filter, config: { condition: tick > 0 } }").unwrap_err();
     assert_eq!(refused.0[0].code, "flow.nested_state");
     check("{ type: Split }").unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn filter_is_failing_until_an_item_has_its_field() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut file = fs::File::create(folder.path().join("in.jsonl")).unwrap();
+    writeln!(file, "{{\"price\": 1}}").unwrap();
+    let body = format!(
+        "nodes:
+  read: {{ type: JSONLinesReader, config: {{ file_path: in.jsonl, follow: true }} }}
+  dear: {{ type: Filter, from: read, config: {{ field: prise, operator: '>', value: 0 }} }}
+  out: {{ from: dear, {OUT} }}"
+    );
+    let workflow = build(folder.path(), &body).unwrap();
+    let flow = runtime(folder.path()).start(&workflow, &Params::new()).unwrap();
+    let control = flow.control();
+
+    wait_until("the node is failing", || control.health()[1].is_failing).await;
+    assert_eq!(control.stats()[1].error.as_ref().unwrap().code(), "data.field");
+
+    writeln!(file, "{{\"prise\": 1}}").unwrap();
+    wait_until("the node has recovered", || !control.health()[1].is_failing).await;
+    control.stop();
+    flow.wait().await.unwrap();
 }
