@@ -206,3 +206,18 @@ async fn site_works_without_a_majority([first, second, third]: [DataSite; 3]) {
     let read = json!({"collection": "stock", "key": "bolts"});
     assert_eq!(first.poll(&read, |outputs| outputs["data"] != 1).await["data"], 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn write_with_too_few_replicas_fails_unless_its_warning_is_read() {
+    let site = DataSite(TestServer::new().await);
+    let config =
+        json!({"action": "write", "key": "k", "data": 1, "wait_for_replicas": 1, "timeout_ms": 1000});
+    let nodes = json!({"n": {"type": "EdgeData", "config": config}});
+    let reading = |output: &str| json!({"format": "2.0", "nodes": nodes, "outputs": {"read": output}});
+
+    let failed = site.execute(reading("n.version")).await;
+    assert!(failed.to_string().contains("edge.failed"), "{failed}");
+
+    let accepted = site.execute(reading("n.warning")).await;
+    assert_eq!(accepted["status"], "completed", "{accepted}");
+}

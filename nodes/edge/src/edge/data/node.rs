@@ -204,6 +204,7 @@ impl NodeType for EdgeData {
                 let inputs = OperationInputs::new(&ports, OutputForm::Own, &CODES, inputs)?;
                 let action = ACTION.parse(&inputs.operation)?;
                 let mut request = DataRequest::parse(service, inputs)?;
+                request.is_warning_read = !cx.is_unread("warning");
                 if action == DataAction::Add {
                     request.idempotency_key = count_once(is_idempotent, &cx)?;
                 }
@@ -310,7 +311,8 @@ fn outputs() -> impl IntoIterator<Item = Output> {
         Output::new(
             "warning",
             Kind::Text,
-            "What a successful action has not achieved, such as the stated replication factor or number of replicas.",
+            "What the action has not achieved. Unless the workflow reads this, too few replicas for `wait_for_replicas` \
+             are a failure, and so is a list or a deletion that leaves entries out.",
         ),
         Output::new("error", Kind::Text, "The reason for a failure."),
         Output::new("code", Kind::Text, "The error code of a failure; `sync.missing` for a missing key."),

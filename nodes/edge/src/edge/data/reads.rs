@@ -67,7 +67,7 @@ impl DataRequest {
                 entries.iter().max_by_key(|(collection, entry)| (entry.timestamp, collection.clone()));
             newest.map(|(collection, entry)| describe_entry(collection, entry)).into_iter().collect()
         };
-        Ok(merged.outputs("entries", &range, &scope, newest))
+        Ok(merged.outputs(self, "entries", &range, &scope, newest))
     }
 
     pub(super) async fn conflicts(&self) -> Result<OperationOutputs> {
@@ -81,7 +81,7 @@ impl DataRequest {
         let all = |conflicts: &[(Text, Conflict)]| {
             conflicts.iter().map(|(collection, conflict)| describe(collection, conflict)).collect()
         };
-        Ok(merged.outputs("conflicts", &range, &scope, all))
+        Ok(merged.outputs(self, "conflicts", &range, &scope, all))
     }
 
     fn range(&self) -> Result<KeyRange> {
@@ -120,6 +120,7 @@ impl<T> MergedPages<T> {
     /// Returns one page as the output `name`, with the values that `describe` makes of the items of each key.
     fn outputs(
         self,
+        request: &DataRequest,
         name: &'static str,
         range: &KeyRange,
         scope: &SearchScope,
@@ -137,6 +138,7 @@ impl<T> MergedPages<T> {
         let mut warnings: Vec<_> = unreadable.into_iter().map(|(_, warning)| warning).collect();
         warnings.extend(scope.closed.as_ref().map(|error| format!("a collection is left out: {error}")));
         outputs.extend(warning(&warnings));
+        outputs.extend(request.incomplete(&warnings));
         outputs
     }
 }

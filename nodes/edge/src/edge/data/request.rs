@@ -33,6 +33,8 @@ pub(super) struct DataRequest {
     pub(super) options: AccessOptions,
     pub(super) tokens: CausalTokens,
     pub(super) idempotency_key: Option<IdempotencyKey>,
+    /// Whether the workflow reads the output `warning`, and thus learns of an action that is incomplete.
+    pub(super) is_warning_read: bool,
 }
 
 impl DataRequest {
@@ -44,7 +46,16 @@ impl DataRequest {
         options.wait_for_replicas = inputs.integer("wait_for_replicas")?;
         let tokens = CausalTokens::parse(inputs.text("token").unwrap_or_default(), collection.as_ref())?;
         let settings = StatedSettings::parse(&inputs)?;
-        Ok(Self { service, settings, inputs, collection, options, tokens, idempotency_key: None })
+        Ok(Self {
+            service,
+            settings,
+            inputs,
+            collection,
+            options,
+            tokens,
+            idempotency_key: None,
+            is_warning_read: false,
+        })
     }
 
     /// Runs `action`. A refusal that depends on the cluster or its data is reported in the outputs.
@@ -74,6 +85,17 @@ impl DataRequest {
             Err(error) => return Err(error),
         }
         Ok(outputs)
+    }
+
+    /// Returns the report of a failure for the `omissions` of an action, unless the workflow reads them as warnings.
+    pub(super) fn incomplete(&self, omissions: &[String]) -> OperationOutputs {
+        if omissions.is_empty() || self.is_warning_read {
+            return Vec::new();
+        }
+        let error = Error::new(ErrorKind::Conflict, "edge_data.incomplete", omissions.join("; "))
+            .with_retry(Retry::Never)
+            .with_hint("the rest of the action has taken effect; read the output `warning` to accept that");
+        failure(&error)
     }
 
     pub(super) fn key(&self) -> Result<&str> {

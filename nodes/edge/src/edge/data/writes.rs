@@ -28,6 +28,8 @@ struct WriteSession<'r> {
     key: &'r str,
     tokens: CausalTokens,
     warnings: Vec<String>,
+    /// What the write was to do and has not done.
+    omissions: Vec<String>,
 }
 
 impl DataRequest {
@@ -107,7 +109,7 @@ impl DataRequest {
         }
         let mut outputs = session.delete_all(&search.matches).await?;
         outputs.push(("deleted", search.newest().is_some().into()));
-        session.warnings.extend(scope.closed.map(|error| format!("a collection is left out: {error}")));
+        session.omissions.extend(scope.closed.map(|error| format!("a collection is left out: {error}")));
         outputs.extend(session.finish());
         Ok(outputs)
     }
@@ -139,7 +141,13 @@ impl DataRequest {
 
 impl<'r> WriteSession<'r> {
     fn new(request: &'r DataRequest) -> Result<Self> {
-        Ok(Self { request, key: request.key()?, tokens: request.tokens.clone(), warnings: Vec::new() })
+        Ok(Self {
+            request,
+            key: request.key()?,
+            tokens: request.tokens.clone(),
+            warnings: Vec::new(),
+            omissions: Vec::new(),
+        })
     }
 
     /// Returns the collections in which `change` may find its entry. A change that builds on a value must go where that
@@ -234,7 +242,7 @@ impl<'r> WriteSession<'r> {
         let Replication { completed, pending, failed, .. } = outcome.replication;
         if completed < options.wait_for_replicas as usize {
             let wanted = options.wait_for_replicas;
-            self.warnings.push(format!(
+            self.omissions.push(format!(
                 "{completed} other replicas of `{name}` have confirmed the write, not {wanted}"
             ));
         }
@@ -249,7 +257,8 @@ impl<'r> WriteSession<'r> {
     fn finish(self) -> OperationOutputs {
         let mut outputs =
             vec![("edge", self.request.service.host().into()), self.request.token_output(&self.tokens)];
-        outputs.extend(warning(&self.warnings));
+        outputs.extend(self.request.incomplete(&self.omissions));
+        outputs.extend(warning(&[self.warnings, self.omissions].concat()));
         outputs
     }
 }
