@@ -1,10 +1,7 @@
 //! What the inputs of a node name or execute, also where they feed a nested workflow.
 
 use super::{Node, Workflow};
-use crate::{
-    Map,
-    node::{Role, Scope, TextSyntax},
-};
+use crate::node::{Role, Scope, TextSyntax};
 
 impl Node {
     /// Returns whether the value of input `name` is executed as code, by this node or by a workflow nested in it.
@@ -51,22 +48,6 @@ impl Node {
             None => self.config.scope().is_none() && matches!(name, "url" | "base_url"),
         }
     }
-
-    /// Returns whether the node works on files of its host, which do not move with it to another.
-    #[must_use]
-    pub fn uses_files(&self, config: &Map) -> bool {
-        let is_file =
-            |name: &str| matches!(self.registered.role(name), Some(Role::ReadFile | Role::WriteFile));
-        let mut needed = self
-            .registered
-            .spec()
-            .ports
-            .inputs
-            .iter()
-            .filter(|input| input.required || input.default.is_some());
-        needed.any(|input| is_file(&input.name))
-            || config.iter().any(|(name, value)| value.as_str().is_some() && is_file(name))
-    }
 }
 
 impl Scope {
@@ -81,6 +62,22 @@ impl Scope {
 }
 
 impl Workflow {
+    /// Returns whether the node at `position`, or one nested in it, works on files of its host. Those do not move with it.
+    #[must_use]
+    pub fn uses_files(&self, position: usize) -> bool {
+        let node = &self.nodes()[position];
+        if let Some(Scope { workflow, .. }) = node.config.scope() {
+            return (0..workflow.nodes().len()).any(|inner| workflow.uses_files(inner));
+        }
+
+        let is_file =
+            |name: &str| matches!(node.registered.role(name), Some(Role::ReadFile | Role::WriteFile));
+        let inputs = node.registered.spec().ports.inputs.iter();
+        let mut needed = inputs.filter(|input| input.required || input.default.is_some());
+        needed.any(|input| is_file(&input.name))
+            || self.config_of(position).iter().any(|(name, value)| value.as_str().is_some() && is_file(name))
+    }
+
     /// Returns the first input that receives code over a connection, as `node.input`, including those of nested
     /// workflows. Such code can depend on any data of a run.
     #[must_use]

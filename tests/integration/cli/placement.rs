@@ -205,8 +205,11 @@ async fn placement_is_explained_before_and_after_a_deployment() {
         .write("placed.yaml", COUNTER.replace("1.0", "1.1") + "place: { count: { prefer: [edge-3] } }\n");
     let deployed = cluster.succeed("flow deploy placed.yaml");
     assert!(has_line(&deployed.err, "count on edge-3"), "{deployed:?}");
-    assert!(has_line(&deployed.err, "warning: the files of `log`"), "{deployed:?}");
     cluster.wait_until_counting_on("edge-3").await;
+    let flow = cluster.api.get("/flows/counter").await.1;
+    let has_standby = |part: &Value| part["standbys"].as_object().is_some_and(|all| !all.is_empty());
+    let log_fails_over = |part: &Value| part["name"] == "log" && has_standby(part);
+    assert_eq!(count(&flow["parts"], log_fails_over), 0, "it stays with its files: {flow}");
     for (command, line) in
         [("flow list", "count"), ("flow top counter", "count"), ("flow logs counter", "node count")]
     {
@@ -463,7 +466,7 @@ connections:
   - { from: clock.ticks, to: count.data, stream: reliable }
   - { from: count.counts, to: log.data, stream: reliable }
   - { from: count.counts, to: total.data, stream: reliable }
-place: { "*": { prefer: [edge-1] } }
+place: { "*": { prefer: [edge-1], standbys: 1 } }
 "#;
 
 #[tokio::test]

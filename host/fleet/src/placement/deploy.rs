@@ -320,6 +320,12 @@ fn parts_of(workflow: &Workflow, overrides: &PlaceSection) -> Result<BTreeMap<Te
     }
     for (name, part) in &mut parts {
         part.rules = PlaceRules::of_group(&section, &part.nodes)?;
+        // On another host a reader would miss its file, and a writer would start a second one.
+        let mut positions = part.nodes.iter().filter_map(|node| workflow.position(node));
+        if part.rules.hosts.is_empty() && positions.any(|position| workflow.uses_files(position)) {
+            part.rules.standbys.get_or_insert(0);
+        }
+
         let apart =
             part.rules.apart_from.iter().filter_map(|node| ids.iter().position(|id| id == node)).map(part_of);
         part.rules.apart_from =

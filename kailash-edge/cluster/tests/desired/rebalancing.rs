@@ -139,6 +139,13 @@ fn scores_move_nothing_if_rebalancing_is_off() {
 }
 
 #[test]
+fn scores_move_no_part_that_wants_no_standby() {
+    let mut fleet = running("prefer=b standbys=0");
+    assert!(!moves_after(&mut fleet, 0));
+    assert!(!moves_after(&mut fleet, 3600));
+}
+
+#[test]
 fn failed_move_is_repeated_after_the_cooldown() {
     let mut fleet = running("hosts=b");
     fleet.run();

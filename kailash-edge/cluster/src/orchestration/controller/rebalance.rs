@@ -99,7 +99,9 @@ impl Rebalancer {
             };
             let explanation = explain_leniently(&hosts, &request);
             let mut proposal = required_move(&explanation, &assignment.owner);
-            if proposal.is_none() && self.settings.rebalances && is_running(view, id, assignment) {
+            // A part without standbys belongs to its host, which may have its files.
+            let is_movable = self.settings.rebalances && request.rules.standbys != Some(0);
+            if proposal.is_none() && is_movable && is_running(view, id, assignment) {
                 let owner = &assignment.owner;
                 for (target, lead) in better_hosts(&hosts, &request, owner, history, self.settings.margin) {
                     let pair = (owner.clone(), target.clone());
