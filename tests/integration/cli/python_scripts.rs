@@ -14,25 +14,31 @@ fn inline(code: &str) -> Folder {
     Folder::with("run.json", json!({"format": "1.0", "nodes": nodes}).to_string())
 }
 
-#[test]
-fn neighbour_that_the_library_hides_is_reported() {
-    for (import, path, is_hidden) in [
-        ("from statistics import mean", "code", true),
-        ("from statistics import mean", "code/main.py", true),
-        ("from statistics import trimmed_mean", "code", true),
-        ("from .statistics import mean", "code", false),
-    ] {
-        let folder = chain("", &[json!({"path": path})]);
-        fs::create_dir(folder.path("code")).unwrap();
-        folder.write(
-            "code/main.py",
-            format!("{import}\n{NUMBERS}").replace("def numbers", "del mean\ndef numbers"),
-        );
-        folder.write("code/statistics.py", "mean = trimmed_mean = 0\n");
+/// Returns a flow with the code at `path`, which has `imports` and lies beside a `statistics.py`.
+fn beside_statistics(imports: &str, path: &str) -> Folder {
+    let folder = chain("", &[json!({"path": path})]);
+    fs::create_dir(folder.path("code")).unwrap();
+    folder.write("code/main.py", format!("{imports}\n{NUMBERS}"));
+    folder.write("code/statistics.py", "import statistics\nMEAN = statistics.mean([1, 3])\n");
+    folder
+}
 
-        let output = run(&folder);
-        assert_eq!(output.err.contains("`statistics.py`"), is_hidden, "{import} in {path}: {output:?}");
+#[test]
+fn neighbour_in_the_folder_wins_over_the_library() {
+    for imports in [
+        "from statistics import MEAN\nassert MEAN == 2",
+        "import statistics\nassert statistics.MEAN == 2",
+        "from .statistics import MEAN\nassert MEAN == 2",
+    ] {
+        let output = run(&beside_statistics(imports, "code"));
+        assert_eq!(output.code, 0, "{imports}: {output:?}");
     }
+}
+
+#[test]
+fn hidden_neighbour_of_a_single_file_is_reported() {
+    let output = run(&beside_statistics("import statistics", "code/main.py"));
+    assert!(output.err.contains("`statistics.py`"), "{output:?}");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import builtins
 import contextlib
 import importlib.util
 import os
@@ -11,7 +12,7 @@ import types
 from collections.abc import Iterator
 from typing import Any
 
-from .loader import NodeCode
+from .loader import PACKAGE, NodeCode
 
 
 def stand_in_for_main(code: NodeCode) -> None:
@@ -28,20 +29,39 @@ def stand_in_for_main(code: NodeCode) -> None:
     sys.modules["__main__"] = main
 
 
-def hidden_neighbours(code: NodeCode) -> list[str]:
-    """Returns the files that the code imports by a name under which it gets a module of the library."""
-    files = {code.path}
-    if code.is_folder:
-        files = {os.path.join(code.path, name) for name in os.listdir(code.path) if name.endswith(".py")}
-    files.update(module.__file__ for module in code.modules() if module.__file__)
+def prefer_neighbours(code: NodeCode) -> None:
+    """Lets the code import the modules of its folder in place of those of the library. Libraries keep theirs."""
+    names = {name.removesuffix(".py") for name in os.listdir(code.root)}
+    hidden = {name: os.path.join(code.root, file) for name in names if (file := hidden_neighbour(name, code))}
+    import_from_library = builtins.__import__
 
-    hidden = []
-    for name in sorted({name for file in files for name in imported_names(file)} - {*sys.builtin_module_names}):
-        for neighbour in (f"{name}.py", os.path.join(name, "__init__.py")):
-            path = os.path.join(code.root, neighbour)
-            if os.path.isfile(path) and path != code.path and is_found_elsewhere(name, code):
-                hidden.append(neighbour)
-    return hidden
+    def import_module(name: str, globals: Any = None, locals: Any = None, fromlist: Any = (), level: int = 0) -> Any:
+        top = name.partition(".")[0]
+        # Native code passes a list, and the globals of whichever Python code has called it.
+        if top in hidden and level == 0 and not isinstance(fromlist, list):
+            importer = (globals or {}).get("__file__")
+            if code.is_own_file(importer) and importer != hidden[top]:
+                module = import_from_library(f"{PACKAGE}.{name}", globals, locals, fromlist)
+                return module if fromlist else sys.modules[f"{PACKAGE}.{top}"]
+        return import_from_library(name, globals, locals, fromlist, level)
+
+    if hidden:
+        vars(builtins)["__import__"] = import_module
+
+
+def hidden_neighbours(code: NodeCode) -> list[str]:
+    """Returns the files beside the only file of the code, for whose names that gets modules of the library."""
+    files = (hidden_neighbour(name, code) for name in sorted(set(imported_names(code.path))))
+    return [file for file in files if file]
+
+
+def hidden_neighbour(name: str, code: NodeCode) -> str | None:
+    """Returns the file of the module `name` beside the code, if the library has such a module too."""
+    for neighbour in (f"{name}.py", os.path.join(name, "__init__.py")):
+        path = os.path.join(code.root, neighbour)
+        if name.isidentifier() and os.path.isfile(path) and path != code.path and is_found_elsewhere(name, code):
+            return neighbour
+    return None
 
 
 def imported_names(file: str) -> Iterator[str]:
@@ -59,4 +79,5 @@ def is_found_elsewhere(name: str, code: NodeCode) -> bool:
         spec = importlib.util.find_spec(name)
     except (ImportError, ValueError):
         return False
-    return spec is not None and spec.origin is not None and not code.is_own_file(spec.origin)
+    # A script gets the modules that are built in or frozen too.
+    return spec is not None and spec.has_location and not code.is_own_file(spec.origin)

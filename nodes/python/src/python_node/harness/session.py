@@ -17,7 +17,7 @@ from .edgeflow import EdgeNode, call_of, construct
 from .loader import NodeCode, check_arguments, provide_modules
 from .reflow import is_end_of_stream
 from .reports import ResumeWatch, Warnings, describe
-from .scripts import hidden_neighbours, stand_in_for_main
+from .scripts import hidden_neighbours, prefer_neighbours, stand_in_for_main
 from .shapes import Flattener, WorkerValues, is_flat_dict, restore, shape_with_answer
 from .state import InitialValue, KeyedObject, UnstoredObject
 
@@ -104,12 +104,13 @@ class Session:
 
     def import_code(self) -> Any:
         stand_in_for_main(self.code)
-        try:
-            return self.code.find_entry()
-        finally:
+        if self.code.is_folder:
+            prefer_neighbours(self.code)
+        else:
             for file in hidden_neighbours(self.code):
                 text = f"the code imports a module of the library in place of its neighbour `{file}`"
-                self.warnings.add(text, "rename the file, or name the folder in `path` and import it with a dot")
+                self.warnings.add(text, "name the folder in `path` to import the neighbour, or rename that")
+        return self.code.find_entry()
 
     def construct(self, make: Callable[[dict[str, Any]], Any], kind: type[KeyedObject] = KeyedObject) -> Any:
         """Makes the object that holds the state. It takes the arguments, so the calls get none."""
