@@ -39,7 +39,8 @@ pub struct Issue {
     pub kind: ErrorKind,
     /// See [`Issue::tolerated_if_stored`].
     #[serde(skip)]
-    pub(crate) refuses_new: bool,
+    #[doc(hidden)]
+    pub refuses_new: bool,
 }
 
 impl Issue {
