@@ -14,7 +14,7 @@ use super::{
     operators::{invalid_operation, items, lookup_path, number},
 };
 use crate::{
-    reading::{Number, TimeKey},
+    reading::{Number, TimeKey, key_number},
     value::order_check::{OrderClass, check_classes},
 };
 
@@ -103,16 +103,17 @@ impl FilterSortKey {
         })
     }
 
-    /// Whether two keys that tie in the sort order are also equal. `"01"` and `"1"` are not, though each equals the
-    /// number 1.
+    /// Whether two keys that tie in the sort order are also one key. `"1"` and 1 are, while `"01"` and `"1.0"` are
+    /// keys of their own.
     fn is_equal(&self, other: &Self) -> bool {
         if budget::spend(1).and_then(|()| guard::compare(&self.value, &other.value)).is_err() {
             return true;
         }
         match (self.rank, self.value.as_str(), other.value.as_str()) {
             (1, Some(a), Some(b)) => a == b,
+            (1, Some(text), None) | (1, None, Some(text)) => key_number(text).is_some(),
             (2, ..) => self.time == other.time,
-            (3, ..) => self.value == other.value,
+            (3, ..) => self.item_keys.iter().zip(&other.item_keys).all(|(a, b)| a.is_equal(b)),
             _ => true,
         }
     }
@@ -228,22 +229,14 @@ fn groups(keys: &[FilterSortKey]) -> Vec<Vec<usize>> {
     positions.sort_by(|a, b| keys[*a].order(&keys[*b]));
     let mut groups = Vec::new();
     for tied in positions.chunk_by(|a, b| keys[*a].order(&keys[*b]).is_eq()) {
-        // Each group has a representative key that new members must equal. It is a text key once the group contains
-        // one.
-        let mut split: Vec<(&FilterSortKey, Vec<usize>)> = Vec::new();
+        let mut split: Vec<Vec<usize>> = Vec::new();
         for index in tied {
-            let key = &keys[*index];
-            match split.iter_mut().find(|(representative, _)| representative.is_equal(key)) {
-                Some((representative, members)) => {
-                    if key.value.as_str().is_some() {
-                        *representative = key;
-                    }
-                    members.push(*index);
-                }
-                None => split.push((key, vec![*index])),
+            match split.iter_mut().find(|members| keys[members[0]].is_equal(&keys[*index])) {
+                Some(members) => members.push(*index),
+                None => split.push(vec![*index]),
             }
         }
-        groups.extend(split.into_iter().map(|(_, members)| members));
+        groups.extend(split);
     }
     groups
 }

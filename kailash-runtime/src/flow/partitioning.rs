@@ -16,7 +16,7 @@ use std::{
 };
 
 use kailash_core::{
-    Path, Value, locks::MutexExt, node::Item, reading::matching_form, workflow::Link as LinkConfig,
+    Path, Value, locks::MutexExt, node::Item, reading::coarse_form, workflow::Link as LinkConfig,
 };
 use tokio::sync::Notify;
 
@@ -27,7 +27,8 @@ use crate::plan::FlowMember;
 /// offsets of a replica mean something else under another rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) enum PartitionRule {
-    /// `1`, `1.0` and `"1"` reach the same replica.
+    /// `1`, `1.0` and `"1"` reach the same replica. So does `"1.0"`, which is another key, because its state has always
+    /// been there.
     Matching,
     /// They may reach three replicas. Only ledgers before format 1.2 start with this rule.
     Spelling,
@@ -46,7 +47,7 @@ impl PartitionRule {
     /// Returns which of `count` replicas has `key`. The result is stable across processes and restarts.
     pub(super) fn replica_of(self, key: &Value, count: usize) -> usize {
         let matched = match self {
-            Self::Matching => matching_form(key),
+            Self::Matching => coarse_form(key),
             Self::Spelling => None,
         };
 
@@ -216,6 +217,14 @@ mod tests {
             for key in [value!(number), Value::from(f64::from(number)), number.to_string().into()] {
                 assert_eq!(PartitionRule::Matching.replica_of(&key, 7), replica, "{key}");
             }
+        }
+    }
+
+    #[test]
+    fn padded_number_stays_in_the_replica_of_its_number() {
+        for number in 1..50 {
+            let replica = PartitionRule::Matching.replica_of(&Value::from(f64::from(number) + 0.5), 7);
+            assert_eq!(PartitionRule::Matching.replica_of(&format!("{number}.50").into(), 7), replica);
         }
     }
 

@@ -3,6 +3,7 @@
 #![expect(missing_docs, reason = "a comment on a variant would change the schemas of configs")]
 
 mod entries;
+mod former;
 
 use std::{
     cmp::Ordering,
@@ -12,11 +13,16 @@ use std::{
     sync::Arc,
 };
 
-use kailash_core::{Error, Map, Result, Text, Value, expr::Expr, node::Role, reading::matching_form};
+use kailash_core::{
+    Error, Map, Result, Text, Value,
+    expr::Expr,
+    node::Role,
+    reading::{coarse_form, matching_form},
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-pub use self::entries::KeyEntries;
+pub use self::{entries::KeyEntries, former::FormerKeys};
 use crate::field::ITEM;
 
 /// The maximum size of a key. A longer one is data that was taken for a key by mistake.
@@ -91,13 +97,13 @@ pub fn distinct_names(sources: &[String], last_step: fn(&str) -> Option<&str>) -
     Ok(named)
 }
 
-/// A key. `1`, `1.0` and `"1"` are the same key, also as a part, and `"01"` is another one. A key remembers whether it
-/// was written as text. Short texts and whole numbers need no allocation.
+/// A key. `1`, `1.0` and `"1"` are the same key, also as a part, and `"01"` and `"1.0"` are others. A key remembers
+/// whether it was written as text. Short texts and whole numbers need no allocation.
 #[derive(Clone, Debug)]
 pub enum Key {
     Null,
     Int(i64),
-    /// A text that is no number.
+    /// A text that is not the plain spelling of a number.
     Text(Text),
     /// Any other value, as JSON.
     Json(Text),
@@ -132,10 +138,7 @@ impl Key {
         let matched = match (matching_form(&value), &value) {
             (None, _) => return Self::as_written(value),
             (Some(whole), Value::Float(_)) => return Self::as_written(whole),
-            // The number alone does not tell that its text was `1.0` or `-0`.
-            (Some(Value::Int(number)), Value::Str(text)) if !text.contains('.') && text.as_str() != "-0" => {
-                return Ok(Self::IntAsText(number));
-            }
+            (Some(Value::Int(number)), _) => return Ok(Self::IntAsText(number)),
             (Some(matched), _) => Self::as_written(matched)?,
         };
 
@@ -169,6 +172,20 @@ impl Key {
         let mut parts: Vec<Value> = parts.into_iter().collect();
         let value = if parts.len() > 1 { Value::list(parts) } else { parts.pop().unwrap_or_default() };
         Self::as_written(matching_form(&value).unwrap_or(value))
+    }
+
+    /// Returns the key in its [`coarse_form`], if that is another key.
+    pub fn coarse(&self) -> Option<Self> {
+        // Only a text that ends in a zero can differ, which spares nearly all keys the parsing.
+        let may_differ = match self.identity() {
+            Identity::Text(text) => text.ends_with('0'),
+            Identity::Json(json) => json.contains("0\""),
+            Identity::Null | Identity::Int(_) => false,
+        };
+        if !may_differ {
+            return None;
+        }
+        Self::as_written(coarse_form(&self.to_value())?).ok().filter(|coarse| coarse != self)
     }
 
     /// Returns the key as it was written.

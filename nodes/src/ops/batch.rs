@@ -5,7 +5,7 @@ use kailash_core::{
     import::SdkNode,
     node::{Body, BuildContext, Context, Inputs, NodeType, Outputs, Role, Setup, Spec},
     ports,
-    reading::matching_form,
+    reading::key_text,
     validate::Issue,
 };
 use schemars::JsonSchema;
@@ -169,8 +169,7 @@ impl BatchProcessor {
             let key = key.ok_or_else(|| {
                 Error::missing("batch.key", format!("an item has no `{field}`")).at(format!("items[{index}]"))
             })?;
-            let key = matching_form(&key).unwrap_or(key);
-            let key = Text::from(key.to_json().map_err(|error| error.at(format!("items[{index}]")))?);
+            let key = Text::from(key_text(&key).map_err(|error| error.at(format!("items[{index}]")))?);
             let group = *groups.entry(key).or_insert_with(|| {
                 grouped.push(Vec::new());
                 grouped.len() - 1

@@ -105,16 +105,17 @@ impl KeyedStage {
     /// Calls the module with the state of the item's key. A failure leaves the state unchanged.
     async fn call(&mut self, function: &WasmFunction, item: &Value, cx: &Context) -> Result<Value> {
         let key = self.key.as_ref().and_then(|key| key.get(item)).unwrap_or_default();
-        let key = self.states.name_of(&key)?;
+        let key = self.states.claim(&key)?;
         let before = self.states.state.get(&key);
         let mut after = before.cloned();
         let result = self.loader.call(function, item, Some(&mut after), cx).await?;
         if after.as_ref() == before {
             return Ok(result);
         }
-        let bytes = self.bytes - entry_bytes(&key, before) + entry_bytes(&key, after.as_ref());
+        // An inherited entry was counted under its former name, which may be shorter.
+        let bytes = self.bytes.saturating_sub(entry_bytes(&key, before)) + entry_bytes(&key, after.as_ref());
         let KeyedStateSettings { max_keys, max_mb, .. } = self.settings;
-        if before.is_none() && self.states.state.len() >= max_keys {
+        if before.is_none() && self.states.count() >= max_keys {
             return Err(state_limit(format!("more than {max_keys} keys have a state"), "max_keys"));
         }
         if bytes > self.bytes && bytes > u64::from(max_mb) << 20 {

@@ -137,6 +137,8 @@ impl<L: KeyedLogic> KeyedStage<L> {
             warn_of_missing_key(&key, reader);
         }
 
+        self.table.inherit(&key, &mut self.state, &mut self.timeline, &self.emitted)?;
+
         let is_first = self.timeline.has_event_time() && self.timeline.reached().is_none();
         let Some(placement) = self.timeline.place((port, item, &key), now)? else { return Ok(None) };
         if is_first {

@@ -7,11 +7,10 @@ use std::collections::HashMap;
 
 use kailash_core::{
     Error, ErrorKind, Map, Reservation, Result, Retry, Text, Value,
-    columns::Cell,
     comparison::{Comparison, SortKey},
     data_warnings::{DataWarnings, SEPARATORS},
     node::Context,
-    reading::{canonical_time, key_number, matching_form},
+    reading::push_key_text,
 };
 use kailash_nodes_kit::field::{Field, at_item};
 
@@ -50,6 +49,10 @@ impl AggregatePlan {
     /// Returns the fields that items must have.
     pub(super) fn fields(&self) -> impl Iterator<Item = &Field> {
         self.group_by.iter().chain(self.metrics.iter().filter_map(|(_, field, _)| field.as_ref()))
+    }
+
+    fn keys_of(&self, item: &Value) -> Vec<Value> {
+        self.group_by.iter().map(|field| field.get(item).unwrap_or_default()).collect()
     }
 
     /// Returns by how many bytes the `accumulators` of a group grow with `item`.
@@ -152,8 +155,7 @@ impl GroupTable {
 
     /// Returns the index of the group of `item`, creating the group if needed, and reserves the memory for its values.
     fn position(&mut self, plan: &AggregatePlan, item: &Value) -> Result<usize> {
-        let keys: Vec<Value> =
-            plan.group_by.iter().map(|field| field.get(item).unwrap_or_default()).collect();
+        let keys = plan.keys_of(item);
         let key = encode_keys(&keys)?;
         let Some(&position) = self.by_key.get(&key) else {
             let growth = plan.growth(plan.metrics.iter().map(|(.., empty)| empty), item);
@@ -244,24 +246,9 @@ fn new_accumulators(plan: &AggregatePlan) -> Vec<Accumulator> {
     plan.metrics.iter().map(|(_, _, accumulator)| accumulator.clone()).collect()
 }
 
-/// Encodes `keys` as text that is identical exactly for equal keys. `1`, `1.0` and `"1"` are equal, and so are two
-/// spellings of a time.
+/// Encodes `keys` as text that is identical exactly for equal keys.
 fn encode_keys(keys: &[Value]) -> Result<Text> {
     let mut text = String::new();
-    keys.iter().try_for_each(|key| push_encoded_key(&mut text, key.into()))?;
+    keys.iter().try_for_each(|key| push_key_text(&mut text, key.into()))?;
     Ok(text.into())
-}
-
-fn push_encoded_key(text: &mut String, key: Cell<'_>) -> Result<()> {
-    match key {
-        Cell::Float(x) => Value::Float(x).as_i64().map_or(key, Cell::Int).push_json(text)?,
-        Cell::Text(written) => match key_number(written) {
-            Some(number) => Cell::from(&number).push_json(text)?,
-            None => Cell::Text(canonical_time(written).as_deref().unwrap_or(written)).push_json(text)?,
-        },
-        Cell::Other(value) => Cell::from(matching_form(value).as_ref().unwrap_or(value)).push_json(text)?,
-        _ => key.push_json(text)?,
-    }
-    text.push(',');
-    Ok(())
 }

@@ -135,10 +135,9 @@ impl CounterStage {
 
     /// Counts `item`, and returns the new count of its key.
     fn increment(&mut self, item: &Value) -> Result<u64> {
-        let key =
-            self.counts.name_of(&self.key.as_ref().and_then(|key| key.get(item)).unwrap_or_default())?;
+        let key = self.counts.claim(&self.key.as_ref().and_then(|key| key.get(item)).unwrap_or_default())?;
         let previous = self.counts.state.get(&key).and_then(Value::as_u64);
-        if previous.is_none() && self.counts.state.len() >= self.max_keys {
+        if previous.is_none() && self.counts.count() >= self.max_keys {
             let message = format!("there are more than {} keys", self.max_keys);
             let error = Error::new(ErrorKind::Limit, "counter.keys", message).with_retry(Retry::Never);
             return Err(error.with_hint("count by a field with fewer values, or raise `max_keys`"));

@@ -8,6 +8,8 @@ use kailash_core::{
     reading::matching_form,
 };
 
+use super::{FormerKeys, Key};
+
 /// What an entry takes beside its name and its value: its places in the table of entries and in that of changes.
 const ENTRY_OVERHEAD_BYTES: u64 = 80;
 
@@ -18,6 +20,7 @@ pub struct KeyEntries {
     pub state: StageState,
     /// The names that are not in matching form, by the JSON of that form.
     respelled: HashMap<String, Text>,
+    former: FormerKeys,
     /// The part of the budget that the entries take, once they have joined one.
     memory: Option<Reservation>,
 }
@@ -35,6 +38,11 @@ impl KeyEntries {
         if let Some(memory) = &mut self.memory {
             memory.set(self.state.iter().map(|(name, value)| entry_bytes(name, Some(value))).sum());
         }
+    }
+
+    /// Returns the number of entries, without the one that marks their keys as exact.
+    pub fn count(&self) -> usize {
+        self.state.len().saturating_sub(usize::from(self.former.is_marked()))
     }
 
     /// Checks that the budget has room for `value` as the entry `name`.
@@ -69,6 +77,9 @@ impl KeyEntries {
             }
         }
 
+        let stored = self.state.iter().filter_map(|(name, _)| Key::new(Value::from_json(name).ok()?).ok());
+        self.former = FormerKeys::read(&self.state, stored);
+
         self.recount();
         surplus
     }
@@ -91,6 +102,22 @@ impl KeyEntries {
                 Error::invalid("state.spellings", message).with_hint("check the results for this key")
             });
         }
+    }
+
+    /// As [`KeyEntries::name_of`], for the `key` of an item, which may inherit the entry of a [former key](FormerKeys).
+    pub fn claim(&mut self, key: &Value) -> Result<Text> {
+        self.former.mark(&mut self.state);
+        let name = self.name_of(key)?;
+
+        if !self.former.is_empty()
+            && let Ok(heir) = Key::new(key.clone())
+            && let Some(former) = self.former.take(&heir)
+            && self.state.get(&name).is_none()
+            && let Some(value) = self.remove(&self.name_of(&former.to_value())?)
+        {
+            self.set(name.clone(), value);
+        }
+        Ok(name)
     }
 
     /// Returns the name of the entry that `key` has, or would get.
@@ -172,13 +199,49 @@ mod tests {
     fn every_spelling_finds_the_entry_of_the_first_until_it_is_removed() {
         let mut entries = KeyEntries::default();
         entries.set(entries.name_of(&value!("1")).unwrap(), 5);
-        for key in [value!(1), value!(1.0), value!("1"), value!("1.0")] {
+        for key in [value!(1), value!(1.0), value!("1")] {
             assert_eq!(entries.name_of(&key).unwrap(), r#""1""#);
         }
         assert_eq!(entries.name_of(&value!("01")).unwrap(), r#""01""#);
 
         entries.remove(r#""1""#);
         assert_eq!(entries.name_of(&value!(1.0)).unwrap(), "1");
+    }
+
+    /// Returns the value that an item with `key` finds.
+    fn claimed(entries: &mut KeyEntries, key: &Value) -> Option<Value> {
+        let name = entries.claim(key).unwrap();
+        entries.state.get(&name).cloned()
+    }
+
+    #[test]
+    fn first_spelling_inherits_the_entry_of_a_former_key() {
+        let mut entries =
+            restored(&[(r#""1.1""#, 11), (r#""2.10""#, 21), (r#""3.10""#, 31), (r#"["a",4]"#, 4)]);
+        entries.take_over();
+
+        for (first, second, value) in [
+            (value!("1.10"), value!("1.1"), 11),
+            (value!(2.1), value!("2.10"), 21),
+            (value!("3.10"), value!("3.1"), 31),
+            (value!(["a", "4.0"]), value!(["a", 4]), 4),
+        ] {
+            assert_eq!(claimed(&mut entries, &first), Some(Value::Int(value)), "{first}");
+            assert_eq!(claimed(&mut entries, &second), None, "{second}");
+        }
+        assert_eq!(entries.count(), 4);
+    }
+
+    #[test]
+    fn exact_key_keeps_its_entry_after_a_restart() {
+        let mut entries = KeyEntries::default();
+        let name = entries.claim(&value!("1.1")).unwrap();
+        entries.set(name, 5);
+
+        let mut restarted = KeyEntries { state: entries.state, ..KeyEntries::default() };
+        restarted.take_over();
+        assert_eq!(claimed(&mut restarted, &value!("1.10")), None);
+        assert_eq!(claimed(&mut restarted, &value!("1.1")), Some(value!(5)));
     }
 
     #[test]

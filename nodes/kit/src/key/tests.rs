@@ -15,11 +15,15 @@ fn reader(config: &Value) -> Result<KeyReader> {
 }
 
 #[test]
-fn spellings_of_a_number_are_one_key() {
-    let groups: [&[&str]; 9] = [
-        &["1", "1.0", r#""1""#, r#""1.0""#],
-        &["0", "-0.0", r#""-0""#],
-        &["2.5", r#""2.5""#, r#""2.50""#],
+fn number_and_its_plain_spelling_are_one_key() {
+    let groups: [&[&str]; 13] = [
+        &["1", "1.0", r#""1""#],
+        &[r#""1.0""#],
+        &["0", "-0.0", r#""0""#],
+        &[r#""-0""#],
+        &["2.5", r#""2.5""#],
+        &[r#""2.50""#],
+        &[r#"["a","1.0"]"#],
         &["18446744073709551615", r#""18446744073709551615""#],
         &[r#"["a",1]"#, r#"["a",1.0]"#, r#"["a","1"]"#],
         &[r#"["a","01"]"#],
@@ -52,6 +56,16 @@ fn key_for_matching_equals_the_key_as_it_is_written() {
     let matched = Key::for_matching([value!("a"), value!("1")]).unwrap();
     assert_eq!(matched, key(r#"["a","1"]"#));
     assert_eq!(matched.to_value(), value!(["a", 1]));
+}
+
+#[test]
+fn only_a_key_with_a_padded_number_has_a_coarser_one() {
+    for (json, coarse) in [(r#""1.10""#, "1.1"), (r#""-0""#, "0"), (r#"["7","1.0"]"#, "[7,1]")] {
+        assert_eq!(key(json).coarse(), Some(key(coarse)), "{json}");
+    }
+    for json in ["10", r#""10""#, r#""1.1""#, r#""press-10""#, r#"["press-10","7"]"#] {
+        assert_eq!(key(json).coarse(), None, "{json}");
+    }
 }
 
 #[test]

@@ -190,7 +190,7 @@ impl Stage for ProcessStage {
     }
 
     fn keeps_state(&self) -> bool {
-        !self.states.0.state.is_empty()
+        self.states.0.count() > 0
     }
 
     fn state(&mut self) -> Option<&mut StageState> {

@@ -40,7 +40,7 @@ impl KeyStates {
     /// Returns the key of `item`, unless it would exceed `max_keys` or the budget. `in_batch` collects the keys of a batch, so that the
     /// spellings of a key that has no state yet get one name too.
     pub(super) fn key_of(
-        &self,
+        &mut self,
         item: &Value,
         reader: &KeyReader,
         max_keys: usize,
@@ -54,7 +54,7 @@ impl KeyStates {
             return Ok(name.clone());
         }
 
-        let name = self.0.name_of(&key.to_value())?;
+        let name = self.0.claim(&key.to_value())?;
         if self.get(&name).is_none() {
             self.check_new_key(&name, max_keys)?;
         }
@@ -65,7 +65,7 @@ impl KeyStates {
 
     /// Only the key can be refused. The size of its state is known once the code has run, with its side effects.
     fn check_new_key(&self, name: &str, max_keys: usize) -> Result<()> {
-        if self.0.state.len() <= max_keys {
+        if self.0.count() <= max_keys {
             return self.0.check_room(name, &Value::Null);
         }
         Err(Error::new(ErrorKind::Limit, "state.keys", format!("the node has {max_keys} keys already"))
@@ -95,7 +95,7 @@ mod tests {
 
     use super::*;
 
-    fn names(states: &KeyStates, keys: &Value) -> Vec<Text> {
+    fn names(states: &mut KeyStates, keys: &Value) -> Vec<Text> {
         let reader = KeyReader::new(Some(&KeyConfig::One("item".to_owned()))).unwrap();
         let mut in_batch = HashMap::new();
         let keys = keys.as_list().unwrap().iter();
@@ -105,10 +105,13 @@ mod tests {
     #[test]
     fn spellings_of_a_key_share_a_state_within_a_batch_and_after_it() {
         let mut states = KeyStates::default();
-        assert_eq!(names(&states, &value!([1, "1", "2", 2.0, "01"])), ["1", "1", "\"2\"", "\"2\"", "\"01\""]);
+        assert_eq!(
+            names(&mut states, &value!([1, "1", "2", 2.0, "01"])),
+            ["1", "1", "\"2\"", "\"2\"", "\"01\""]
+        );
 
         states.update(vec![("1".into(), value!(5)), ("\"2\"".into(), value!(5))]);
-        assert_eq!(names(&states, &value!(["1", 2])), ["1", "\"2\""]);
+        assert_eq!(names(&mut states, &value!(["1", 2])), ["1", "\"2\""]);
     }
 
     #[test]
@@ -118,7 +121,7 @@ mod tests {
         states.0.join_budget(&kailash_nodes_kit::testing::flow_context_with_memory(1000));
         states.update(vec![("1".into(), value!("a".repeat(1000)))]);
 
-        let key_of = |item| states.key_of(&item, &reader, 10, &mut HashMap::new());
+        let mut key_of = |item| states.key_of(&item, &reader, 10, &mut HashMap::new());
         assert!(key_of(value!(1)).is_ok());
         assert_eq!(key_of(value!(2)).unwrap_err().code(), "flow.memory");
     }

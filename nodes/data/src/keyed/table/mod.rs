@@ -1,5 +1,6 @@
 //! The states of all keys with their timers. It has no clock and does no I/O.
 
+mod former;
 mod saved;
 
 use indexmap::IndexMap;
@@ -7,6 +8,7 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry,
     node::{Context, StageState, Timers},
 };
+use kailash_nodes_kit::key::FormerKeys;
 
 pub(super) use self::saved::{KEY_PREFIX, SNAPSHOT_PREFIX};
 use super::{
@@ -50,6 +52,7 @@ pub(super) struct KeyTable<L: KeyedLogic> {
     changed: Option<Vec<(usize, Key)>>,
     /// The keys that were removed since then, in the spellings that name their entries.
     removed: Vec<Key>,
+    former: FormerKeys,
     /// The estimated memory of all keys with their states.
     bytes: u64,
 }
@@ -66,6 +69,7 @@ impl<L: KeyedLogic> KeyTable<L> {
             max_keys,
             changed: None,
             removed: Vec::new(),
+            former: FormerKeys::default(),
             bytes: 0,
         }
     }

@@ -1,6 +1,7 @@
 //! The states of all keys as entries of the `StageState`.
 
 use kailash_core::{Error, Result, Text, Value, data_warnings, node::StageState};
+use kailash_nodes_kit::key::FormerKeys;
 
 use super::{KeyEntry, KeyTable, find};
 use crate::keyed::{Key, KeyedLogic, Micros, StateConverter, logic::short_text, timeline::Timeline};
@@ -87,11 +88,17 @@ impl<L: KeyedLogic> KeyTable<L> {
         state: &mut StageState,
         timeline: &mut Timeline,
     ) -> Result<()> {
+        let has_former_keys = FormerKeys::are_in(state);
         let mut spellings = Vec::new();
         for (name, stored) in state.iter() {
             let Some(json) = name.strip_prefix(KEY_PREFIX) else { continue };
             let key = Key::new(Value::from_json(json)?)?;
             let (seen, own) = self.decode(json, stored, state)?;
+            // 0.2.0 has named the clock of a key by its coarse form.
+            if has_former_keys && let Some(coarse) = key.coarse() {
+                timeline.rename(&coarse, &key);
+            }
+
             if self.contains(&key) || json.ends_with(' ') {
                 spellings.push(StoredKey { key, json: json.to_owned(), seen, state: own });
             } else {
@@ -114,6 +121,8 @@ impl<L: KeyedLogic> KeyTable<L> {
             // A third spelling of the key reads this entry.
             self.write_changes(state, write_readable)?;
         }
+
+        self.read_former_keys(state);
         Ok(())
     }
 

@@ -63,6 +63,65 @@ async fn of_two_states_that_cannot_be_merged_the_newer_continues_and_the_other_i
     assert!(driven.warnings("state.spellings")[0].ends_with("that of 1 was `100`"));
 }
 
+async fn sums_by_key() -> DrivenStage {
+    DrivenStage::start("State", &value!({"key": "k", "update": "state + v", "initial": 0})).await
+}
+
+fn ones(keys: &[&str]) -> Vec<Value> {
+    keys.iter().map(|key| value!({"k": (*key), "v": 1})).collect()
+}
+
+#[tokio::test]
+async fn texts_that_differ_are_two_keys_also_after_a_restart() {
+    let mut driven = sums_by_key().await;
+    driven.process(0, &ones(&["1.1", "2.1", "2.10"])).await;
+    driven.checkpoint();
+
+    driven.crash().await;
+    driven.process(0, &ones(&["1.10", "1.1", "2.1", "2.10"])).await;
+
+    assert_eq!(driven.recording.fields(0, &["state"]), value!([[1], [1], [1], [1], [2], [2], [2]]));
+}
+
+#[tokio::test]
+async fn first_spelling_inherits_the_state_of_a_former_key() {
+    let mut driven = sums_by_key().await;
+    driven.resume_from(&value!({"key/\"1.1\"": [5, 100], "key/\"2.10\"": [5, 200]})).await;
+    // A start without an item decides nothing.
+    driven.crash().await;
+
+    driven.process(0, &ones(&["1.10", "2.10", "2.1"])).await;
+    driven.checkpoint();
+    driven.crash().await;
+    driven.process(0, &ones(&["1.1", "1.10"])).await;
+
+    assert_eq!(driven.recording.fields(0, &["state"]), value!([[101], [201], [1], [1], [102]]));
+}
+
+#[tokio::test]
+async fn former_key_keeps_its_clock_under_either_spelling() {
+    for heir in ["1.10", "1.100"] {
+        let config = keyed(value!({"update": "state + v", "initial": 0, "expire": 45}));
+        let mut driven = DrivenStage::start("State", &config).await;
+        driven.process(0, &[item("1.1", NOW, 100)]).await;
+        driven.checkpoint();
+
+        // 0.2.0 has stored the key as it was written, and its clock under the number.
+        let mut stored = value!({"key/\"1.10\"": (driven.saved(r#"key/"1.1""#))}).into_map().unwrap();
+        for name in ["clock/1.1", "progress", "timeline", "timeline-meaning"] {
+            stored.insert(name, driven.saved(name));
+        }
+        driven.resume_from(&stored.into()).await;
+        assert_eq!(driven.saved_names("clock/"), [r#"clock/"1.10""#]);
+
+        driven.process(0, &[item(heir, NOW + 1, 1)]).await;
+        driven.checkpoint();
+        assert_eq!(driven.recording.fields(0, &["state"]), value!([[100], [101]]));
+        assert_eq!(driven.saved_names("clock/"), [format!("clock/\"{heir}\"")]);
+        assert_eq!(driven.saved_names("key/"), [format!("key/\"{heir}\"")]);
+    }
+}
+
 #[tokio::test]
 async fn a_stored_alarm_without_a_clock_is_raised_on_time_and_ignores_old_items() {
     let mut driven = DrivenStage::start("Alarm", &keyed(value!({"when": "v > 80", "for": 45}))).await;

@@ -269,6 +269,17 @@ impl Timeline {
         clocks.clocks.remove(key)
     }
 
+    /// Moves the clock of `former` to `heir`, unless that has one.
+    pub(super) fn rename(&mut self, former: &Key, heir: &Key) {
+        if let StageTime::ByKey(clocks) = &mut self.time
+            && clocks.clocks.get(heir).is_none()
+            && let Some(clock) = clocks.clocks.get(former)
+        {
+            clocks.clocks.remove(former);
+            clocks.clocks.set(heir, clock);
+        }
+    }
+
     /// Limits the number of clocks beside those of the `states` keys for which `has_state` holds.
     pub(super) fn trim(&mut self, states: usize, has_state: impl Fn(&Key) -> bool) {
         if let StageTime::ByKey(clocks) = &mut self.time {

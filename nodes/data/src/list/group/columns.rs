@@ -5,10 +5,11 @@ use std::hint::black_box;
 use kailash_core::{
     Result, Text, Value,
     columns::{Column, Columns, key_numbers},
+    reading::push_key_text,
 };
 use kailash_nodes_kit::field::{Field, at_item};
 
-use super::{Accumulator, AggregatePlan, GroupTable, push_encoded_key};
+use super::{Accumulator, AggregatePlan, GroupTable};
 
 /// Approximate number of groups that fit in the cache of one core.
 const CACHED_GROUPS: usize = 4096;
@@ -106,7 +107,7 @@ impl GroupTable {
         for (number, row) in key_numbers(keys, rows).into_iter().zip(rows) {
             if number as usize == by_number.len() {
                 key.clear();
-                keys.iter().try_for_each(|column| push_encoded_key(&mut key, column.cell(*row)))?;
+                keys.iter().try_for_each(|column| push_key_text(&mut key, column.cell(*row)))?;
                 by_number.push(match self.by_key.get(key.as_str()) {
                     Some(position) => *position,
                     None => self.insert(

@@ -3,6 +3,7 @@
 //! ```text
 //! "aggregate"   [[fields of group_by], [[field, initial accumulator], ...]]   the settings of the stored groups
 //! "items"       the number of items received
+//! "totals"      {field: [sum, sum since the last total, rows]}                what recognises a row of totals
 //! "group/7"     [[keys], [accumulator, ...]]                                  the eighth group, by first appearance
 //! ```
 
@@ -13,32 +14,49 @@ use kailash_core::{
     Error, Result, Value,
     node::{Context, Emit, Item, Outputs, Stage, StageState},
 };
-use kailash_nodes_kit::field::{UnseenFields, at_item};
+use kailash_nodes_kit::{
+    field::{UnseenFields, at_item},
+    key::{FormerKeys, Key},
+};
 
 use super::{AggregatePlan, GroupState, GroupTable, encode_keys, new_accumulators};
 use crate::list::{
     metric::{Accumulator, MetricChange},
-    total_rows,
+    total_rows::TotalFinder,
 };
 
 const SETTINGS_KEY: &str = "aggregate";
 const ITEMS_KEY: &str = "items";
+const TOTALS_KEY: &str = "totals";
 
 fn group_key(position: usize) -> String {
     format!("group/{position}")
+}
+
+fn as_key(keys: &[Value]) -> Option<Key> {
+    Key::new(Value::list(keys.to_vec())).ok()
 }
 
 /// An aggregation stage whose groups survive a restart.
 pub(in crate::list) struct DurableAggregate {
     plan: Arc<AggregatePlan>,
     groups: GroupTable,
+    totals: TotalFinder,
     unseen: UnseenFields,
     state: StageState,
+    former: FormerKeys,
 }
 
 impl DurableAggregate {
     pub(in crate::list) fn new(plan: Arc<AggregatePlan>, unseen: UnseenFields) -> Self {
-        Self { plan, groups: GroupTable::default(), unseen, state: StageState::default() }
+        Self {
+            totals: plan.total_finder(),
+            plan,
+            groups: GroupTable::default(),
+            unseen,
+            state: StageState::default(),
+            former: FormerKeys::default(),
+        }
     }
 
     /// Returns the settings that must match for stored groups to be reused. Result names may change.
@@ -57,6 +75,11 @@ impl DurableAggregate {
 
     /// Adds an item to all metrics of its group, or to none if one fails. Returns the index of the group.
     fn add(&mut self, item: &Value, cx: &Context) -> Result<usize> {
+        self.former.mark(&mut self.state);
+        if !self.former.is_empty() {
+            self.inherit(self.plan.keys_of(item))?;
+        }
+
         let plan = &*self.plan;
         let groups = &mut self.groups;
         // Failure depends only on the item, so a trial with new accumulators detects it before any state changes.
@@ -68,6 +91,22 @@ impl DurableAggregate {
             return Err(at_item(error, groups.items - 1));
         }
         groups.checked(cx, |groups| groups.add(plan, item))
+    }
+
+    /// Gives the `keys` of an item the group of a former key, if they are the first of its spellings.
+    fn inherit(&mut self, keys: Vec<Value>) -> Result<()> {
+        let Some(former) = as_key(&keys).and_then(|heir| self.former.take(&heir)) else { return Ok(()) };
+        let former = encode_keys(former.to_value().as_list().unwrap_or_default())?;
+        let heir = encode_keys(&keys)?;
+
+        if !self.groups.by_key.contains_key(&heir)
+            && let Some(position) = self.groups.by_key.remove(&former)
+        {
+            self.groups.by_key.insert(heir, position);
+            self.groups.groups[position].keys = keys;
+            self.store_group(position);
+        }
+        Ok(())
     }
 
     /// Converts the stored groups to `settings`, if these only add or remove metrics.
@@ -145,6 +184,10 @@ impl Stage for DurableAggregate {
             self.state.set(SETTINGS_KEY, settings);
         }
         self.restore_groups()?;
+        let stored = self.groups.groups.iter().filter_map(|group| as_key(&group.keys));
+        self.former = FormerKeys::read(&self.state, stored);
+
+        self.totals.restore(self.state.get(TOTALS_KEY));
         let items = self.state.get(ITEMS_KEY).and_then(Value::as_u64).unwrap_or(0);
         self.groups.items = usize::try_from(items).unwrap_or(0);
         Ok(())
@@ -153,9 +196,13 @@ impl Stage for DurableAggregate {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         self.unseen.observe(&items, cx);
         let mut changed = BTreeSet::new();
-        // The sums that verify a total are not stored, so leaving it out would depend on restarts.
-        total_rows::warn(items.iter().map(|item| &item.value), cx);
-        for item in items {
+        let values: Vec<Value> = items.iter().map(|item| item.value.clone()).collect();
+        let totals = self.totals.find(&values, cx);
+        for (index, item) in items.into_iter().enumerate() {
+            if totals.binary_search(&index).is_ok() {
+                self.groups.skip_item();
+                continue;
+            }
             match self.add(&item.value, cx) {
                 Ok(position) => drop(changed.insert(position)),
                 // Failing the whole batch would make the flow restore all groups for each invalid item.
@@ -166,6 +213,7 @@ impl Stage for DurableAggregate {
             self.store_group(position);
         }
         self.state.set(ITEMS_KEY, self.groups.items);
+        self.state.set(TOTALS_KEY, self.totals.encode());
         Ok(())
     }
 
@@ -209,11 +257,11 @@ mod tests {
     }
 
     #[test]
-    fn total_counts_in_batches_of_any_size() {
+    fn total_is_left_out_across_restarts() {
         let items = [value!({"v": 1}), value!({"v": 2}), value!({"k": "Total", "v": 3})];
         for batch in 1..=3 {
-            let recording = with_restarts(|_| open(&["count"]), &items, batch).unwrap();
-            assert_eq!(recording.outputs.get(0), Some(&value!([{"g": null, "count": 3}])));
+            let recording = with_restarts(|_| open(&["sum"]), &items, batch).unwrap();
+            assert_eq!(recording.outputs.get(0), Some(&value!([{"g": null, "sum": 3}])));
         }
     }
 
@@ -241,9 +289,37 @@ mod tests {
     }
 
     #[test]
+    fn texts_that_differ_are_two_groups_also_after_a_restart() {
+        let items = [value!("1.1"), value!("1.10"), value!(1.1)].map(|key| value!({"g": key, "v": 1}));
+        let recording = with_restarts(|_| open(&["sum"]), &items, 1).unwrap();
+        assert_eq!(
+            recording.outputs.get(0),
+            Some(&value!([{"g": "1.1", "sum": 2}, {"g": "1.10", "sum": 1}]))
+        );
+    }
+
+    #[tokio::test]
+    async fn first_spelling_inherits_the_group_of_a_former_key() {
+        let cx = kailash_nodes_kit::testing::context(1);
+        let mut stage = DurableAggregate::new(plan(&["sum"]), UnseenFields::new(std::iter::empty()));
+        stage.resume(&cx).await.unwrap();
+        stage.groups.add(&stage.plan, &value!({"g": "1.1", "v": 10})).unwrap();
+        stage.store_group(0);
+
+        stage.groups = GroupTable::default();
+        stage.resume(&cx).await.unwrap();
+        for key in ["1.10", "1.1"] {
+            stage.add(&value!({"g": key, "v": 1}), &cx).unwrap();
+        }
+
+        let expected = value!([{"g": "1.10", "sum": 11}, {"g": "1.1", "sum": 1}]);
+        assert_eq!(Value::list(stage.groups.finish(&stage.plan)), expected);
+    }
+
+    #[test]
     fn checkpoint_writes_only_changed_groups() {
         let items: Vec<_> = (0..500).map(|n| value!({"g": n, "v": n})).collect();
-        assert_eq!(with_restarts(|_| open(&["sum"]), &items, 5).unwrap().entries_written, 1 + 500 + 100);
+        assert_eq!(with_restarts(|_| open(&["sum"]), &items, 5).unwrap().entries_written, 2 + 500 + 2 * 100);
     }
 
     #[test]

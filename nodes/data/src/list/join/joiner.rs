@@ -6,7 +6,7 @@ use super::{
     super::field::{CANCEL_CHECK_ITEMS, Field},
     JoinType,
     columns::{ColumnMapping, ColumnSet, NamingRules},
-    key::{JoinKey, KeyCheck},
+    key::KeyCheck,
     row_error,
     table::LookupTable,
 };
@@ -32,7 +32,7 @@ impl JoinPlan {
     /// # Errors
     /// See [`LookupTable::new`].
     pub(super) fn build_table(&self, rows: Vec<Value>, cx: &Context) -> Result<LookupTable> {
-        LookupTable::new(rows, self.right.clone(), self.max_right_rows, cx)
+        LookupTable::new(rows, &self.right, self.max_right_rows, cx)
     }
 }
 
@@ -60,8 +60,7 @@ impl HashJoiner {
     /// Returns the positions of the right rows that match `row`. An anti join needs only one match.
     pub(super) fn find(&mut self, plan: &JoinPlan, row: &Value) -> Vec<u32> {
         let limit = if plan.join_type == JoinType::Anti { 1 } else { usize::MAX };
-        let positions =
-            JoinKey::from_row(&plan.left, row).map(|key| self.table.find(&key, limit)).unwrap_or_default();
+        let positions = self.table.find(&plan.left, row, limit);
         if !self.matched.is_empty() {
             positions.iter().for_each(|position| self.matched[*position as usize] = true);
         }

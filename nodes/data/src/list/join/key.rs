@@ -1,46 +1,17 @@
-//! Join keys and their normalized form for hash lookups.
-//!
-//! Two texts match if they are identical or the same time, and two numbers if they are equal. A text matches a number
-//! if it parses as that number. The normalized form therefore depends on which key values are text on each side.
+//! The keys of the rows of a join, and the check that their columns exist.
 
-use kailash_core::{Error, Result, Text, Value, reading::canonical_time};
-use kailash_nodes_kit::compare::parse_number;
+use kailash_core::{Error, Result, Text, Value, reading::push_key_text};
 
 use super::super::field::Field;
 
-/// Maximum number of key columns. A [`TextMask`] has one bit for each.
-pub(super) const MAX_KEYS: usize = 16;
-
-/// A bit mask of the key values that are text. Bit 0 is the first value.
-pub(super) type TextMask = u16;
-
-/// The key values of one row. None of them is missing.
-pub(super) struct JoinKey(Vec<Value>);
-
-impl JoinKey {
-    /// Returns the key of `row`, or `None` if one of its values is missing.
-    pub(super) fn from_row(fields: &[Field], row: &Value) -> Option<Self> {
-        let values = fields.iter().map(|field| field.get(row).filter(|value| !is_missing(value)));
-        values.collect::<Option<Vec<_>>>().map(Self)
+/// Writes the key of `row` into `buffer`, and returns it. Returns `None` if one of its values is missing.
+pub(super) fn join_key<'b>(fields: &[Field], row: &Value, buffer: &'b mut String) -> Option<&'b str> {
+    buffer.clear();
+    for field in fields {
+        let value = field.get(row).filter(|value| !is_missing(value))?;
+        push_key_text(buffer, (&value).into()).ok()?;
     }
-
-    pub(super) fn text_mask(&self) -> TextMask {
-        let texts = self.0.iter().enumerate().filter(|(_, value)| value.as_str().is_some());
-        texts.fold(0, |bits, (index, _)| bits | 1 << index)
-    }
-
-    /// Normalizes the key for comparison with keys whose text mask is `other`. Returns `None` if it cannot match any of
-    /// them.
-    pub(super) fn parts(&self, other: TextMask) -> Option<Box<[KeyPart]>> {
-        let part = |(index, value): (usize, &Value)| match value {
-            Value::Str(text) if other & 1 << index == 0 => KeyPart::number(&parse_number(text)?),
-            Value::Str(text) => {
-                Some(KeyPart::Text(canonical_time(text).map_or_else(|| text.clone(), Text::from)))
-            }
-            number => KeyPart::number(number).or_else(|| KeyPart::other(number)),
-        };
-        self.0.iter().enumerate().map(part).collect()
-    }
+    Some(buffer)
 }
 
 /// Returns whether a key value counts as missing. An empty CSV cell is empty text.
@@ -48,38 +19,8 @@ fn is_missing(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Str(text) => text.trim().is_empty(),
-        Value::Float(number) => number.is_nan(),
+        Value::Float(number) => !number.is_finite(),
         _ => false,
-    }
-}
-
-/// One normalized key value. Equal numbers of different types have the same part.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum KeyPart {
-    Integer(i128),
-    /// The bits of a non-integer number.
-    Float(u64),
-    Text(Text),
-    /// The JSON form of a boolean, list or map.
-    Other(String),
-}
-
-impl KeyPart {
-    fn number(value: &Value) -> Option<Self> {
-        match value {
-            Value::Int(number) => Some(Self::Integer((*number).into())),
-            Value::UInt(number) => Some(Self::Integer((*number).into())),
-            #[expect(clippy::cast_possible_truncation, reason = "the range is checked before the cast")]
-            Value::Float(number) if number.fract() == 0.0 && number.abs() < 1e38 => {
-                Some(Self::Integer(*number as i128))
-            }
-            Value::Float(number) => Some(Self::Float(number.to_bits())),
-            _ => None,
-        }
-    }
-
-    fn other(value: &Value) -> Option<Self> {
-        value.to_json().ok().map(Self::Other)
     }
 }
 

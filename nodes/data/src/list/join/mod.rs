@@ -24,14 +24,13 @@ use serde::{Deserialize, Serialize};
 use self::{
     columns::{NamingRules, SameNames},
     joiner::JoinPlan,
-    key::MAX_KEYS,
     stage::JoinStage,
 };
 use super::field::Field;
 
 /// Joins the rows of two tables by key columns.
 ///
-/// A number matches text that parses as that number. A key that is missing, null or empty text matches nothing. The
+/// A number matches the text that is its plain spelling. A key that is missing, null or empty text matches nothing. The
 /// result has each key column once, under its name in `left`.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -41,8 +40,8 @@ pub(crate) struct JoinNode {
     /// columns of `right`.
     #[serde(default)]
     how: JoinType,
-    /// The key column of both sides, or a list of key columns. Dot paths are allowed. A number matches text
-    /// that holds it, and a missing, null or empty key matches nothing. The node warns of its keys only if
+    /// The key column of both sides, or a list of key columns. Dot paths are allowed. A number matches its
+    /// plain spelling, and a missing, null or empty key matches nothing. The node warns of its keys only if
     /// none has matched at the end.
     #[serde(default)]
     on: KeyColumns,
@@ -165,9 +164,6 @@ impl NodeType for JoinNode {
         if left.len() != right.len() {
             let message = format!("`left_on` has {} columns and `right_on` has {}", left.len(), right.len());
             return invalid("right_on", message);
-        }
-        if on.len().max(left.len()) > MAX_KEYS {
-            return invalid("on", format!("there are more than {MAX_KEYS} key columns (a fixed limit)"));
         }
         for names in [on, left, right] {
             if names.iter().enumerate().any(|(index, name)| name.is_empty() || names[..index].contains(name))

@@ -88,16 +88,18 @@ async fn composite_key_matches_on_all_columns() {
 }
 
 #[tokio::test]
-async fn number_matches_equal_numeric_text() {
+async fn number_matches_only_its_plain_spelling() {
     let right = value!([{"k": 7, "v": true}]);
-    for key in [value!("7"), value!("7.0"), value!("007"), value!(7.0), value!(7)] {
+    for key in [value!("7"), value!(7.0), value!(7)] {
         let result = join(value!({"on": "k"}), value!([{"k": (key.clone())}]), right.clone()).await.unwrap();
         assert_eq!(result, value!([{"k": (key.clone()), "v": true}]));
         let mirrored =
             join(value!({"on": "k"}), right.clone(), value!([{"k": (key.clone())}])).await.unwrap();
         assert_eq!(mirrored, right, "{key:?}");
     }
-    for other in [value!("7a"), value!("seven"), value!(true), value!(""), value!(8), value!([7])] {
+    for other in
+        [value!("7.0"), value!("007"), value!("7a"), value!(true), value!(""), value!(8), value!([7])]
+    {
         let result = join(value!({"on": "k"}), value!([{"k": other}]), right.clone()).await.unwrap();
         assert_eq!(result, value!([]));
     }
@@ -245,7 +247,11 @@ proptest! {
         left in prop::collection::vec(key(), 0..12),
         right in prop::collection::vec(key(), 0..12),
     ) {
-        use kailash_nodes_kit::compare::{Operator, matches};
+        let spelling = |key: &Value| match key {
+            Value::Str(text) => text.to_string(),
+            Value::Bool(truth) => format!("the boolean {truth}"),
+            number => number.as_f64().map(|number| number.to_string()).unwrap_or_default(),
+        };
         let rows = |keys: &[Value], name: &str| -> Value {
             let row = |(index, key): (usize, &Value)| value!({"k": (key.clone()), name: index});
             keys.iter().enumerate().map(row).collect()
@@ -253,7 +259,7 @@ proptest! {
         let mut expected = Vec::new();
         for (l, a) in left.iter().enumerate() {
             for (r, b) in right.iter().enumerate() {
-                if !a.is_null() && a.as_str() != Some("") && matches(Operator::Eq, a, b).unwrap() {
+                if !spelling(a).is_empty() && spelling(a) == spelling(b) {
                     expected.push(value!({"k": (a.clone()), "l": l, "r": r}));
                 }
             }
