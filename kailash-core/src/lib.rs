@@ -9,6 +9,8 @@
 //! ```
 
 pub mod artifact;
+#[doc(hidden)]
+pub mod calendar;
 pub mod columns;
 mod computed;
 #[doc(hidden)]

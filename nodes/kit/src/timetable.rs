@@ -124,6 +124,8 @@ impl TimetableCursor {
 
 #[cfg(test)]
 mod tests {
+    use kailash_core::calendar::Calendar;
+
     use super::*;
 
     fn timetable(cron: &str, zone: &str) -> Timetable {
@@ -157,6 +159,25 @@ mod tests {
         assert_eq!(next("2026-07-10T00:00:00Z"), "2026-07-10T04:30:00Z");
         assert_eq!(next("2026-07-10T04:30:00Z"), "2026-07-11T04:30:00Z", "never the same twice");
         assert_runs("*/10 * * * * *", &["00:00:01.5", "00:00:10.2"], &["00:00:10"]);
+    }
+
+    #[test]
+    fn daily_occurrences_are_the_borders_of_the_calendars_days() {
+        const HOUR: i64 = 3_600_000_000;
+        // Santiago skips a midnight, and Havana also repeats one.
+        for zone in ["Europe/Vienna", "Asia/Kathmandu", "America/Santiago", "America/Havana"] {
+            for (cron, offset) in [("0 0 * * *", 0), ("30 2 * * *", 5 * HOUR / 2)] {
+                let days = Calendar::of_unit("day", TimeZone::get(zone).unwrap()).unwrap().later_by(offset);
+                let daily = timetable(cron, zone);
+
+                let mut after = time("2026-01-01T12:00:00Z");
+                for _ in 0..365 {
+                    let (_, end) = days.period_at(after.as_microsecond()).unwrap();
+                    after = daily.next(after).unwrap();
+                    assert_eq!(Timestamp::from_microsecond(end).unwrap(), after, "{cron} in {zone}");
+                }
+            }
+        }
     }
 
     #[test]
