@@ -1,19 +1,19 @@
 //! Chooses the columns of a series by their names and their content.
 
 use anyhow::{Result, anyhow, bail};
+use kailash_core::reading::time_column::{DURATION_WORDS, TIME_WORDS, choose_time_column, has_word};
 use kailash_nodes::data::table::{Column, ColumnType, Table};
 
-/// Words in the names of time columns.
-const TIME_WORDS: &str =
-    "time timestamp date datetime ts when epoch unix day datum zeit zeitpunkt zeitstempel uhrzeit";
 /// Words in the name of a first column that counts seconds.
-const SECOND_WORDS: &str = "t s sec second seconds elapsed";
-/// Words in the names of columns whose `00:05:00` is not a time of day.
-const DURATION_WORDS: &str = "duration elapsed length runtime uptime dauer";
+const SECOND_WORDS: &[&str] = &["t", "s", "sec", "second", "seconds", "elapsed"];
 /// Words in the names of numeric columns that are identifiers and not measurements.
-const ID_WORDS: &str = "id ids nr no number index idx row key record recno seq sequence serial unnamed";
+const ID_WORDS: &[&str] = &[
+    "id", "ids", "nr", "no", "number", "index", "idx", "row", "key", "record", "recno", "seq", "sequence",
+    "serial", "unnamed",
+];
 /// Words in the names of columns that tell several series apart.
-const SOURCE_WORDS: &str = "sensor entity device station stations host field measurement metric topic";
+const SOURCE_WORDS: &[&str] =
+    &["sensor", "entity", "device", "station", "stations", "host", "field", "measurement", "metric", "topic"];
 
 /// Returns the time column: the requested one, or else the one whose cells are times. For a date with a separate time
 /// of day, that is the latter.
@@ -21,39 +21,39 @@ pub(super) fn time_column(table: &Table, requested: Option<&str>) -> Result<usiz
     let columns = table.columns();
     let found = requested.map_or_else(|| detect_time_column(table), |name| column_by_name(columns, name))?;
     let is_time_of_day = |column: &usize| {
-        table.date_column(*column) == Some(found) && !has_word(&columns[*column], DURATION_WORDS)
+        table.date_column(*column) == Some(found) && !has_word(columns[*column].name(), DURATION_WORDS)
     };
     Ok((0..columns.len()).find(is_time_of_day).unwrap_or(found))
 }
 
 fn detect_time_column(table: &Table) -> Result<usize> {
     let columns = table.columns();
-    let is_named = |column: &usize| has_word(&columns[*column], TIME_WORDS);
     let times: Vec<usize> =
         (0..columns.len()).filter(|column| columns[*column].usual_type() == ColumnType::Time).collect();
-    let named_times: Vec<usize> = times.iter().copied().filter(is_named).collect();
-    let has_seconds = |first: &Column| {
-        first.usual_type() == ColumnType::Number && (!is_id(table, 0) || has_word(first, SECOND_WORDS))
-    };
-    match (&times[..], &named_times[..]) {
-        ([first], _) | (_, [first]) | ([first @ 0, ..], _) => Ok(*first),
-        ([first, second, ..], _) => bail!(
+    match choose_time_column(&times, |column| columns[column].name()) {
+        Ok(Some(column)) => return Ok(column),
+        Ok(None) => {}
+        Err([first, second]) => bail!(
             "columns `{}` and `{}` both contain times: select one with --time",
-            columns[*first].name(),
-            columns[*second].name()
+            columns[first].name(),
+            columns[second].name()
         ),
-        // Seconds look like any other number, so use the column name, or else the first column.
-        _ => (0..columns.len())
-            .find(is_named)
-            .or_else(|| columns.first().is_some_and(has_seconds).then_some(0))
-            .filter(|column| !is_part_of_date(columns, *column))
-            .ok_or_else(|| {
-                anyhow!(
-                    "no column contains times: select one with --time; available columns: {}",
-                    column_names(columns)
-                )
-            }),
     }
+
+    // Seconds look like any other number, so use the column name, or else the first column.
+    let has_seconds = |first: &Column| {
+        first.usual_type() == ColumnType::Number && (!is_id(table, 0) || has_word(first.name(), SECOND_WORDS))
+    };
+    (0..columns.len())
+        .find(|column| has_word(columns[*column].name(), TIME_WORDS))
+        .or_else(|| columns.first().is_some_and(has_seconds).then_some(0))
+        .filter(|column| !is_part_of_date(columns, *column))
+        .ok_or_else(|| {
+            anyhow!(
+                "no column contains times: select one with --time; available columns: {}",
+                column_names(columns)
+            )
+        })
 }
 
 /// Returns the value column: the requested one, `value`, or the first one that holds measurements.
@@ -62,7 +62,7 @@ pub(super) fn value_column(table: &Table, time: usize, requested: Option<&str>) 
     if let Some(name) = requested {
         return column_by_name(columns, name);
     }
-    let is_time = |column: usize| TIME_WORDS.split(' ').any(|word| is_called(&columns[column], word));
+    let is_time = |column: usize| TIME_WORDS.iter().any(|word| is_called(&columns[column], word));
     let others = || other_columns(table, time);
     let candidates = || {
         others().filter(|column| {
@@ -76,15 +76,16 @@ pub(super) fn value_column(table: &Table, time: usize, requested: Option<&str>) 
         .or_else(|| numbers().next())
         // Only the name, such as `UV index`, speaks against such a column.
         .or_else(|| {
-            others()
-                .find(|column| has_word(&columns[*column], "number index") && !table.is_row_number(*column))
+            others().find(|column| {
+                has_word(columns[*column].name(), &["number", "index"]) && !table.is_row_number(*column)
+            })
         })
         // A measurement can rise by one in each row.
         .or_else(|| {
             others().find(|column| {
                 table.is_row_number(*column)
                     && !has_id_name(&columns[*column])
-                    && !has_word(&columns[*column], "n i")
+                    && !has_word(columns[*column].name(), &["n", "i"])
                     && !is_time(*column)
                     && !is_part_of_date(columns, *column)
             })
@@ -112,8 +113,8 @@ pub(super) fn text_column(
 /// Returns the columns that may name the sensor of each row.
 pub(super) fn source_columns(table: &Table) -> Vec<usize> {
     let is_source = |column: &Column| {
-        has_word(column, SOURCE_WORDS)
-            && (column.usual_type() == ColumnType::Text || has_word(column, ID_WORDS))
+        has_word(column.name(), SOURCE_WORDS)
+            && (column.usual_type() == ColumnType::Text || has_word(column.name(), ID_WORDS))
     };
     (0..table.columns().len()).filter(|column| is_source(&table.columns()[*column])).collect()
 }
@@ -163,7 +164,7 @@ fn is_id(table: &Table, index: usize) -> bool {
 }
 
 fn has_id_name(column: &Column) -> bool {
-    matches!(column.name(), "" | "#" | "table") || has_word(column, ID_WORDS)
+    matches!(column.name(), "" | "#" | "table") || has_word(column.name(), ID_WORDS)
 }
 
 fn is_part_of_date(columns: &[Column], index: usize) -> bool {
@@ -174,9 +175,4 @@ fn is_part_of_date(columns: &[Column], index: usize) -> bool {
 /// Ignores the underscore with which InfluxDB starts its own names.
 fn is_called(column: &Column, name: &str) -> bool {
     column.name().trim_start_matches('_').eq_ignore_ascii_case(name)
-}
-
-fn has_word(column: &Column, words: &str) -> bool {
-    let name = column.name().to_lowercase();
-    name.split(|sign: char| !sign.is_alphanumeric()).any(|part| words.split(' ').any(|word| word == part))
 }

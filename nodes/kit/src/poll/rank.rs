@@ -1,10 +1,11 @@
 //! Reads cursors as numbers and times.
 
 use jiff::tz::TimeZone;
-use kailash_core::{Error, Text, Value, comparison::display_value, data_warnings, exec::Timestamp};
+use kailash_core::{
+    Error, Text, Value, comparison::display_value, data_warnings, exec::Timestamp, reading::read_stated_time,
+};
 
 use crate::{
-    item_time::read_stated_time,
     seconds::{Micros, SECOND, Seconds},
     timetable::is_set,
 };

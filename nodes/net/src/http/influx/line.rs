@@ -2,9 +2,12 @@
 
 use jiff::{Timestamp, tz::TimeZone};
 use kailash_core::{
-    Error, Result, Text, Value, comparison::display_value, reading::as_number, time_text::ParsedTime,
+    Error, Result, Text, Value,
+    comparison::display_value,
+    reading::{as_number, read_time},
+    time_text::ParsedTime,
 };
-use kailash_nodes_kit::{field::Field, item_time::read_time};
+use kailash_nodes_kit::field::Field;
 
 pub(super) const ERROR_CODE: &str = "influx.point";
 
