@@ -3,11 +3,11 @@
 mod rows;
 mod source;
 
-use std::{io::Write, path::PathBuf, process::ExitCode};
+use std::{io::Write, ops::Range, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
 use jiff::tz::TimeZone;
-use kailash_core::{Text, Value, time_text::parse_zone, validate::Issue};
+use kailash_core::{Error, Text, Value, calendar::Calendar, time_text::parse_zone, validate::Issue};
 use kailash_edge::plant::{
     NamePattern,
     history::{Listing, Micros},
@@ -16,7 +16,7 @@ use kailash_nodes::plant::QueryRange;
 
 use self::{
     rows::{Format, RowWriter},
-    source::{HistorySource, SampleCursor},
+    source::{HistorySource, IntervalQuery, SampleCursor},
 };
 use crate::{
     analysis::plot::{self, BLUE, PlotLine, PlotPanel},
@@ -35,6 +35,7 @@ Examples:
   kailash history                                            list the series
   kailash history oven1.temperature --from 10m
   kailash history '*.temperature' --from 7d --every 1h
+  kailash history hall.power --from 365d --every month --timezone Europe/Vienna
   kailash history '*.temperature' --from 7d --plot week.svg
   kailash history oven1.temperature --from 30d --csv | kailash detect -
   kailash history '*' --folder kailash-history               read what `kailash run` has stored";
@@ -58,10 +59,10 @@ pub(crate) struct Args {
     /// First time after the end, or an age [default: now]
     #[arg(long, value_name = "TIME", requires = "names")]
     to: Option<String>,
-    /// Print statistics for each interval of this length, such as `1h`, in place of the samples
-    #[arg(long, value_name = "DURATION", requires = "names")]
+    /// Print statistics by interval: a length such as `1h` or `1d`, `week`, `month`, `year`, or shifts such as `06:00,18:00`
+    #[arg(long, value_name = "INTERVAL", requires = "names")]
     every: Option<String>,
-    /// Time zone of the printed times, and of those without an offset [default: UTC]
+    /// Time zone of the intervals, of the printed times, and of those without an offset [default: UTC]
     #[arg(long, value_name = "ZONE")]
     timezone: Option<String>,
     /// Print CSV
@@ -97,16 +98,25 @@ pub(crate) fn main(args: &Args) -> Result<ExitCode> {
 
         let borders = [&args.from, &args.to, &args.every].map(|text| text.as_deref().map(Value::from));
         let now = jiff::Timestamp::now().as_microsecond();
-        let range =
+        let QueryRange { times, every } =
             QueryRange::parse(borders.each_ref().map(Option::as_ref), now, &zone).map_err(Refusal::from)?;
+        let intervals = every.zip(args.every.clone()).map(|(calendar, every)| IntervalQuery {
+            times: times.clone(),
+            calendar,
+            every,
+            timezone: args.timezone.clone(),
+        });
         let names = resolve(&source, &args.names).await?;
 
-        match (&args.plot, range.every) {
-            (Some(path), _) => file::write(Some(path), &draw(&source, &names, range).await?),
-            (None, Some(every)) => {
-                print_intervals(&source, &names, &range, every, RowWriter::new(format, zone)).await
+        match (&args.plot, intervals) {
+            (Some(path), intervals) => {
+                let intervals = intervals.map_or_else(|| plotted_intervals(times), Ok)?;
+                file::write(Some(path), &draw(&source, &names, &intervals).await?)
             }
-            (None, None) => print_samples(&source, names, &range, RowWriter::new(format, zone)).await,
+            (None, Some(intervals)) => {
+                print_intervals(&source, &names, &intervals, RowWriter::new(format, zone)).await
+            }
+            (None, None) => print_samples(&source, names, &times, RowWriter::new(format, zone)).await,
         }
     })??;
     Ok(ExitCode::SUCCESS)
@@ -141,14 +151,14 @@ async fn resolve(source: &HistorySource, patterns: &[String]) -> Result<Vec<Text
 async fn print_samples(
     source: &HistorySource,
     names: Vec<Text>,
-    range: &QueryRange,
+    times: &Range<Micros>,
     mut rows: RowWriter,
 ) -> Result<()> {
     let mut cursors = Vec::new();
     let mut next_times = std::collections::BTreeSet::new();
     let count = names.len();
     for (index, name) in names.into_iter().enumerate() {
-        let mut cursor = SampleCursor::new(name, range.times.clone(), count);
+        let mut cursor = SampleCursor::new(name, times.clone(), count);
         next_times.extend(cursor.next_time(source).await?.map(|time| (time, index)));
         cursors.push(cursor);
     }
@@ -166,37 +176,43 @@ async fn print_samples(
 async fn print_intervals(
     source: &HistorySource,
     names: &[Text],
-    range: &QueryRange,
-    every: Micros,
+    intervals: &IntervalQuery,
     mut rows: RowWriter,
 ) -> Result<()> {
     for name in names {
-        for interval in source.intervals(name, range.times.clone(), every).await? {
+        for interval in source.intervals(name, intervals).await? {
             rows.write_interval(name, &interval)?;
         }
     }
     rows.finish()
 }
 
-async fn draw(source: &HistorySource, names: &[Text], range: QueryRange) -> Result<String> {
+/// Returns the intervals of a plot without `--every`.
+fn plotted_intervals(mut times: Range<Micros>) -> Result<IntervalQuery> {
+    let mut length = ((times.end - times.start) / PLOTTED_INTERVALS).max(1000);
+    if length > HOUR {
+        // Whole hours are read from summaries.
+        length -= length % HOUR;
+        times.start -= times.start % HOUR;
+    }
+
+    let calendar = Calendar::of_length(length, TimeZone::UTC)
+        .ok_or_else(|| Error::internal("the intervals of a plot have no length"))?
+        .aligned_to(times.start);
+    Ok(IntervalQuery { times, calendar, every: (length as f64 / 1e6).to_string(), timezone: None })
+}
+
+async fn draw(source: &HistorySource, names: &[Text], intervals: &IntervalQuery) -> Result<String> {
     if names.len() > MAX_PLOTTED {
         let message =
             format!("a plot has room for {MAX_PLOTTED} series, and these names match {}", names.len());
         return Err(Refusal::from_issue(Issue::error("cli.usage", message)).into());
     }
 
-    let QueryRange { mut times, every } = range;
-    let mut every = every.unwrap_or(((times.end - times.start) / PLOTTED_INTERVALS).max(1000));
-    if every > HOUR {
-        // Whole hours are read from summaries.
-        every -= every % HOUR;
-        times.start -= times.start % HOUR;
-    }
-
     let mut panels = Vec::new();
     for name in names {
         let mut points = Vec::new();
-        for interval in source.intervals(name, times.clone(), every).await? {
+        for interval in source.intervals(name, intervals).await? {
             for extreme in [&interval.min, &interval.max] {
                 points.push((
                     interval.time.unix_micros(),

@@ -5,6 +5,7 @@ use std::{collections::VecDeque, ops::Range, path::Path, sync::Arc};
 use anyhow::Result;
 use kailash_core::{
     Error, Text,
+    calendar::Calendar,
     exec::{SystemClock, Timestamp},
 };
 use kailash_edge::plant::{
@@ -20,6 +21,15 @@ use crate::{
 /// The samples that all series together have in memory, and the bounds of one page.
 const BUFFERED_SAMPLES: usize = 1_000_000;
 const PAGE_SIZES: (usize, usize) = (100, 50_000);
+
+/// A query by intervals.
+pub(super) struct IntervalQuery {
+    pub(super) times: Range<Micros>,
+    pub(super) calendar: Calendar,
+    /// The parameters from which a host makes that calendar.
+    pub(super) every: String,
+    pub(super) timezone: Option<String>,
+}
 
 pub(super) enum HistorySource {
     Host(HostClient),
@@ -48,18 +58,17 @@ impl HistorySource {
         }
     }
 
-    pub(super) async fn intervals(
-        &self,
-        name: &str,
-        times: Range<Micros>,
-        every: Micros,
-    ) -> Result<Vec<Interval>> {
+    pub(super) async fn intervals(&self, name: &str, intervals: &IntervalQuery) -> Result<Vec<Interval>> {
+        let IntervalQuery { times, calendar, every, timezone } = intervals;
         let answer: Answer<Interval> = match self {
             Self::Host(client) => {
-                let query = query(name, &times, ("every", (every as f64 / 1e6).to_string()));
+                let mut query = query(name, times, ("every", every.clone())).to_vec();
+                query.extend(timezone.clone().map(|zone| ("timezone", zone)));
                 client.get_json("history/points", &query).await.map_err(Refusal::from)?
             }
-            Self::Folder(history) => history.intervals(name, times, every).map_err(Refusal::from)?,
+            Self::Folder(history) => {
+                history.intervals(name, times.clone(), calendar).map_err(Refusal::from)?
+            }
         };
 
         for caveat in answer.caveats() {

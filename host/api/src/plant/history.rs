@@ -5,8 +5,7 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use jiff::tz::TimeZone;
-use kailash_core::Value;
+use kailash_core::{Value, reading::time_zone};
 use kailash_edge::plant::{
     NamePattern,
     history::{Answer, History, Interval, Listing, MAX_POINTS, Point},
@@ -75,8 +74,11 @@ pub(super) struct PointsQuery {
     from: Option<String>,
     /// The first time after the end, or an age. Defaults to now.
     to: Option<String>,
-    /// The length of the intervals, in seconds or as in `1h`. Without it, the samples are returned.
+    /// The intervals: a length in seconds or as in `1h`, `week`, `month`, `year`, or the starts of shifts such as
+    /// `06:00,18:00`. Without it, the samples are returned.
     every: Option<String>,
+    /// The time zone of the days, shifts and months in `every`, and of times without an offset. Defaults to UTC.
+    timezone: Option<String>,
     /// The maximum number of samples.
     #[schemars(range(min = 1, max = MAX_POINTS), extend("default" = DEFAULT_LIMIT))]
     limit: Option<usize>,
@@ -104,14 +106,15 @@ async fn points(
 }
 
 pub(super) async fn answer(history: History, query: PointsQuery) -> Result<Response, Problem> {
-    let PointsQuery { name, from, to, every, limit } = query;
+    let PointsQuery { name, from, to, every, timezone, limit } = query;
     let limit = page_limit(limit, DEFAULT_LIMIT, MAX_POINTS)?;
+    let zone = time_zone(timezone.as_deref())?;
     let borders = [from, to, every].map(|text| text.map(Value::from));
     let QueryRange { times, every } =
-        QueryRange::parse(borders.each_ref().map(Option::as_ref), history.now(), &TimeZone::UTC)?;
+        QueryRange::parse(borders.each_ref().map(Option::as_ref), history.now(), &zone)?;
 
     task::blocking(move || match every {
-        Some(every) => Ok(json_response(StatusCode::OK, &history.intervals(&name, times, every)?)),
+        Some(every) => Ok(json_response(StatusCode::OK, &history.intervals(&name, times, &every)?)),
         None => Ok(json_response(StatusCode::OK, &history.samples(&name, times, limit)?)),
     })
     .await?

@@ -1,7 +1,7 @@
 //! The history: the samples of named series, on disk for years.
 //!
 //! ```text
-//! Recorder ──> recent samples ──seal──> blocks of a day ──merge──> one for the day or the month ──retention──> its hours ──> deleted
+//! Recorder ──> recent samples ──seal──> blocks of a day ──merge──> one for the day or the month ──retention──> summaries ──> deleted
 //!    └──> the node's state, which the flow commits
 //! ```
 //! A series has one sample for each time, and the one that was written last counts. Late and repeated samples are
@@ -41,6 +41,7 @@ use std::{
 
 use kailash_core::{
     Error, Result, Text,
+    calendar::Calendar,
     exec::{Clock, Monotonic},
     locks::MutexExt,
 };
@@ -52,10 +53,10 @@ pub use self::{
     listing::{ListedSeries, Listing, unknown_series},
     query::{Answer, MAX_POINTS, Point},
     recorder::{BATCH_PREFIX, Recorder},
-    sample::{MAX_TEXT_BYTES, Micros, Quality, Sample, SampleValue},
+    sample::{MAX_TEXT_BYTES, Micros, Sample, SampleValue, may_be_version},
     series::LiveValue,
 };
-use self::{query::SeriesView, store::Store, tidier::Tidier};
+use self::{intervals::IntervalBorders, query::SeriesView, store::Store, tidier::Tidier};
 use crate::{NamePattern, pattern::natural_order};
 
 /// The recent samples are sealed when they take this much memory, or the oldest has this age.
@@ -67,9 +68,9 @@ const MAX_RECENT_AGE: Duration = Duration::from_secs(600);
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct HistorySettings {
-    /// The number of days for which samples are kept. Then only their hourly summaries stay, unless those are larger.
+    /// The number of days for which samples are kept. Then only summaries of their quarter hours stay, unless those are larger.
     pub sample_days: u32,
-    /// The number of days for which hourly summaries are kept.
+    /// The number of days for which summaries are kept.
     pub summary_days: u32,
     /// Maximum size of the history in bytes. The oldest samples go first, and summaries take at most half.
     pub max_bytes: u64,
@@ -188,18 +189,25 @@ impl History {
     /// # Errors
     /// Code `history.unknown` or `history.range`; those of [`History::recorder`].
     pub fn samples(&self, name: &str, range: Range<Micros>, limit: usize) -> Result<Answer<Point>> {
-        query::check(&range, None)?;
+        query::check(&range)?;
         self.view(name, |_| range.clone())?.0.samples(&range, limit.clamp(1, MAX_POINTS))
     }
 
-    /// Returns the statistics of the series `name` in the intervals into which `every` divides `range`.
+    /// Returns the statistics of the series `name` in the intervals into which `calendar` divides `range`.
     ///
     /// # Errors
     /// Those of [`History::samples`].
-    pub fn intervals(&self, name: &str, range: Range<Micros>, every: Micros) -> Result<Answer<Interval>> {
-        query::check(&range, Some(every))?;
+    pub fn intervals(
+        &self,
+        name: &str,
+        range: Range<Micros>,
+        calendar: &Calendar,
+    ) -> Result<Answer<Interval>> {
+        query::check(&range)?;
+        let borders = IntervalBorders::new(&range, calendar)?;
+
         let (view, read) = self.view(name, |hold| (range.start - hold).max(0)..range.end)?;
-        view.intervals(range, &read, every, self.now())
+        view.intervals(&borders, &read, self.now())
     }
 
     /// Returns a number that grows with each new series, and a mark for [`History::live_values`]. Does not block.
@@ -246,6 +254,12 @@ impl History {
                 .map(|series| series.name.clone())
                 .collect(),
         )
+    }
+
+    /// Returns the newest value of the series `name`. Does not block.
+    #[must_use]
+    pub fn newest_value(&self, name: &str) -> Option<SampleValue> {
+        Some(self.0.store.get()?.contents.locked().series.get(name)?.newest.value.clone())
     }
 
     /// Returns a receiver that is marked whenever samples were added.

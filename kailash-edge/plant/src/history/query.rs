@@ -6,16 +6,16 @@ use std::{
     sync::Arc,
 };
 
-use kailash_core::{Error, Result, Text, Value, exec::Timestamp};
+use kailash_core::{Error, Result, Text, Value, exec::Timestamp, reading::Quality};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{
     block::{Block, BlockReader},
-    intervals::{Interval, Intervals},
+    intervals::{Interval, IntervalBorders, Intervals},
     period::Period,
     reading::SeriesPeriod,
-    sample::{HOUR, Micros, Quality, Sample, within},
+    sample::{Micros, Sample, SampleValue, within},
 };
 
 /// The most samples or intervals in one answer.
@@ -29,6 +29,9 @@ pub struct Point {
     pub time: Timestamp,
     /// Its value, which is null if the quality is `bad`.
     pub value: Value,
+    /// The number of a value such as `21.50`, which stays text because it may be a version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub number: Option<f64>,
     /// Its quality.
     pub quality: Quality,
 }
@@ -36,7 +39,11 @@ pub struct Point {
 impl From<&Sample> for Point {
     fn from(sample: &Sample) -> Self {
         let time = Timestamp::from_unix_micros(sample.time);
-        Self { time, value: sample.value.to_value(), quality: sample.quality() }
+        let number = match &sample.value {
+            text @ SampleValue::Text(_) => text.number(),
+            _ => None,
+        };
+        Self { time, value: sample.value.to_value(), number, quality: sample.quality() }
     }
 }
 
@@ -50,8 +57,8 @@ pub struct Answer<P> {
     pub points: Vec<P>,
     /// If there are more samples than the limit, the `from` of the query for the others.
     pub next: Option<Timestamp>,
-    /// Whether some days have only hourly summaries left, which are too coarse for this query. Their samples are missing,
-    /// and each hour counts in the interval in which it begins.
+    /// Whether some days have only summaries left, which are too coarse for this query. Their samples are missing, and each
+    /// summary counts in the interval in which it begins.
     pub has_summaries: bool,
     /// A message for each damaged block and each crash that may have cost samples in this range.
     pub damage: Vec<String>,
@@ -65,7 +72,7 @@ impl<P> Answer<P> {
         if self.has_summaries {
             let name = &self.name;
             caveats.push(format!(
-                "on some days `{name}` has only hourly summaries left; query those by whole hours"
+                "this answer is not exact, because on some days `{name}` has only summaries of quarter hours, or of hours in UTC"
             ));
         }
         caveats
@@ -90,7 +97,7 @@ impl SeriesView {
         let mut next = None;
         let mut has_summaries = false;
 
-        self.for_each_period(|_, series| {
+        self.for_each_period(|series| {
             has_summaries |= series.is_summarised();
             for samples in series.samples(range) {
                 for sample in samples?.iter().filter(|sample| range.contains(&sample.time)) {
@@ -106,26 +113,20 @@ impl SeriesView {
         Ok(Answer { name: self.name, points, next, has_summaries, damage: self.damage })
     }
 
-    /// Returns the intervals of `range`. The samples in `read` can hold into them.
+    /// Returns the intervals between `borders`. The samples in `read` can hold into them.
     pub(super) fn intervals(
         mut self,
-        range: Range<Micros>,
+        borders: &IntervalBorders,
         read: &Range<Micros>,
-        every: Micros,
         now: Micros,
     ) -> Result<Answer<Interval>> {
-        let has_whole_hours = range.start % HOUR == 0 && every % HOUR == 0;
-        let cuts_an_hour = range.end % HOUR != 0;
-        let mut intervals = Intervals::new(range.clone(), every);
-        let mut has_summaries = false;
-
-        self.for_each_period(|period, series| {
-            let needs_samples = !has_whole_hours || cuts_an_hour && period.times().contains(&range.end);
-            has_summaries |= series.is_summarised() && needs_samples && period.overlaps(&range);
-            series.visit(read, has_whole_hours, |part| intervals.add(part, series.hold()))?;
+        let mut intervals = Intervals::new(borders);
+        self.for_each_period(|series| {
+            series.visit(read, |summary| borders.cut(summary), |part| intervals.add(part, series.hold()))?;
             Ok(ControlFlow::Continue(()))
         })?;
 
+        let has_summaries = intervals.is_inexact;
         let points = intervals.finish(now);
         Ok(Answer { name: self.name, points, next: None, has_summaries, damage: self.damage })
     }
@@ -133,7 +134,7 @@ impl SeriesView {
     /// Visits the periods in the order of time. Only the files of one are open at once.
     fn for_each_period(
         &mut self,
-        mut visit: impl FnMut(Period, &SeriesPeriod<'_>) -> Result<ControlFlow<()>>,
+        mut visit: impl FnMut(&SeriesPeriod<'_>) -> Result<ControlFlow<()>>,
     ) -> Result<()> {
         for (period, blocks) in &self.periods {
             let readers = blocks.iter().map(|block| BlockReader::open(block)).collect::<Result<Vec<_>>>()?;
@@ -147,7 +148,7 @@ impl SeriesView {
                 series.recent = Some((recent, self.hold));
             }
 
-            let flow = visit(*period, &series)?;
+            let flow = visit(&series)?;
             self.damage.extend(readers.iter().filter_map(BlockReader::take_damage));
             if flow.is_break() {
                 break;
@@ -157,22 +158,10 @@ impl SeriesView {
     }
 }
 
-/// Checks that a query of `range` can be answered, by intervals of `every` if that is set.
-pub(super) fn check(range: &Range<Micros>, every: Option<Micros>) -> Result<()> {
+/// Checks that a query of `range` can be answered.
+pub(super) fn check(range: &Range<Micros>) -> Result<()> {
     if range.start < 0 || range.start > range.end {
         return Err(Error::invalid("history.range", "`from` must be between 1970 and `to`"));
-    }
-
-    let Some(every) = every else { return Ok(()) };
-    if every <= 0 {
-        return Err(Error::invalid("history.range", "`every` must be greater than 0"));
-    }
-    let count = (range.end - range.start) / every;
-    if count > MAX_POINTS as i64 {
-        let message = format!("the range has {count} intervals, and the limit is {MAX_POINTS}");
-        return Err(
-            Error::invalid("history.range", message).with_hint("choose a longer `every`, or a shorter range")
-        );
     }
     Ok(())
 }

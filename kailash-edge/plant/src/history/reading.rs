@@ -6,8 +6,8 @@ use kailash_core::Result;
 
 use super::{
     block::{BlockReader, ChunkPlace, Entry},
-    sample::{HOUR, Micros, Sample},
-    summary::{Hours, Summary},
+    sample::{Micros, Sample, within},
+    summary::{QUARTER_HOUR, Summaries, Summary},
 };
 
 /// What there is of one series in one period.
@@ -59,7 +59,7 @@ impl SeriesPeriod<'_> {
         self.stored.iter().all(|(_, entry)| entry.hold == self.hold())
     }
 
-    /// Returns whether retention has left only the hours of some samples.
+    /// Returns whether retention has left only the summaries of some samples.
     pub(super) fn is_summarised(&self) -> bool {
         self.stored.iter().any(|(_, entry)| entry.chunks.is_empty())
     }
@@ -68,9 +68,7 @@ impl SeriesPeriod<'_> {
     pub(super) fn samples(&self, range: &Range<Micros>) -> MergedSamples<'_> {
         let mut unread = Vec::new();
         for (rank, (reader, entry)) in self.stored.iter().enumerate() {
-            for chunk in
-                entry.chunks.iter().filter(|chunk| range.start <= chunk.last && chunk.first < range.end)
-            {
+            for chunk in chunks_in(entry, range) {
                 let source = SampleSource::Chunk(reader, &entry.name, *chunk);
                 unread.push(Unread { first: chunk.first, rank, source });
             }
@@ -87,11 +85,12 @@ impl SeriesPeriod<'_> {
         MergedSamples { unread, waiting: Vec::new() }
     }
 
-    /// Visits at least what lies in `range`. If `hours_suffice`, stored hours stand in for their samples where they can.
+    /// Visits at least what lies in `range`. A stored summary stands in for its samples, unless it `is_too_coarse` and
+    /// these still exist.
     pub(super) fn visit(
         &self,
         range: &Range<Micros>,
-        hours_suffice: bool,
+        is_too_coarse: impl Fn(&Summary) -> bool,
         mut visit: impl FnMut(Part<'_>),
     ) -> Result<()> {
         if self.is_summarised() {
@@ -99,9 +98,9 @@ impl SeriesPeriod<'_> {
         }
 
         // The hours of a block are exact only if nothing else has samples within their time.
-        if hours_suffice && self.is_in_order() {
+        if self.is_in_order() {
             for (reader, entry) in &self.stored {
-                visit_hours(reader, entry, range, &mut visit)?;
+                visit_entry(reader, entry, range, &is_too_coarse, &mut visit)?;
             }
             if let Some((samples, _)) = self.recent {
                 visit(Part::Samples(samples));
@@ -115,15 +114,17 @@ impl SeriesPeriod<'_> {
         Ok(())
     }
 
-    /// Returns the summaries of all hours.
-    pub(super) fn hours(&self) -> Result<Hours> {
+    /// Returns the summaries that retention leaves.
+    pub(super) fn quarter_hours(&self) -> Result<Summaries> {
         let hold = self.hold();
-        let mut hours = Hours::default();
-        self.visit(&(0..Micros::MAX), true, |part| match part {
-            Part::Samples(samples) => hours.add_samples(samples, hold),
-            Part::Summary(summary) => hours.add(summary, hold),
+        let is_too_coarse = |summary: &Summary| summary.first / QUARTER_HOUR != summary.last / QUARTER_HOUR;
+
+        let mut summaries = Summaries::default();
+        self.visit(&(0..Micros::MAX), is_too_coarse, |part| match part {
+            Part::Samples(samples) => summaries.add_samples(samples, hold, QUARTER_HOUR),
+            Part::Summary(summary) => summaries.add(summary, hold, QUARTER_HOUR),
         })?;
-        Ok(hours)
+        Ok(summaries)
     }
 
     /// Returns whether each source begins after the end of the one before it, and all have the same hold.
@@ -138,58 +139,71 @@ impl SeriesPeriod<'_> {
         self.recent.and_then(|(samples, _)| samples.first()).is_none_or(|first| first.time > end)
     }
 
-    /// Visits the hours that are left, and the samples that have come since. One within the span of an hour's summary is
+    /// Visits the summaries that are left, and the samples that have come since. One within the span of a summary is
     /// skipped, because that summary may count it already.
     fn visit_summarised(&self, range: &Range<Micros>, mut visit: impl FnMut(Part<'_>)) -> Result<()> {
-        let mut hours = Vec::new();
+        let mut summaries = Vec::new();
         for (reader, entry) in &self.stored {
             if entry.chunks.is_empty() {
-                hours.extend(reader.hours(entry)?.unwrap_or_default().0);
+                summaries.extend(reader.summaries(entry)?.unwrap_or_default().0);
             }
         }
 
-        let mut hours = hours.into_iter().peekable();
+        let mut summaries = summaries.into_iter().peekable();
         let mut summarised_until = Micros::MIN;
         for samples in self.samples(range) {
             for sample in samples? {
-                while let Some(hour) = hours.next_if(|hour| hour.first <= sample.time) {
-                    summarised_until = hour.last;
-                    visit(Part::Summary(hour));
+                while let Some(summary) = summaries.next_if(|summary| summary.first <= sample.time) {
+                    summarised_until = summary.last;
+                    visit(Part::Summary(summary));
                 }
                 if sample.time > summarised_until {
                     visit(Part::Samples(&[sample]));
                 }
             }
         }
-        hours.for_each(|hour| visit(Part::Summary(hour)));
+        summaries.for_each(|summary| visit(Part::Summary(summary)));
         Ok(())
     }
 }
 
-/// Visits the stored hours of `entry`, and the samples in `range` for which those cannot stand in.
-fn visit_hours(
+/// Visits the stored hours of `entry` in `range`, and the samples for which those cannot stand in.
+fn visit_entry(
     reader: &BlockReader<'_>,
     entry: &Entry,
     range: &Range<Micros>,
+    is_too_coarse: impl Fn(&Summary) -> bool,
     mut visit: impl FnMut(Part<'_>),
 ) -> Result<()> {
-    let mut rest = range.clone();
-    if let Some(hours) = reader.hours(entry)? {
-        // An hour that the range cuts would bring in samples from beyond its end.
-        rest.start = range.end / HOUR * HOUR;
-        for hour in hours.0.into_iter().filter(|hour| hour.first < rest.start) {
+    let Some(hours) = reader.summaries(entry)? else {
+        for chunk in chunks_in(entry, range) {
+            visit(Part::Samples(within(&reader.samples(&entry.name, *chunk)?, range)));
+        }
+        return Ok(());
+    };
+
+    // A chunk often has several hours, and is decoded once for all of them.
+    let mut decoded_from = None;
+    let mut samples = Vec::new();
+    for hour in hours.0.into_iter().filter(|hour| range.start <= hour.last && hour.first < range.end) {
+        if !is_too_coarse(&hour) {
             visit(Part::Summary(hour));
+            continue;
+        }
+
+        let times = hour.first.max(range.start)..range.end.min(hour.last + 1);
+        for chunk in chunks_in(entry, &times) {
+            if decoded_from.replace(chunk.first) != Some(chunk.first) {
+                samples = reader.samples(&entry.name, *chunk)?;
+            }
+            visit(Part::Samples(within(&samples, &times)));
         }
     }
-    if rest.is_empty() {
-        return Ok(());
-    }
-
-    for chunk in entry.chunks.iter().filter(|chunk| rest.start <= chunk.last && chunk.first < rest.end) {
-        let samples = reader.samples(&entry.name, *chunk)?;
-        visit(Part::Samples(&samples[samples.partition_point(|sample| sample.time < rest.start)..]));
-    }
     Ok(())
+}
+
+fn chunks_in<'e>(entry: &'e Entry, range: &Range<Micros>) -> impl Iterator<Item = &'e ChunkPlace> {
+    entry.chunks.iter().filter(|chunk| range.start <= chunk.last && chunk.first < range.end)
 }
 
 impl Iterator for MergedSamples<'_> {

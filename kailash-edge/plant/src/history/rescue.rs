@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kailash_core::{Result, Text, Value, node::StageState};
 
-use super::{History, recorder::WRITER_KEY, writers::Writers};
+use super::{History, recorder::WRITER_KEY, writers::WritersFile};
 
 impl History {
     /// Seals the samples that a crash has left only in the states of their nodes. Call it before those nodes start, or
@@ -21,7 +21,7 @@ impl History {
         S: IntoIterator<Item = Result<Vec<StageState>>>,
     {
         // The file alone tells that there is nothing to do, and opening all blocks may take seconds.
-        let mut interrupted = Writers::read(&self.0.folder, self.now())?.0;
+        let mut interrupted = WritersFile::read(&self.0.folder, self.now())?.writers.0;
         interrupted.retain(|_, writer| writer.missed_at.is_some());
         if interrupted.is_empty() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Decides which blocks are merged, joined to a month, reduced to their hours, or deleted. It touches no file and no clock.
+//! Decides which blocks are merged, joined to a month, reduced to summaries, or deleted. It touches no file and no clock.
 
 use super::{
     HistorySettings,
@@ -20,7 +20,7 @@ const MIN_MONTHS_IN_SIZE: u64 = 16;
 const MIN_SAMPLE_DAYS_TO_JOIN: u32 = 180;
 
 /// A period to which nothing was written for this long counts as complete. Until then it keeps its samples whatever its age,
-/// so that old readings which are imported in any order all reach its hours.
+/// so that old readings which are imported in any order all reach its summaries.
 const SETTLING_TIME: Micros = HOUR;
 
 /// A longer time between two seals may be a leap of the clock.
@@ -50,7 +50,7 @@ pub(super) enum Chore {
     Merge(usize),
     /// Replaces the blocks of all days of this month with one. A series with few samples a day then takes far less space.
     Join,
-    /// Replaces all its blocks with one that has only their hours.
+    /// Replaces all its blocks with one that has only their summaries.
     Summarise,
     Delete,
 }

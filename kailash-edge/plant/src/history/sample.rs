@@ -2,12 +2,8 @@
 
 use std::{ops::Range, sync::Arc};
 
-use kailash_core::{Error, Result, Text, Value, comparison::display_value};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
-/// Microseconds, as a duration or since 1970.
-pub type Micros = i64;
+pub use kailash_core::calendar::Micros;
+use kailash_core::{Error, Result, Text, Value, comparison::display_value, reading::Quality};
 
 pub(crate) const SECOND: Micros = 1_000_000;
 pub(crate) const HOUR: Micros = 3600 * SECOND;
@@ -42,32 +38,8 @@ pub enum SampleValue {
     Number(f64),
     /// A whole number that a float would round.
     LargeInteger(i64),
-    /// A short text. The pointer keeps samples small, and lets equal texts share their memory.
+    /// A short text, or a decimal that [may be a version](may_be_version). The pointer keeps samples small, and lets equal texts share their memory.
     Text(Arc<Text>),
-}
-
-/// How far a value can be trusted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Quality {
-    /// The value is right.
-    Good,
-    /// Its source doubts the value.
-    Uncertain,
-    /// There is no value.
-    Bad,
-}
-
-impl Quality {
-    /// Returns the name that readings use.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Good => "good",
-            Self::Uncertain => "uncertain",
-            Self::Bad => "bad",
-        }
-    }
 }
 
 impl Sample {
@@ -135,9 +107,25 @@ impl SampleValue {
             Self::Number(number) => Some(*number),
             Self::Bool(flag) => Some(f64::from(u8::from(*flag))),
             Self::LargeInteger(number) => Some(*number as f64),
+            Self::Text(text) if may_be_version(text) => text.parse().ok(),
             Self::Gap | Self::Text(_) => None,
         }
     }
+
+    /// Returns whether the value counts in statistics.
+    #[must_use]
+    pub fn is_number(&self) -> bool {
+        self.number().is_some()
+    }
+}
+
+/// Returns whether `text` is a decimal such as `1.10`, which as a number would be another version. Nothing tells it from
+/// a measurement such as `21.50`, so a sample keeps this text, and statistics count its number.
+#[must_use]
+pub fn may_be_version(text: &str) -> bool {
+    let is_part = |part: &str| part.parse::<u32>().is_ok() && (part == "0" || !part.starts_with(['0', '+']));
+    text.ends_with('0')
+        && text.split_once('.').is_some_and(|(major, minor)| minor != "0" && is_part(major) && is_part(minor))
 }
 
 /// Returns `number` as an integer if it is whole, so that a counter reads as it was stored.

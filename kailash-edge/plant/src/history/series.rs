@@ -1,10 +1,15 @@
 //! What is in memory of all series: the newest value of each, and the samples that are not sealed yet.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use kailash_core::{
     Text, Value,
     exec::{Monotonic, Timestamp},
+    reading::{Quality, truth},
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -12,8 +17,9 @@ use serde::Serialize;
 use super::{
     authors::{Author, Authors},
     block::Entry,
+    plain::{LastNumber, PlainCodec},
     query::Point,
-    sample::{Micros, Quality, SECOND, Sample, sort_and_replace},
+    sample::{Micros, SECOND, Sample, sort_and_replace},
 };
 
 /// A value is stale after this many of its usual distances, but never before [`MIN_STALE_AFTER`].
@@ -31,7 +37,9 @@ pub(super) struct Series {
     pub(super) hold: Micros,
     /// The longest hold that any of its periods has.
     pub(super) longest_hold: Micros,
-    newest: Sample,
+    pub(super) newest: Sample,
+    /// The highest time of its samples. It is after that of `newest` if a wrong clock has put a sample into the future.
+    highest_time: Micros,
     /// When the newest sample came. Unknown for one from before the start.
     arrived: Option<Monotonic>,
     /// The last two distances between its samples. The shorter one is the usual, because the other may be an outage.
@@ -53,6 +61,9 @@ pub struct LiveValue {
     pub value: Value,
     /// Whether the value is true or false. Null if it is neither, as for the word `STOPPED`.
     pub truth: Option<bool>,
+    /// The number of a value such as `21.50`, which stays text because it may be a version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub number: Option<f64>,
     /// Its quality.
     pub quality: Quality,
     /// The time of its sample.
@@ -105,9 +116,10 @@ impl Series {
         let usual_distance = self.distances.into_iter().flatten().min().unwrap_or(0);
         let stale_after = usual_distance.saturating_mul(MISSED_SAMPLES).max(MIN_STALE_AFTER).min(self.hold);
 
-        let Point { time, value, quality } = self.newest();
+        let Point { time, value, number, quality } = self.newest();
         LiveValue {
-            truth: kailash_core::reading::truth(&value),
+            truth: truth(&value),
+            number,
             value,
             quality,
             time,
@@ -137,6 +149,7 @@ impl SeriesTable {
             name: name.clone(),
             hold,
             longest_hold: hold,
+            highest_time: newest.time,
             newest,
             arrived: None,
             distances: [None; 2],
@@ -158,8 +171,31 @@ impl SeriesTable {
         let series = &mut self.all[*id];
         series.hold = entry.hold;
         series.longest_hold = series.longest_hold.max(entry.hold);
-        if entry.newest.time >= series.newest.time {
+        if entry.newest.time >= series.highest_time {
+            series.highest_time = entry.newest.time;
             series.newest = entry.newest;
+        }
+    }
+
+    /// Returns the newest samples that the blocks do not show as such, because another of their series has a later time.
+    pub(super) fn hidden_newest(&self) -> BTreeMap<Text, Vec<u8>> {
+        let mut hidden = BTreeMap::new();
+        for series in self.all.iter().filter(|series| series.newest.time < series.highest_time) {
+            let mut sample = Vec::new();
+            PlainCodec::default().write(&mut sample, &series.newest, &mut LastNumber::default());
+            hidden.insert(series.name.clone(), sample);
+        }
+        hidden
+    }
+
+    /// Takes over what [`SeriesTable::hidden_newest`] has returned before the start.
+    pub(super) fn restore_newest(&mut self, hidden: &BTreeMap<Text, Vec<u8>>) {
+        for (name, sample) in hidden {
+            if let Some(id) = self.ids.get(name)
+                && let Some(sample) = PlainCodec::default().read(&mut &sample[..], &mut LastNumber::default())
+            {
+                self.all[*id].newest = sample;
+            }
         }
     }
 
@@ -176,6 +212,7 @@ impl SeriesTable {
         let series = &mut self.all[id];
         series.hold = hold;
         series.longest_hold = series.longest_hold.max(hold);
+        series.highest_time = series.highest_time.max(sample.time);
 
         // A sample that a wrong clock has put into the future must not hide the present ones.
         let distance = sample.time - series.newest.time;

@@ -22,7 +22,7 @@ use super::{
     query::SeriesView,
     sample::{DAY, Micros, Sample, sort_and_replace, within},
     series::{SealedSeries, Series, SeriesTable},
-    writers::Writers,
+    writers::{Writers, WritersFile},
 };
 
 pub(super) struct Store {
@@ -30,7 +30,7 @@ pub(super) struct Store {
     pub(super) contents: Mutex<Contents>,
     /// The writers as their file has them. A seal holds the lock throughout, so that blocks appear in the order of their
     /// numbers.
-    stored_writers: Mutex<Writers>,
+    stored_writers: Mutex<WritersFile>,
 }
 
 #[derive(Default)]
@@ -58,7 +58,8 @@ impl Store {
     pub(super) fn open(path: &Path, now: Micros) -> Result<Self> {
         let folder = Folder::open(path)?;
         sync_parent(path).map_err(|error| Error::io(path, error))?;
-        let mut contents = Contents { writers: Writers::read(path, now)?, ..Contents::default() };
+        let file = WritersFile::read(path, now)?;
+        let mut contents = Contents { writers: file.writers.clone(), ..Contents::default() };
 
         let mut months: BTreeMap<Period, Vec<Block>> = BTreeMap::new();
         for path in list_paths(path).map_err(|error| Error::io(path, error))? {
@@ -84,13 +85,10 @@ impl Store {
                 contents.series.add_stored(entry?);
             }
         }
+        contents.series.restore_newest(&file.newest);
 
         contents.first_open_seal = contents.next_seal;
-        Ok(Self {
-            folder,
-            stored_writers: Mutex::new(contents.writers.clone()),
-            contents: Mutex::new(contents),
-        })
+        Ok(Self { folder, stored_writers: Mutex::new(file), contents: Mutex::new(contents) })
     }
 
     /// Records durably that the writer `id` of `flow` is about to have samples that only its state keeps.
@@ -106,7 +104,7 @@ impl Store {
 
         let mut stored = self.stored_writers.locked();
         open(&mut self.contents.locked().writers);
-        open(&mut stored);
+        open(&mut stored.writers);
         stored.write(self.folder.path())
     }
 
@@ -117,7 +115,7 @@ impl Store {
         let number = contents.next_seal;
         contents.next_seal += 1;
         let sealing = contents.series.begin_seal();
-        let writers = contents.writers.after_seal(now);
+        let writers = WritersFile::new(contents.writers.after_seal(now), contents.series.hidden_newest());
         drop(contents);
 
         let mut blocks = Vec::new();

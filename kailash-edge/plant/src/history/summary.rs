@@ -7,10 +7,13 @@ use super::{
     sample::{HOUR, Micros, Sample, SampleValue},
 };
 
+/// Retention leaves a summary of each such span, because the days and shifts of all time zones begin with one.
+pub(super) const QUARTER_HOUR: Micros = HOUR / 4;
+
 /// What is known of the samples from `first` to `last`.
 ///
-/// It leaves out how long the last value holds, because only the next sample tells that. So the summaries of hours give
-/// the same results as their samples.
+/// It leaves out how long the last value holds, because only the next sample tells that. So summaries give the same
+/// results as their samples.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Summary {
     pub(super) first: Micros,
@@ -99,24 +102,24 @@ impl Summary {
     }
 }
 
-/// The summaries of the hours of one series in one period, in the order of time.
+/// The summaries of one series in one period, in the order of time. Their stored form does not say how long each is.
 #[derive(Default)]
-pub(super) struct Hours(pub(super) Vec<Summary>);
+pub(super) struct Summaries(pub(super) Vec<Summary>);
 
-impl Hours {
-    /// Adds `samples` that follow all earlier ones.
-    pub(super) fn add_samples(&mut self, samples: &[Sample], hold: Micros) {
-        for of_one_hour in samples.chunk_by(|a, b| a.time / HOUR == b.time / HOUR) {
-            if let Some(summary) = Summary::of(of_one_hour, hold) {
-                self.add(summary, hold);
+impl Summaries {
+    /// Adds `samples` that follow all earlier ones, with one summary for each `span` of time.
+    pub(super) fn add_samples(&mut self, samples: &[Sample], hold: Micros, span: Micros) {
+        for of_one_span in samples.chunk_by(|a, b| a.time / span == b.time / span) {
+            if let Some(summary) = Summary::of(of_one_span, hold) {
+                self.add(summary, hold, span);
             }
         }
     }
 
-    /// Adds a `summary` within one hour that follows all earlier ones.
-    pub(super) fn add(&mut self, summary: Summary, hold: Micros) {
+    /// Adds a `summary` that follows all earlier ones. It joins one that begins in the same `span`.
+    pub(super) fn add(&mut self, summary: Summary, hold: Micros, span: Micros) {
         match self.0.last_mut() {
-            Some(hour) if hour.first / HOUR == summary.first / HOUR => hour.append(summary, hold),
+            Some(last) if last.first / span == summary.first / span => last.append(summary, hold),
             _ => self.0.push(summary),
         }
     }
@@ -144,10 +147,10 @@ impl Hours {
         out
     }
 
-    /// Returns `None` for bytes that [`Hours::encode`] has not written.
+    /// Returns `None` for bytes that [`Summaries::encode`] has not written.
     pub(super) fn decode(mut bytes: &[u8], start: Micros) -> Option<Self> {
         let bytes = &mut bytes;
-        let mut hours = Vec::new();
+        let mut summaries = Vec::new();
         let mut time = start;
 
         while !bytes.is_empty() {
@@ -165,8 +168,8 @@ impl Hours {
                     *number = read_value(bytes)?.number()?;
                 }
             }
-            hours.push(Summary { first, last: time, last_value, totals });
+            summaries.push(Summary { first, last: time, last_value, totals });
         }
-        Some(Self(hours))
+        Some(Self(summaries))
     }
 }

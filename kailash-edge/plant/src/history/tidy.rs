@@ -72,7 +72,7 @@ impl Store {
             }
             Chore::Join => (blocks, BlockKind::Samples),
             Chore::Merge(count) => (newest(blocks, count), BlockKind::Samples),
-            // Hours are exact only if they are made from all samples at once.
+            // Summaries are exact only if they are made from all samples at once.
             Chore::Summarise if blocks.len() > MAX_MERGED_BLOCKS => {
                 (newest(blocks, usize::MAX), BlockKind::Samples)
             }
@@ -176,13 +176,13 @@ impl Contents {
     }
 }
 
-/// Adds the hours of `series`, or its samples if those take less space, as they do with a few in each hour.
+/// Adds the summaries of `series`, or its samples if those take less space, as they do with a sample a minute.
 fn summarise(writer: &mut BlockWriter, name: &Text, series: &SeriesPeriod<'_>) -> Result<()> {
-    let hours = series.hours()?;
+    let summaries = series.quarter_hours()?;
     let stored_bytes: u64 = series.stored.iter().map(|(_, entry)| entry.bytes()).sum();
 
-    if series.is_summarised() || (hours.encode(0).len() as u64) < stored_bytes {
-        writer.add_hours(name, series.hold(), &hours)
+    if series.is_summarised() || (summaries.encode(0).len() as u64) < stored_bytes {
+        writer.add_summaries(name, series.hold(), &summaries)
     } else {
         writer.add_samples(name, series.hold(), series.samples(&(0..Micros::MAX)))
     }

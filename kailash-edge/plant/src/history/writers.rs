@@ -2,6 +2,8 @@
 //!
 //! A node that resumes skips its sealed batches, which could otherwise undo a later correction by another node. Until it
 //! resumes or its samples are rescued, queries say that they are missing. Without the file, a node that resumes loses none.
+//!
+//! The file also has the newest sample of each series in which a sample from the future has a later time.
 
 use std::{collections::BTreeMap, ops::Range, path::Path};
 
@@ -31,32 +33,43 @@ pub(super) struct Writer {
 }
 
 /// The writers by the id that each has in its state.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(transparent)]
 pub(super) struct Writers(pub(super) BTreeMap<Text, Writer>);
 
-#[derive(Serialize, Deserialize)]
-struct StoredWriters {
+/// The content of the file.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct WritersFile {
     format: FormatVersion,
-    writers: BTreeMap<Text, Writer>,
+    pub(super) writers: Writers,
+    /// The encoded samples by series. Blocks are sorted by time, and so do not show which sample came last.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) newest: BTreeMap<Text, Vec<u8>>,
 }
 
-impl Writers {
+impl WritersFile {
+    pub(super) fn new(writers: Writers, newest: BTreeMap<Text, Vec<u8>>) -> Self {
+        Self { format: FORMAT, writers, newest }
+    }
+
     /// Reads the file at a start at the time `now`.
     pub(super) fn read(folder: &Path, now: Micros) -> Result<Self> {
-        let check = |stored: StoredWriters| FORMAT.check(stored.format).map(|()| stored.writers);
-        let mut writers = state_file::read(folder, FILE, check)?.unwrap_or_default();
+        let check = |stored: Self| FORMAT.check(stored.format).map(|()| (stored.writers, stored.newest));
+        let (mut writers, newest) = state_file::read(folder, FILE, check)?.unwrap_or_default();
 
-        for writer in writers.values_mut().filter(|writer| writer.is_open) {
+        for writer in writers.0.values_mut().filter(|writer| writer.is_open) {
             writer.is_open = false;
             writer.missed_at = Some(now);
         }
-        Ok(Self(writers))
+        Ok(Self::new(writers, newest))
     }
 
     pub(super) fn write(&self, folder: &Path) -> Result<()> {
-        state_file::write(folder, FILE, &StoredWriters { format: FORMAT, writers: self.0.clone() })
+        state_file::write(folder, FILE, self)
     }
+}
 
+impl Writers {
     /// Returns the writers as they are once all samples so far are sealed.
     pub(super) fn after_seal(&mut self, now: Micros) -> Self {
         for writer in self.0.values_mut().filter(|writer| writer.is_open) {

@@ -15,7 +15,9 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, Text, Value, exec::Timestamp, locks::MutexExt};
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, Text, Value, exec::Timestamp, locks::MutexExt, reading::Quality,
+};
 use tokio::sync::watch;
 
 use self::queue::PressQueue;
@@ -24,7 +26,7 @@ pub use self::{
     queue::{Receipt, TakenPresses},
     widget::{LampColor, ResolvedWidget, Widget, WidgetItem, WidgetKind},
 };
-use crate::history::{History, Quality};
+use crate::history::History;
 
 /// How old the last time of the host that a sender has seen may be. A page hears that time each second.
 const MAX_REQUEST_AGE: Duration = Duration::from_secs(5);

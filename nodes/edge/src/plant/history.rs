@@ -7,11 +7,11 @@ use kailash_core::{
     expr::Expr,
     node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Role, Setup, Spec, Stage, StateSpec},
     ports,
+    reading::time_zone,
 };
 use kailash_edge::plant::history::{BATCH_PREFIX, History, Micros};
 use kailash_nodes_kit::{
     field::Field,
-    item_time::time_zone,
     seconds::{SECOND, Seconds},
 };
 use schemars::JsonSchema;
@@ -20,7 +20,7 @@ use serde::Deserialize;
 use super::{
     HISTORY_TYPE,
     history_stage::HistoryStage,
-    samples::{SampleReader, series_of},
+    samples::{SampleReader, TimeSetting, series_of},
 };
 
 const DEFAULT_HOLD: Micros = 300 * SECOND;
@@ -44,8 +44,8 @@ pub(super) struct HistorySink {
     #[serde(default)]
     #[schemars(transform = Role::Data)]
     fields: Vec<String>,
-    /// An expression for the time: text such as RFC 3339, or a number since 1970. Defaults to the field `time`, or else to
-    /// the time at which the source created the item.
+    /// An expression for the time: text such as RFC 3339, or a number since 1970. Defaults to the field that has the time,
+    /// such as `time` or `timestamp`. Without one, or with `none`, it is the time at which the source created the item.
     #[serde(default)]
     #[schemars(transform = Role::Expression)]
     time: Option<String>,
@@ -119,10 +119,15 @@ impl HistorySink {
         }
 
         let compile = |source: &Option<String>| source.as_deref().map(Expr::compile).transpose();
+        let time = match self.time.as_deref() {
+            None => TimeSetting::Detected,
+            Some("none") => TimeSetting::None,
+            Some(source) => TimeSetting::Expression(Arc::new(Expr::compile(source)?)),
+        };
         Ok(SampleReader {
             name: compile(&self.name)?.map(Arc::new),
             value: compile(&self.value)?.map(Arc::new),
-            time: compile(&self.time)?.map(Arc::new),
+            time,
             fields,
             zone: time_zone(self.timezone.as_deref())?,
         })

@@ -3,13 +3,14 @@
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Retry, Value,
     node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Outputs, Role, Setup, Spec},
-    ports, to_value,
+    ports,
+    reading::time_zone,
+    to_value,
 };
 use kailash_edge::plant::{
     NamePattern,
     history::{Answer, History, MAX_POINTS},
 };
-use kailash_nodes_kit::item_time::time_zone;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +20,7 @@ use super::QueryRange;
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct HistoryQuery {
-    /// The time zone of times without an offset. Defaults to UTC.
+    /// The time zone of the days, shifts and months in `every`, and of times without an offset. Defaults to UTC.
     #[serde(default)]
     #[schemars(transform = Role::Data)]
     timezone: Option<String>,
@@ -30,7 +31,7 @@ ports! {
         NAME as Selector: required(Kind::Text, "The name of a series, or one with a `*`, such as `*.temperature`."),
         FROM as Data: optional(Kind::Any, "The start: a time, or an age such as `7d`. Defaults to a day before `to`."),
         TO as Data: optional(Kind::Any, "The first time after the end, or an age. Defaults to now."),
-        EVERY as Data: optional(Kind::Any, "The length of the intervals, such as `1h`. Without it, the samples are read."),
+        EVERY as Data: optional(Kind::Any, "The intervals: a length such as `1h` or `1d`, `week`, `month`, `year`, or the starts of shifts such as `06:00,18:00`. Without it, the samples are read."),
     }
     outputs Out {
         POINTS: new(
@@ -79,7 +80,7 @@ fn query(history: &History, pattern: &NamePattern, range: &QueryRange, cx: &Cont
     let mut rows = Vec::new();
     for name in history.names(pattern)? {
         cx.check()?;
-        match range.every {
+        match &range.every {
             Some(every) => add_rows(history.intervals(&name, range.times.clone(), every)?, &mut rows, cx)?,
             None => add_rows(history.samples(&name, range.times.clone(), MAX_POINTS)?, &mut rows, cx)?,
         }

@@ -1,6 +1,9 @@
 //! The stage of `History`: turns items into samples, records them, and has the history sealed when that is due.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeSet, HashSet},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use kailash_core::{
@@ -11,7 +14,11 @@ use kailash_core::{
 use kailash_edge::plant::history::{History, Micros, Recorder, Sample};
 use kailash_nodes_kit::{field::UnseenFields, seconds::SECOND};
 
-use super::samples::{SampleReader, Shape};
+use super::{
+    samples::{SampleReader, Shape, TimeSetting, Timing, read_missing_markers},
+    series_order::SeriesOrders,
+    time_field,
+};
 
 /// The pause after a seal that has failed while no item was waiting.
 const SEAL_RETRY: Duration = Duration::from_secs(10);
@@ -24,6 +31,9 @@ pub(super) struct HistoryStage {
     history: History,
     reader: SampleReader,
     unseen: UnseenFields,
+    orders: SeriesOrders,
+    /// The series to which this run has given its own time.
+    stamped: HashSet<Text>,
     hold: Micros,
     /// `None` until the history is open.
     recorder: Option<Recorder>,
@@ -48,6 +58,8 @@ impl HistoryStage {
         Self {
             history,
             unseen: UnseenFields::new(reader.fields.iter().cloned()),
+            orders: SeriesOrders::new(reader.zone.clone()),
+            stamped: HashSet::new(),
             reader,
             hold,
             recorder: None,
@@ -91,37 +103,58 @@ impl HistoryStage {
         Ok(())
     }
 
-    fn read(&self, items: &[Item], cx: &Context) -> ReadBatch {
+    fn read(&mut self, items: &[Item], cx: &Context) -> Result<ReadBatch> {
         let stored_arrival = self.state.get(ARRIVAL_KEY).and_then(Value::as_i64).unwrap_or(0);
         let mut last_arrival = stored_arrival;
+        let is_import = cx.flow_start().is_none();
         let mut batch = ReadBatch::default();
+        self.orders.begin_batch();
 
         for (position, item) in items.iter().enumerate() {
             let created = item.origin.map_or_else(|| cx.logical_time(), |origin| origin.at);
-            let mut arrival = || {
-                last_arrival = distinct_arrival(created.unix_millis().max(0) * 1000, last_arrival);
-                last_arrival
-            };
-
+            let created = created.unix_millis().max(0) * 1000;
             let start = batch.samples.len();
-            let elements = item.value.as_list().unwrap_or(std::slice::from_ref(&item.value));
-            let read: Result<()> = elements.iter().try_for_each(|value| {
-                if self.reader.read(value, &mut arrival, &mut batch.samples)? == Shape::BadReading {
-                    spread_gap(&self.history, &mut batch.samples);
+
+            for value in item.value.as_list().unwrap_or(std::slice::from_ref(&item.value)) {
+                let first = batch.samples.len();
+                let mut is_stamped = false;
+                let mut arrival = || {
+                    is_stamped = true;
+                    last_arrival = distinct_arrival(created, last_arrival);
+                    last_arrival
+                };
+
+                let mut timing =
+                    Timing { created, is_import, arrival: &mut arrival, orders: &mut self.orders };
+                match self.reader.read(value, &mut timing, &mut batch.samples) {
+                    Ok(Shape::BadReading) => spread_gap(&self.history, &mut batch.samples),
+                    Ok(Shape::Other) => {}
+                    Err(error) => {
+                        batch.samples.truncate(start);
+                        batch.failed.push((position, error));
+                        break;
+                    }
                 }
-                Ok(())
-            });
-            if let Err(error) = read {
-                batch.samples.truncate(start);
-                batch.failed.push((position, error));
+                if is_import && is_stamped {
+                    self.check_snapshot(&batch.samples[first].0)?;
+                }
             }
             batch.ends.push(batch.samples.len());
         }
 
+        read_missing_markers(&mut batch.samples, |series| self.history.newest_value(series));
         if last_arrival != stored_arrival {
             batch.last_arrival = Some(last_arrival);
         }
-        batch
+        Ok(batch)
+    }
+
+    /// Checks that a run gives its own time to `series` only once. Several values are a table whose times were not found.
+    fn check_snapshot(&mut self, series: &Text) -> Result<()> {
+        if matches!(self.reader.time, TimeSetting::None) || self.stamped.insert(series.clone()) {
+            return Ok(());
+        }
+        Err(time_field::refusal(format!("`{series}` has several values, but no field with their times")))
     }
 
     fn count(&self) -> u64 {
@@ -164,6 +197,7 @@ impl Stage for HistoryStage {
     async fn resume(&mut self, cx: &Context) -> Result<()> {
         let mut recorder = self.take_recorder(cx).await?;
         recorder.resume(&mut self.state)?;
+        self.orders.resume(&self.state);
         self.recorder = Some(recorder);
         Ok(())
     }
@@ -174,7 +208,7 @@ impl Stage for HistoryStage {
         let mut recorder = self.take_open_recorder(cx).await?;
 
         self.unseen.observe(&items, cx);
-        let ReadBatch { samples, ends, mut failed, last_arrival } = reporting(cx, || self.read(&items, cx));
+        let ReadBatch { samples, ends, mut failed, last_arrival } = reporting(cx, || self.read(&items, cx))?;
         if recorder.needs_seal_before(&samples)
             && let Err(error) = self.seal(cx).await
         {
@@ -185,6 +219,7 @@ impl Stage for HistoryStage {
         if let Some(arrival) = last_arrival {
             self.state.set(ARRIVAL_KEY, arrival);
         }
+        self.orders.commit(&mut self.state);
         let is_in_flow = cx.flow_start().is_some();
         let refused = recorder.record(&samples, is_in_flow.then_some(&mut self.state));
         self.state.set(COUNT_KEY, self.count() + (samples.len() - refused.len()) as u64);

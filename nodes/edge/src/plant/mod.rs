@@ -5,11 +5,15 @@ mod alarm_publisher;
 mod history;
 mod history_query;
 mod history_stage;
+#[cfg(test)]
+mod history_stage_tests;
 mod panel;
 mod query_range;
 mod samples;
+mod series_order;
 #[cfg(test)]
 mod tests;
+mod time_field;
 mod widgets;
 
 use std::{path::Path, sync::Arc};

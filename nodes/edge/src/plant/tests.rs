@@ -3,15 +3,20 @@
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
-use kailash_core::{Result, Value, expr::Expr, from_value, value};
+use kailash_core::{Result, Value, expr::Expr, from_value, reading::read_time, value};
 use kailash_nodes_kit::field::Field;
 
-use super::{QueryRange, samples::SampleReader, widgets::WidgetConfig};
+use super::{
+    QueryRange,
+    samples::{SampleReader, TimeSetting, Timing},
+    series_order::SeriesOrders,
+    widgets::WidgetConfig,
+};
 
 const ARRIVAL: i64 = 77;
 const HOUR: i64 = 3_600_000_000;
 
-/// Returns the name, the time, the value and the quality of each sample of `item`.
+/// Returns the name, the time, the value and the quality of each sample that a flow makes of `item`.
 fn read(config: &Value, item: &Value) -> Result<Value> {
     let expression =
         |name: &str| config[name].as_str().map(|source| Arc::new(Expr::compile(source).unwrap()));
@@ -19,17 +24,26 @@ fn read(config: &Value, item: &Value) -> Result<Value> {
     let reader = SampleReader {
         name: expression("name"),
         value: expression("value"),
-        time: expression("time"),
+        time: expression("time").map_or(TimeSetting::Detected, TimeSetting::Expression),
         fields: fields.map(|field| Field::new(field.as_str().unwrap())).collect(),
         zone: TimeZone::UTC,
     };
 
     let mut samples = Vec::new();
-    reader.read(item, &mut || ARRIVAL, &mut samples)?;
+    let orders = &mut SeriesOrders::new(TimeZone::UTC);
+    reader.read(
+        item,
+        &mut Timing { created: 0, is_import: false, arrival: &mut || ARRIVAL, orders },
+        &mut samples,
+    )?;
     let rows = samples.into_iter().map(|(name, sample)| {
         value!([name, (sample.time), (sample.value.to_value()), (sample.quality().as_str())])
     });
     Ok(rows.collect())
+}
+
+fn at(text: &str) -> i64 {
+    read_time(&text.into(), &TimeZone::UTC).unwrap()
 }
 
 #[test]
@@ -43,13 +57,60 @@ fn readings_need_no_setting() {
         (value!({"name": "a", "quality": "bad"}), value!(["a", 77, null, "bad"])),
         (value!({"name": "a", "value": true, "quality": "uncertain"}), value!(["a", 77, true, "uncertain"])),
         (value!({"name": 7, "value": "baking"}), value!(["7", 77, "baking", "good"])),
-        (value!({"name": "a", "value": " 21.50 "}), value!(["a", 77, 21.5, "good"])),
-        (value!({"name": "a", "value": "007"}), value!(["a", 77, "007", "good"])),
+        (
+            value!({"name": "a", "value": 0, "quality": "BadCommunicationError"}),
+            value!(["a", 77, null, "bad"]),
+        ),
+        (value!({"name": "a", "value": 1, "quality": "stale"}), value!(["a", 77, 1, "uncertain"])),
+        (value!({"Name ": "a", "VALUE": 1, "Quality": "Uncertain"}), value!(["a", 77, 1, "uncertain"])),
+        (value!({"name": "a", "value": "2026-03-02"}), value!(["a", 77, "2026-03-02", "good"])),
         (value!({"name": "a", "value": ""}), value!(["a", 77, null, "bad"])),
         (value!({"name": "a", "value": (i64::MAX)}), value!(["a", 77, (i64::MAX), "good"])),
     ] {
         assert_eq!(read(&value!({}), &item).unwrap(), value!([expected]), "{item}");
     }
+}
+
+#[test]
+fn text_is_a_number_unless_it_may_be_a_code() {
+    let stored = |text: &str| read(&value!({}), &value!({"name": "a", "value": text})).unwrap()[0][2].clone();
+
+    for (text, number) in
+        [(" 21.5 ", 21.5), ("180,5", 180.5), ("-21.50", -21.5), ("21.0", 21.0), ("5.2E4", 52e3)]
+    {
+        assert_eq!(stored(text).as_f64(), Some(number), "{text}");
+    }
+    for code in ["007", "519302E4", "1.10", "1234567890123456"] {
+        assert_eq!(stored(code), Value::from(code));
+    }
+}
+
+#[test]
+fn quality_of_an_item_that_is_no_reading_is_a_series() {
+    let stored = read(&value!({"value": "item"}), &value!({"grams": 12, "quality": "bad"})).unwrap();
+
+    assert_eq!(stored, value!([["grams", 77, 12, "good"], ["quality", 77, "bad", "good"]]));
+}
+
+#[test]
+fn time_is_found_under_other_names_and_becomes_no_series() {
+    for item in [
+        value!({"bar": 1, "Time ": "2026-03-13 08:00"}),
+        value!({"bar": 1, "timestamp": 1_773_388_800}),
+        value!({"logged": "2026-03-13T08:00:00Z", "bar": 1}),
+        value!({"Datum": "13.03.2026", "Uhrzeit": "08:00", "bar": 1}),
+        value!({"time": "8:00:00", "date": "2026-03-13", "bar": 1}),
+    ] {
+        let stored = read(&value!({"value": "item"}), &item).unwrap();
+        assert_eq!(stored, value!([["bar", (at("2026-03-13T08:00:00Z")), 1, "good"]]), "{item}");
+    }
+}
+
+#[test]
+fn duration_is_no_time_of_the_item() {
+    let stored = read(&value!({"value": "item"}), &value!({"cycle_time": 12})).unwrap();
+
+    assert_eq!(stored, value!([["cycle_time", 77, 12, "good"]]));
 }
 
 #[test]
@@ -75,6 +136,10 @@ fn item_that_cannot_be_stored_fails_with_its_cause() {
         (value!({"name": "a", "value": ("x".repeat(257))}), "history.value"),
         (value!({"name": "a", "value": 1, "time": "soon"}), "state.time"),
         (value!({"name": "a", "value": 1, "time": "1969-12-31T00:00:00Z"}), "state.time"),
+        (value!({"name": "a", "value": 1, "Date": "01/02/2026"}), "state.time"),
+        (value!({"name": "a", "value": 1, "timestamp": 46_094.5}), "history.time"),
+        (value!({"name": "a", "value": 1, "Uhrzeit": "08:00"}), "history.time"),
+        (value!({"name": "a", "value": 1, "serviced": "2026-03-13"}), "history.time"),
     ] {
         assert_eq!(read(&value!({}), &item).unwrap_err().code(), code, "{item}");
     }
@@ -89,6 +154,25 @@ fn age_as_the_start_of_intervals_moves_back_to_a_round_time() {
     assert_eq!(range("2h").unwrap().times, 98 * HOUR..now + 1);
     assert_eq!(range("1970-01-01T00:30:00Z").unwrap().times, HOUR / 2..now + 1);
     assert_eq!(range("yesterday").unwrap_err().code(), "history.range");
+}
+
+#[test]
+fn intervals_follow_the_calendar_of_the_zone() {
+    // The clocks of Los Angeles go forward on 8 March.
+    let zone = TimeZone::get("America/Los_Angeles").unwrap();
+    let now = at("2026-03-11T12:00-07:00");
+
+    for (from, every, start, end) in [
+        ("3d", value!("1d"), "2026-03-08T00:00-08:00", "2026-03-09T00:00-07:00"),
+        ("3d", value!("month"), "2026-03-01T00:00-08:00", "2026-04-01T00:00-07:00"),
+        ("2026-03-07 22:00", value!("8h"), "2026-03-07T22:00-08:00", "2026-03-08T06:00-07:00"),
+        ("2026-03-08", value!("06:00, 18:00"), "2026-03-08T00:00-08:00", "2026-03-08T06:00-07:00"),
+        ("3d", value!(["06:00", "18:00"]), "2026-03-08T06:00-07:00", "2026-03-08T18:00-07:00"),
+    ] {
+        let range = QueryRange::parse([Some(&from.into()), None, Some(&every)], now, &zone).unwrap();
+        assert_eq!(range.times.start, at(start), "{every}");
+        assert_eq!(range.every.unwrap().period_at(at(start)).unwrap().1, at(end), "{every}");
+    }
 }
 
 #[test]
@@ -120,7 +204,8 @@ fn secrets_are_not_stored() {
 
 #[test]
 fn bad_reading_leaves_a_gap_in_each_listed_field() {
-    let stored = read(&value!({"fields": ["bar"]}), &value!({"name": "a", "quality": "bad"})).unwrap();
+    let stored =
+        read(&value!({"fields": ["bar"]}), &value!({"name": "a", "value": null, "quality": "bad"})).unwrap();
 
     assert_eq!(stored, value!([["a.bar", 77, null, "bad"]]));
 }

@@ -14,6 +14,13 @@ const STEPS_MS = [
 /** The shortest round step of at least `ms`, but at most a day. */
 export const stepOf = (ms) => STEPS_MS.find((step) => step >= ms) ?? DAY_MS;
 
+/** Returns the last round time of the browser's time zone up to `time`. `step` is one that `stepOf` returns. */
+export function roundDown(time, step) {
+  const date = new Date(time);
+  const sinceMidnight = ((date.getHours() * 60 + date.getMinutes()) * 60 + date.getSeconds()) * 1000;
+  return date.setHours(0, 0, 0, Math.floor(sinceMidnight / step) * step);
+}
+
 const dayText = (date) => date.toLocaleDateString("en-GB", { day: "numeric", month: "short" });
 
 /** Returns at most about `count` round times of the browser's time zone, each with its text. */

@@ -87,7 +87,7 @@ function seriesView(main, name, signal) {
     }
 
     if (!view) {
-      const create = ["string", "boolean"].includes(typeof sample.value) ? strips : chart;
+      const create = ["string", "boolean"].includes(typeof (sample.number ?? sample.value)) ? strips : chart;
       view = create(widget, source, signal);
       fill(place, view.element);
     }

@@ -7,6 +7,7 @@ import { hostTime } from "./format.js";
 /** The host sends an update at least once a second. */
 const SILENCE_MS = 3000;
 const MAX_WAIT_MS = 3000;
+const NUMERIC_KINDS = ["gauge", "chart", "number"];
 
 /** Returns the value of a sample with its state: `good`, `uncertain`, `stale`, `bad`, `missing` or `offline`.
  * Its quality, and its `truth` of true, false or null, are as the host has read them. */
@@ -58,7 +59,13 @@ export class PanelSource {
   }
 
   readingOf(name, widget) {
-    return judge(this.#samples.get(name), { isLive: this.isLive, staleS: widget.stale_s });
+    const sample = this.#samples.get(name);
+    const reading = judge(sample, { isLive: this.isLive, staleS: widget.stale_s });
+
+    // Only the widget shows whether a text such as `21.50` is a measurement or a version.
+    const isMeasured = NUMERIC_KINDS.includes(widget.kind) || widget.unit || typeof widget.decimals === "number";
+    if (isMeasured) reading.value = sample?.number ?? reading.value;
+    return reading;
   }
 
   /** Follows the panel for ever. `onChange` is called after each event and each change of the connection. */

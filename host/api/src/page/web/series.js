@@ -5,6 +5,9 @@ import { runsOf } from "./drawing.js";
 import { numberOf } from "./format.js";
 
 const HOUR_MS = 3_600_000;
+/** The span of a summary, unless it is that of a whole hour. */
+const SUMMARY_MS = HOUR_MS / 4;
+const ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone ?? "UTC";
 const TIMEOUT_MS = 20_000;
 /** A browser opens six connections to a host. Streams need two of them, and a press must never wait for one. */
 const LANES = 2;
@@ -35,6 +38,8 @@ export class Series {
   /** The samples that arrive during a load, which its answer may lack. */
   #arrived = null;
   #latest = null;
+  /** The end of the last interval. */
+  #end = 0;
 
   constructor(path, name) {
     this.path = path;
@@ -43,7 +48,7 @@ export class Series {
 
   async load({ from, to, every }, signal) {
     const times = { from: new Date(from).toISOString(), to: new Date(to).toISOString() };
-    const query = new URLSearchParams({ name: this.name, ...times, every: every / 1000 });
+    const query = new URLSearchParams({ name: this.name, ...times, every: every / 1000, timezone: ZONE });
     const arrived = [];
     this.#arrived = arrived;
 
@@ -53,6 +58,7 @@ export class Series {
         return { at: Date.parse(time), count, bad, min: numberOf(min), max: numberOf(max), mean: numberOf(mean), last };
       });
       this.every = every;
+      this.#end = to;
       this.damage = answer.damage;
       this.hasSummaries = answer.has_summaries;
       for (const sample of arrived) this.#merge(sample);
@@ -61,8 +67,9 @@ export class Series {
     }
   }
 
+  /** An interval is shorter or longer than `every` when the clocks change. */
   pointAt(time) {
-    return this.points[Math.floor((time - this.points[0]?.at) / this.every)];
+    return time < this.#end ? this.points.findLast(({ at }) => at <= time) : undefined;
   }
 
   /** Adds the present sample of the series, and returns whether it is new. */
@@ -74,7 +81,7 @@ export class Series {
     return true;
   }
 
-  #merge({ time, value, quality }) {
+  #merge({ time, value, quality, number = numberOf(value) }) {
     const point = this.pointAt(Date.parse(time));
     if (!point) return;
     if (quality === "bad") {
@@ -85,7 +92,6 @@ export class Series {
 
     point.count += 1;
     point.last = value;
-    const number = numberOf(value);
     if (number === null) return;
     point.min = Math.min(point.min ?? number, number);
     point.max = Math.max(point.max ?? number, number);
@@ -96,7 +102,7 @@ export class Series {
   runs(staleS) {
     const points = this.points.filter(({ mean, bad }) => mean !== null || bad > 0);
     const longest = staleS ? this.every + staleS * 1000 : GAP_FACTOR * usualDistance(points);
-    const isSummary = ({ at }) => this.hasSummaries && Math.ceil(at / HOUR_MS) * HOUR_MS < at + this.every;
+    const isSummary = ({ at }) => this.hasSummaries && Math.ceil(at / SUMMARY_MS) * SUMMARY_MS < at + this.every;
 
     const isJoined = (before, point) => {
       if (before.bad > 0 || point.mean === null) return false;

@@ -1,6 +1,6 @@
 // The frame of charts and timelines: it loads their series, and has the time axis, the buttons and the readout.
 
-import { stepOf, timeTicks } from "./axis.js";
+import { roundDown, stepOf, timeTicks } from "./axis.js";
 import { fill, h, setText, svg, throttle } from "./dom.js";
 import { moment, now, roughSpan } from "./format.js";
 import { followGestures, rangeButtons, TimeRange } from "./range.js";
@@ -74,7 +74,7 @@ export function trend({ widget, title, source, series, draw, describe }, signal)
     const every = stepOf(range.span / intervals);
     // The empty intervals after the end take the live samples until the next reload.
     const to = Math.ceil((range.to + 2 * RELOAD_MS) / every) * every;
-    const from = Math.floor(range.from / every) * every;
+    const from = roundDown(range.from, every);
     const results = await Promise.allSettled(series.map((one) => one.load({ from, to, every }, current.signal)));
     if (current.signal.aborted) return;
 
@@ -107,8 +107,8 @@ export function trend({ widget, title, source, series, draw, describe }, signal)
     if (range.end !== null) found.unshift(`Not live: the chart ends at ${moment(range.end)}.`);
     if (failure) found.push(`The history cannot be loaded: ${failure.message}.`);
     if (widget.items.length > MAX_ITEMS) found.push(`Only ${MAX_ITEMS} of ${widget.items.length} series are drawn.`);
-    if (series.some(({ hasSummaries, every }) => hasSummaries && every < 3_600_000)) {
-      found.push("Older days have one point an hour.");
+    if (series.some(({ hasSummaries }) => hasSummaries)) {
+      found.push("Older days have only summaries, which are too coarse for this chart.");
     }
     return found;
   }
@@ -120,7 +120,8 @@ export function trend({ widget, title, source, series, draw, describe }, signal)
 
     const time = range.from + pointed * range.span;
     const [{ every }] = series;
-    const heading = h("p.quiet", moment(Math.floor(time / every) * every), every > 1000 && ` · ${roughSpan(every)}`);
+    const start = series[0].pointAt(time)?.at ?? time;
+    const heading = h("p.quiet", moment(start), every > 1000 && ` · ${roughSpan(every)}`);
     placed(cursor, pointed * 100);
     readout.classList.toggle("before", pointed > 0.5);
     fill(readout, heading, describe(time));

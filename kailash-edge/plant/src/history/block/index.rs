@@ -1,4 +1,4 @@
-//! The index of a block: for each series, where its chunks and its hours are.
+//! The index of a block: for each series, where its chunks and its summaries are.
 
 use kailash_core::Text;
 use kailash_insights::monitor::varint;
@@ -31,10 +31,11 @@ pub(in crate::history) struct Entry {
     /// How long a value holds at most.
     pub(in crate::history) hold: Micros,
     pub(in crate::history) newest: Sample,
-    /// Empty if retention has left only its hours.
+    /// Empty if retention has left only its summaries.
     pub(in crate::history) chunks: Vec<ChunkPlace>,
-    /// A series with few samples has no stored hours, because they would be larger than the samples.
-    pub(in crate::history) hours: Option<Piece>,
+    /// Beside chunks, these are of hours, and spare a query the samples. A series with few samples has none, because they
+    /// would be larger than the samples.
+    pub(in crate::history) summaries: Option<Piece>,
 }
 
 impl Piece {
@@ -54,9 +55,9 @@ impl Piece {
 }
 
 impl Entry {
-    /// Returns the size of its chunks and hours.
+    /// Returns the size of its chunks and summaries.
     pub(in crate::history) fn bytes(&self) -> u64 {
-        let pieces = self.chunks.iter().map(|chunk| chunk.piece).chain(self.hours);
+        let pieces = self.chunks.iter().map(|chunk| chunk.piece).chain(self.summaries);
         pieces.map(|piece| piece.length).sum()
     }
 
@@ -72,8 +73,8 @@ impl Entry {
             varint::put_signed(&mut body, self.newest.time - chunk.last);
             chunk.piece.write(&mut body);
         }
-        if let Some(hours) = self.hours {
-            hours.write(&mut body);
+        if let Some(summaries) = self.summaries {
+            summaries.write(&mut body);
         }
 
         varint::put_bytes(page, self.name.as_bytes());
@@ -96,8 +97,8 @@ impl Entry {
             let last = newest.time.checked_sub(varint::read_signed(body)?)?;
             chunks.push(ChunkPlace { first, last, piece: Piece::read(body)? });
         }
-        let hours = if body.is_empty() { None } else { Some(Piece::read(body)?) };
+        let summaries = if body.is_empty() { None } else { Some(Piece::read(body)?) };
 
-        Some(Self { name: str::from_utf8(name).ok()?.into(), hold, newest, chunks, hours })
+        Some(Self { name: str::from_utf8(name).ok()?.into(), hold, newest, chunks, summaries })
     }
 }

@@ -1,7 +1,7 @@
 //! A block: a file that never changes, with samples or summaries of one day or one month.
 //!
 //! ```text
-//! chunks and hours of 128 series │ their index page │ ... │ directory of the pages │ footer
+//! chunks and summaries of 128 series │ their index page │ ... │ directory of the pages │ footer
 //! ```
 //! Series are in the order of their names. Each piece has a checksum where it is referred to, so a damaged byte loses one
 //! chunk, one page of series, or at worst this block. No block refers to another file.

@@ -19,7 +19,7 @@ pub(in crate::history) struct BlockName {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::history) enum BlockKind {
     Samples,
-    /// Retention has left only the hours of each series, unless its samples are smaller.
+    /// Retention has left only the summaries of each series, unless its samples are smaller.
     Summaries,
 }
 

@@ -12,7 +12,7 @@ use kailash_core::{Error, FormatVersion, Result};
 use kailash_insights::monitor::varint;
 
 use super::{Block, BlockName, ChunkPlace, Entry, FOOTER_BYTES, FORMAT, MAGIC, index::Piece};
-use crate::history::{chunk, plain::read_text, sample::Sample, summary::Hours};
+use crate::history::{chunk, plain::read_text, sample::Sample, summary::Summaries};
 
 /// The error number with which a disk reports a sector that it cannot read.
 const EIO: i32 = 5;
@@ -107,11 +107,12 @@ impl<'b> BlockReader<'b> {
         Ok(self.or_damage(samples, series).unwrap_or_default())
     }
 
-    /// Returns the stored hours of `entry`, if it has any and they are whole.
-    pub(in crate::history) fn hours(&self, entry: &Entry) -> Result<Option<Hours>> {
-        let Some(piece) = entry.hours else { return Ok(None) };
-        let hours = self.read(piece)?.and_then(|bytes| Hours::decode(&bytes, self.block.name.start()));
-        Ok(self.or_damage(hours, &entry.name))
+    /// Returns the summaries of `entry`, if it has any and they are whole.
+    pub(in crate::history) fn summaries(&self, entry: &Entry) -> Result<Option<Summaries>> {
+        let Some(piece) = entry.summaries else { return Ok(None) };
+        let summaries =
+            self.read(piece)?.and_then(|bytes| Summaries::decode(&bytes, self.block.name.start()));
+        Ok(self.or_damage(summaries, &entry.name))
     }
 
     /// Returns the bytes of a page of the index. A damaged page is empty.

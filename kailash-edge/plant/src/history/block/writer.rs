@@ -13,8 +13,8 @@ use kailash_insights::monitor::varint;
 use super::{Block, BlockName, ChunkPlace, Entry, FOOTER_BYTES, FORMAT, MAGIC, UNFINISHED, index::Piece};
 use crate::history::{
     chunk,
-    sample::{Micros, Sample},
-    summary::Hours,
+    sample::{HOUR, Micros, Sample},
+    summary::Summaries,
 };
 
 const SERIES_ON_A_PAGE: usize = 128;
@@ -53,7 +53,7 @@ impl BlockWriter {
         slices: impl Iterator<Item = Result<Vec<Sample>>>,
     ) -> Result<()> {
         let mut chunks = Vec::new();
-        let mut hours = Hours::default();
+        let mut hours = Summaries::default();
         let mut waiting = Vec::new();
         let mut count = 0;
 
@@ -65,7 +65,7 @@ impl BlockWriter {
             // The newest sample stays, so that the last chunk is never empty.
             let whole = waiting.len().saturating_sub(1) / chunk::MAX_SAMPLES * chunk::MAX_SAMPLES;
             for samples in waiting[..whole].chunks(chunk::MAX_SAMPLES) {
-                hours.add_samples(samples, hold);
+                hours.add_samples(samples, hold, HOUR);
                 chunks.push(self.write_chunk(samples)?);
             }
             waiting.drain(..whole);
@@ -74,21 +74,26 @@ impl BlockWriter {
         let Some(newest) = waiting.last().cloned() else { return Ok(()) };
         chunks.push(self.write_chunk(&waiting)?);
 
-        let mut entry = Entry { name: name.clone(), hold, newest, chunks, hours: None };
+        let mut entry = Entry { name: name.clone(), hold, newest, chunks, summaries: None };
         if count >= MIN_SAMPLES_FOR_HOURS * self.name.period.days() {
-            hours.add_samples(&waiting, hold);
-            entry.hours = Some(self.write(&hours.encode(self.name.start()))?);
+            hours.add_samples(&waiting, hold, HOUR);
+            entry.summaries = Some(self.write(&hours.encode(self.name.start()))?);
         }
         self.add_entry(entry)
     }
 
-    /// Like [`BlockWriter::add_samples`], for a series of which only the `hours` stay.
-    pub(in crate::history) fn add_hours(&mut self, name: &Text, hold: Micros, hours: &Hours) -> Result<()> {
-        let Some(last) = hours.0.last() else { return Ok(()) };
+    /// Like [`BlockWriter::add_samples`], for a series of which only the `summaries` stay.
+    pub(in crate::history) fn add_summaries(
+        &mut self,
+        name: &Text,
+        hold: Micros,
+        summaries: &Summaries,
+    ) -> Result<()> {
+        let Some(last) = summaries.0.last() else { return Ok(()) };
         let newest = Sample { time: last.last, value: last.last_value.clone(), is_uncertain: false };
 
-        let hours = Some(self.write(&hours.encode(self.name.start()))?);
-        self.add_entry(Entry { name: name.clone(), hold, newest, chunks: Vec::new(), hours })
+        let summaries = Some(self.write(&summaries.encode(self.name.start()))?);
+        self.add_entry(Entry { name: name.clone(), hold, newest, chunks: Vec::new(), summaries })
     }
 
     /// Makes the block durable under its name.

@@ -5,6 +5,7 @@ mod rescue;
 
 use std::{collections::BTreeMap, fs, ops::Range, path::PathBuf, sync::Arc, time::Duration};
 
+use jiff::tz::TimeZone;
 use kailash_core::{Text, Value, exec::ManualClock, folders::list_paths, node::StageState};
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -95,6 +96,14 @@ fn whole_day(day: i64) -> impl Iterator<Item = (Micros, Option<f64>)> {
     (0..2880).map(move |n| (day * DAY + n * 30 * SECOND, (n % 500 != 7).then_some((n * 7 % 41) as f64)))
 }
 
+/// Returns samples of `day` that take far more space than their summaries.
+fn irregular_day(day: i64) -> impl Iterator<Item = (Micros, Option<f64>)> {
+    (day * DAY..(day + 1) * DAY).step_by(10 * SECOND as usize).map(|time| {
+        let number = crc32fast::hash(&time.to_le_bytes()) % 99_991;
+        (time, (!number.is_multiple_of(500)).then_some(number.into()))
+    })
+}
+
 /// Computes the count, the maximum, the mean and the weighted mean of an interval from all samples.
 fn expected_interval(model: &BTreeMap<Micros, Option<f64>>, range: Range<Micros>) -> (u64, [Option<f64>; 3]) {
     let numbers: Vec<f64> = model.range(range.clone()).filter_map(|(_, number)| *number).collect();
@@ -120,7 +129,11 @@ fn assert_intervals(
     range: Range<Micros>,
     every: Micros,
 ) {
-    for interval in fixture.history().intervals("a", range.clone(), every).unwrap().points {
+    let calendar = Calendar::of_length(every, TimeZone::UTC).unwrap().aligned_to(range.start);
+    let answer = fixture.history().intervals("a", range.clone(), &calendar).unwrap();
+    assert!(!answer.has_summaries);
+
+    for interval in answer.points {
         let start = interval.time.unix_micros();
         let found = (interval.count, [interval.max.as_f64(), interval.mean, interval.weighted_mean]);
         assert_eq!(found, expected_interval(model, start..range.end.min(start + every)), "at {start}");
@@ -264,13 +277,9 @@ fn queries_after_a_crash_say_which_flow_has_not_run_again() {
 }
 
 #[test]
-fn hours_outlive_their_samples_with_the_same_results() {
+fn summaries_outlive_their_samples_with_the_same_results() {
     let mut fixture = Fixture::new(HistorySettings { sample_days: 2, ..HistorySettings::default() });
-    let mut model: BTreeMap<_, _> = whole_day(1).chain(whole_day(2).step_by(2)).collect();
-    for (time, number) in &mut model {
-        // Irregular numbers take more space than their hours.
-        *number = number.map(|_| ((time / SECOND).pow(2) % 99_991) as f64);
-    }
+    let mut model: BTreeMap<_, _> = irregular_day(1).chain(irregular_day(2)).collect();
     fixture.record("a", model.clone());
     fixture.seal();
 
@@ -281,11 +290,75 @@ fn hours_outlive_their_samples_with_the_same_results() {
     assert!(fixture.history().samples("a", 0..5 * DAY, 1).unwrap().has_summaries);
     assert_intervals(&fixture, &model, DAY..4 * DAY, HOUR);
 
+    // The shifts of India and of Nepal.
+    assert_intervals(&fixture, &model, DAY + HOUR / 2..4 * DAY, 8 * HOUR);
+    assert_intervals(&fixture, &model, DAY + HOUR / 4..4 * DAY, 8 * HOUR);
+
     // A repeated sample does not count twice, and a new one counts.
     let late = [(DAY, model[&DAY]), (3 * DAY - 1, Some(9.0))];
     fixture.record("a", late);
     model.extend(late);
     assert_intervals(&fixture, &model, DAY..4 * DAY, HOUR);
+}
+
+#[test]
+fn answer_says_when_a_border_cuts_a_summary() {
+    let mut fixture = Fixture::new(HistorySettings { sample_days: 2, ..HistorySettings::default() });
+    fixture.record("a", irregular_day(1));
+    fixture.seal();
+    fixture.pass(HOUR);
+    fixture.seal();
+
+    let days = Calendar::of_unit("day", TimeZone::UTC).unwrap();
+    let is_inexact =
+        |range, days: &Calendar| fixture.history().intervals("a", range, days).unwrap().has_summaries;
+    assert!(!is_inexact(0..3 * DAY, &days));
+    assert!(is_inexact(DAY + 60 * SECOND..3 * DAY, &days));
+    assert!(is_inexact(0..3 * DAY, &days.later_by(60 * SECOND)));
+}
+
+#[test]
+fn range_with_too_many_intervals_is_refused() {
+    let mut fixture = Fixture::new(HistorySettings::default());
+    fixture.record("a", [(DAY, Some(1.0))]);
+    let seconds = Calendar::of_length(SECOND, TimeZone::UTC).unwrap();
+
+    let error = fixture.history().intervals("a", 0..2 * DAY, &seconds).unwrap_err();
+
+    assert_eq!(error.code(), "history.range");
+}
+
+#[test]
+fn decimal_that_may_be_a_version_keeps_its_text_and_counts_as_its_number() {
+    let fixture = Fixture::new(HistorySettings::default());
+    let samples = [(DAY, "1.50"), (DAY + 1, "007"), (DAY + 2, "2.50")].map(|(time, text)| {
+        (Text::from("a"), Sample { time, value: SampleValue::of(&text.into()).unwrap(), is_uncertain: false })
+    });
+    fixture.history().recorder(None, HOLD).unwrap().record(&samples, None);
+
+    let days = Calendar::of_unit("day", TimeZone::UTC).unwrap();
+    let day = fixture.history().intervals("a", DAY..2 * DAY, &days).unwrap().points.remove(0);
+    assert_eq!(day.mean, Some(2.0));
+    assert_eq!(day.last, Value::from("2.50"));
+}
+
+#[test]
+fn newest_value_is_the_same_after_a_restart() {
+    let present = (10 * DAY, Some(1.0));
+    let ahead = (10 * DAY + HOUR, Some(2.0));
+    let far_ahead = (900 * DAY, Some(3.0));
+
+    for samples in [[ahead, present], [far_ahead, present], [present, ahead]] {
+        let mut fixture = Fixture::new(HistorySettings::default());
+        fixture.record("a", samples);
+
+        // The second seal must keep what the start has restored.
+        for _ in 0..2 {
+            fixture.seal();
+            fixture.restart();
+            assert_eq!(fixture.history().newest_value("a"), samples[1].1.map(SampleValue::Number));
+        }
+    }
 }
 
 #[test]

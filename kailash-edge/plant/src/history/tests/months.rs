@@ -125,9 +125,7 @@ fn damaged_day_is_not_joined_so_that_a_backup_can_repair_it() {
 
 #[test]
 fn month_keeps_its_samples_until_its_last_day_is_due() {
-    let irregular =
-        |day| whole_day(day).map(|(time, _)| (time, Some(((time / SECOND).pow(2) % 99_991) as f64)));
-    let model: BTreeMap<_, _> = irregular(1).chain(irregular(2)).collect();
+    let model: BTreeMap<_, _> = irregular_day(1).chain(irregular_day(2)).collect();
     let mut fixture = with_january(&model);
     fixture.seal();
     fixture.settings.sample_days = 10;
