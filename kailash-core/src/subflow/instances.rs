@@ -7,7 +7,7 @@ use crate::{
     Map, Text, Value,
     computed::{escape_data, mentions},
     nearest,
-    reading::parse_number,
+    reading::{parse_number, text_truth},
     validate::Issue,
     workflow::{InputType, VarDraft},
 };
@@ -118,13 +118,44 @@ fn vars_of(row: &Map, key: &Text, mut vars: Vec<VarDraft>) -> Result<Vec<VarDraf
 
 /// Returns `cell` in the type of `var`, because a table has only texts, and a list of keys may have numbers.
 fn typed_cell(cell: &Value, var: &VarDraft) -> Value {
-    match (cell, var.kind) {
-        (Value::Str(text), InputType::Number | InputType::Integer) => {
-            parse_number(text).unwrap_or(cell.clone())
+    let typed = match (cell, var.kind) {
+        (Value::Str(text), InputType::Number) => parse_number(text),
+        // Programs write whole numbers with a point if their column has an empty cell.
+        (Value::Str(text), InputType::Integer) => {
+            parse_number(text).map(|number| number.as_i64().map_or(number, Value::Int))
         }
-        (Value::Str(text), InputType::Boolean) => var.parse(&text.to_lowercase()),
-        (Value::Str(text), _) => var.parse(text),
-        (Value::Int(_) | Value::UInt(_), InputType::String) => cell.to_json().unwrap_or_default().into(),
-        _ => cell.clone(),
+        (Value::Str(text), InputType::Boolean) => text_truth(text).map(Value::Bool),
+        // A code such as `1.10` or `519302E4` is valid JSON, but would come back as another text.
+        (Value::Str(text), _) => match var.parse(text) {
+            number @ Value::Float(_) if number.to_json().ok().as_deref() != Some(text.as_str()) => None,
+            value => Some(value),
+        },
+        (Value::Int(_) | Value::UInt(_), InputType::String) => cell.to_json().ok().map(Value::from),
+        _ => None,
+    };
+    typed.unwrap_or_else(|| cell.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::value;
+
+    #[test]
+    fn cell_gets_the_type_of_its_var_and_a_code_stays_text() {
+        for (kind, text, expected) in [
+            (InputType::Number, "80,5", value!(80.5)),
+            (InputType::Number, "n/a", value!("n/a")),
+            (InputType::Integer, "7.0", value!(7)),
+            (InputType::Boolean, "Yes", value!(true)),
+            (InputType::Boolean, "0", value!(false)),
+            (InputType::String, "1.10", value!("1.10")),
+            (InputType::Any, "1.5", value!(1.5)),
+            (InputType::Any, "1.10", value!("1.10")),
+            (InputType::Any, "007", value!("007")),
+            (InputType::Any, "519302E4", value!("519302E4")),
+        ] {
+            assert_eq!(typed_cell(&text.into(), &VarDraft::new("cell", kind)), expected, "{text}");
+        }
     }
 }
