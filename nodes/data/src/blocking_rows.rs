@@ -47,6 +47,16 @@ pub(crate) trait RowReader: Send + Sized + 'static {
         }
     }
 
+    /// Returns what a later file of the same name needs to be read without a header of its own.
+    fn header(&self) -> Option<&Value> {
+        None
+    }
+
+    /// Returns whether the file is read with the header of an earlier one.
+    fn lacks_header(&self) -> bool {
+        false
+    }
+
     /// Returns the maximum number of rows to convert at once, if a row can be far larger than its bytes in the file.
     fn max_rows(&self) -> usize {
         usize::MAX

@@ -25,7 +25,7 @@ use crate::{
     invalid_line::SkipPolicy,
     rotation::{FileSegment, SourceSettings, whole_form},
     static_input,
-    table::{ColumnType, DateFormat, Inference, LaterHeaders, RepeatedHour, TableSettings},
+    table::{ColumnType, DateFormat, FormerHeader, Inference, LaterHeaders, RepeatedHour, TableSettings},
 };
 
 /// Reads a table from CSV or other delimited text, optionally compressed (`.gz`, `.zst`), or from a sheet of an
@@ -209,7 +209,7 @@ impl NodeType for CsvReader {
                     has_cr_endings: file.has_cr_endings,
                     ..settings.clone()
                 };
-                let rows = TableRowReader::open(&file.path, settings, &reader_cx)?;
+                let rows = TableRowReader::open(&file.path, settings, &file.former_header, &reader_cx)?;
                 if !file.is_reopened {
                     rows.report_format(&file.path);
                 }
@@ -294,7 +294,7 @@ impl CsvReadRequest {
         // A pipe can be read only once.
         let is_compressed = self.path.is_file() && files::is_compressed(&self.path)?;
         let memory = self.settings.max_bytes.saturating_mul(MEMORY_PER_BYTE);
-        let mut rows = TableRowReader::open(&self.path, self.settings, cx)?;
+        let mut rows = TableRowReader::open(&self.path, self.settings, &FormerHeader::Unused, cx)?;
         rows.report_format(&self.path);
         if is_compressed {
             rows = rows.with_memory_limit(memory);

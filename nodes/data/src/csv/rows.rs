@@ -11,7 +11,7 @@ use kailash_core::{
 use crate::{
     blocking_rows::{MIN_COLUMN_ROWS, RowChunk, RowReader},
     invalid_line::{InvalidLine, SkipPolicy},
-    table::{Batch, Table, TableFormat, TableSettings},
+    table::{Batch, FormerHeader, LaterHeaders, Table, TableFormat, TableSettings},
 };
 
 /// Limits the work that downstream nodes do for one batch of very short rows.
@@ -36,12 +36,22 @@ pub(super) struct TableRowReader {
     memory_left: Option<u64>,
     /// Whether the rows were read before, and so their headers were reported.
     is_skipping: bool,
+    /// The present header of a followed file.
+    header: Option<Value>,
 }
 
 impl TableRowReader {
     /// Opens the file at `path`. Blocks.
-    pub(super) fn open(path: &Path, settings: TableSettings, cx: &Context) -> Result<Self> {
-        let table = Table::open(path, settings)?;
+    pub(super) fn open(
+        path: &Path,
+        settings: TableSettings,
+        former: &FormerHeader,
+        cx: &Context,
+    ) -> Result<Self> {
+        let keeps_header =
+            settings.later_headers == LaterHeaders::Anywhere && settings.headers && !settings.is_plain;
+        let table = if keeps_header { former.open(path, settings)? } else { Table::open(path, settings)? };
+        let header = (keeps_header && !table.columns().is_empty()).then(|| table.header());
         Ok(Self {
             table,
             cx: cx.clone(),
@@ -50,6 +60,7 @@ impl TableRowReader {
             last_line: 0,
             memory_left: None,
             is_skipping: false,
+            header,
         })
     }
 
@@ -108,6 +119,9 @@ impl TableRowReader {
             self.next = 0;
             self.batch = self.table.next_into(self.batch.take())?;
             while self.batch.is_none() && self.table.adopt_next_header()? {
+                if let Some(header) = &mut self.header {
+                    *header = self.table.header();
+                }
                 self.batch = self.table.next_into(None)?;
             }
         }
@@ -177,6 +191,14 @@ impl RowReader for TableRowReader {
 
     fn is_provisional(&self) -> bool {
         self.table.is_provisional()
+    }
+
+    fn header(&self) -> Option<&Value> {
+        self.header.as_ref()
+    }
+
+    fn lacks_header(&self) -> bool {
+        self.table.lacks_header()
     }
 
     fn take_position_offset(&mut self) -> i64 {

@@ -11,7 +11,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use kailash_core::{Error, Result, node::Context};
+use kailash_core::{Error, Result, Value, node::Context};
 use kailash_nodes_kit::{
     files,
     fingerprint::{Fingerprint, PART_BYTES},
@@ -29,6 +29,7 @@ use crate::{
     encoding::Encoding,
     growth::Growth,
     invalid_line::LinePart,
+    table::FormerHeader,
 };
 
 type OpenRows<R> = dyn Fn(&FileSegment) -> Result<R> + Send + Sync;
@@ -51,6 +52,8 @@ pub(super) struct RotationCursor<R> {
     pub(super) segments: SegmentFinder,
     opener: SegmentOpener<R>,
     pub(super) position: ReadPosition,
+    /// The last header of a followed table. It outlasts its file, because the next one may have none.
+    pub(super) header: Option<Value>,
     pub(super) current: Option<OpenSegment<R>>,
     /// Whether a cursor without a position begins at the oldest rotated file.
     pub(super) includes_rotated: bool,
@@ -91,6 +94,7 @@ impl<R: RowReader> RotationCursor<R> {
             segments,
             opener,
             position,
+            header: None,
             current: None,
             includes_rotated: false,
             patience: None,
@@ -191,6 +195,9 @@ impl<R: RowReader> RotationCursor<R> {
             position.empty_since = self.last_change(current);
         }
         self.position = ReadPosition { rows, ..position };
+        if let Some(header) = current.rows.header() {
+            self.header = Some(header.clone());
+        }
         Ok(chunk.map_or(SegmentRead::End, SegmentRead::Chunk))
     }
 
@@ -305,7 +312,14 @@ impl<R: RowReader> RotationCursor<R> {
         let growth = Growth::new(length);
         growth.end_at(length);
         let has_cr_endings = self.position.has_cr_endings;
-        let part = FileSegment { growth: Some(growth), is_reopened: true, has_cr_endings, ..segment.clone() };
+        let former_header = self.former_header(self.position);
+        let part = FileSegment {
+            growth: Some(growth),
+            is_reopened: true,
+            has_cr_endings,
+            former_header,
+            ..segment.clone()
+        };
         let mut rows = (self.opener.open)(&part)?;
 
         let mut count = 0_u64;
@@ -314,6 +328,15 @@ impl<R: RowReader> RotationCursor<R> {
             count = (count + chunk.rows()).saturating_add_signed(rows.take_position_offset());
         }
         Ok(count)
+    }
+
+    /// Returns how the last header applies to a file that is opened at `position`.
+    fn former_header(&self, position: ReadPosition) -> FormerHeader {
+        match self.header.clone() {
+            Some(header) if position.rows == 0 => FormerHeader::Offered(header),
+            Some(header) if position.lacks_header => FormerHeader::InUse(header),
+            _ => FormerHeader::Unused,
+        }
     }
 
     /// Adds the position at which the cursor enters a file that is new to it.
@@ -369,7 +392,7 @@ impl<R: RowReader> RotationCursor<R> {
             let file = segment.inode.map(|_| files::open(&segment.path)).transpose()?;
             let fingerprint =
                 file.as_ref().map(|file| initial_fingerprint(segment, file, position)).transpose()?;
-            let mut segment = segment.clone();
+            let mut segment = FileSegment { former_header: self.former_header(position), ..segment.clone() };
             if self.follows() && !segment.is_compressed {
                 segment.growth = Some(growth_of(&segment, file.as_ref(), self.opener.encoding, position)?);
                 segment.is_reopened = position.rows > 0;
@@ -406,8 +429,12 @@ impl<R: RowReader> RotationCursor<R> {
                 "reading a rotated file"
             );
         }
-        self.position =
-            ReadPosition { fingerprint, has_cr_endings: current.segment.has_cr_endings, ..position };
+        self.position = ReadPosition {
+            fingerprint,
+            has_cr_endings: current.segment.has_cr_endings,
+            lacks_header: current.rows.lacks_header(),
+            ..position
+        };
         self.current = Some(current);
         self.includes_rotated = false;
         Ok(())

@@ -22,8 +22,9 @@ use super::{
 };
 use crate::blocking_rows::{RowChunk, RowReader};
 
-/// State keys: the position of each name, after this prefix, and the ends of the finished files.
+/// State keys: the position and the last header of each name, after these prefixes, and the ends of the finished files.
 pub(super) const NAME_PREFIX: &str = "follow:";
+const HEADER_PREFIX: &str = "header:";
 const FINISHED_KEY: &str = "finished";
 
 const MAX_OPEN_FILES: usize = 128;
@@ -50,6 +51,7 @@ pub(super) struct SetPoll {
 struct SetMember<R> {
     file: FollowedFile<R>,
     stored: Option<Value>,
+    stored_header: Option<Value>,
     retry_at: Instant,
 }
 
@@ -94,10 +96,24 @@ impl<R: RowReader> FollowedSet<R> {
             has_listed: false,
         };
         let keys: Vec<_> = state.iter().map(|(key, _)| key.clone()).collect();
-        for key in keys {
+        for key in &keys {
             match key.strip_prefix(NAME_PREFIX) {
-                Some(name) if set.pattern.selects(name) => drop(set.add(name, state.get(&key).cloned(), now)),
-                Some(_) => drop(state.remove(&key)),
+                Some(name) if set.pattern.selects(name) => drop(set.add(name, state.get(key).cloned(), now)),
+                Some(_) => drop(state.remove(key)),
+                None => {}
+            }
+        }
+
+        // The name of an emptied file may have a header, but no position.
+        for key in &keys {
+            match key.strip_prefix(HEADER_PREFIX) {
+                Some(name) if set.pattern.selects(name) => {
+                    let stored = state.get(&format!("{NAME_PREFIX}{name}")).cloned();
+                    let member = set.add(name, stored, now);
+                    member.stored_header = state.get(key).cloned();
+                    member.file.cursor.header.clone_from(&member.stored_header);
+                }
+                Some(_) => drop(state.remove(key)),
                 None => {}
             }
         }
@@ -113,7 +129,12 @@ impl<R: RowReader> FollowedSet<R> {
         let cursor = RotationCursor::new(segments, self.open.clone(), position);
         let stamp = stored.as_ref().and_then(|stored| stored.get("stamp")?.as_str());
         let stamp = stamp.map(|named| FileStamp { named: named.to_owned(), rotated_length: None });
-        let member = SetMember { file: FollowedFile::new(cursor, stamp, now), stored, retry_at: now };
+        let member = SetMember {
+            file: FollowedFile::new(cursor, stamp, now),
+            stored,
+            stored_header: None,
+            retry_at: now,
+        };
         self.members.entry(name.to_owned()).or_insert(member)
     }
 
@@ -121,7 +142,7 @@ impl<R: RowReader> FollowedSet<R> {
     pub(super) fn poll(&mut self, limit: usize, now: Instant, cx: &Context) -> SetPoll {
         let mut poll = SetPoll::default();
         if self.turn.is_none() {
-            if let Err(error) = self.list(now, cx) {
+            if let Err(error) = self.list(now, cx, &mut poll) {
                 self.list_at = now + RETRY_INTERVAL;
                 poll.rows = Some(NamedChunk { name: self.pattern.text.clone(), chunk: Err(error) });
             }
@@ -140,7 +161,7 @@ impl<R: RowReader> FollowedSet<R> {
         poll
     }
 
-    fn list(&mut self, now: Instant, cx: &Context) -> Result<()> {
+    fn list(&mut self, now: Instant, cx: &Context, poll: &mut SetPoll) -> Result<()> {
         if now < self.list_at {
             return Ok(());
         }
@@ -151,7 +172,13 @@ impl<R: RowReader> FollowedSet<R> {
             cx.warn("file.awaited", 1, || Error::missing("file.awaited", message));
         }
         // A name without a file and without a position has nothing stored.
-        self.members.retain(|name, member| member.stored.is_some() || names.contains_key(name));
+        self.members.retain(|name, member| {
+            let is_kept = member.stored.is_some() || names.contains_key(name);
+            if !is_kept && member.stored_header.is_some() {
+                poll.changes.push((format!("{HEADER_PREFIX}{name}"), None));
+            }
+            is_kept
+        });
         for (name, includes_rotated) in names {
             if !self.members.contains_key(&name) {
                 self.add(&name, None, now).file.cursor.includes_rotated = includes_rotated;
@@ -194,6 +221,10 @@ impl<R: RowReader> FollowedSet<R> {
         if stored != member.stored {
             poll.changes.push((format!("{NAME_PREFIX}{name}"), stored.clone()));
             member.stored = stored;
+        }
+        if file.cursor.header != member.stored_header {
+            member.stored_header.clone_from(&file.cursor.header);
+            poll.changes.push((format!("{HEADER_PREFIX}{name}"), member.stored_header.clone()));
         }
         if !was_open {
             self.close_excess(name);

@@ -1,4 +1,4 @@
-//! Tests CSV files that have only a header, several headers, or rows that resemble one.
+//! Tests CSV files that have only a header, no header, several headers, or rows that resemble one.
 
 use std::{
     fs::{self, File},
@@ -72,6 +72,52 @@ async fn older_file_with_the_same_header_is_not_taken_for_a_copy() {
 
         log.append(LOG, "n,kg\n1,5\n");
         assert_eq!(log.run(4.0).await, [value!({"n": "1", "kg": "5"})]);
+    }
+}
+
+/// Returns a reader that has emitted the one row of `text`, after its file was copied and emptied.
+async fn truncated_after(text: &str) -> SourceFixture {
+    let mut log = follow();
+    write_at(&log, LOG, text, 0);
+    assert_eq!(log.run(1.0).await.len(), 1);
+
+    write_at(&log, "data.csv.1", text, 1);
+    write_at(&log, LOG, "", 2);
+    assert_eq!(log.run(4.0).await, []);
+    log
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_without_a_header_continues_with_the_former_one() {
+    for restarts in [false, true] {
+        let mut log = truncated_after("at;kg\n08:00;4,5\n").await;
+
+        for (lines, expected) in [
+            ("08:02;5,5\n", value!({"at": "08:02", "kg": "5,5"})),
+            ("08:03;6\n", value!({"at": "08:03", "kg": "6"})),
+            ("kg;at\n7;08:04\n", value!({"kg": "7", "at": "08:04"})),
+            ("8;08:05\n", value!({"kg": "8", "at": "08:05"})),
+        ] {
+            if restarts {
+                log.stop();
+            }
+            log.append(LOG, lines);
+            assert_eq!(log.run(4.0).await, [expected], "restarts: {restarts}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_with_another_header_does_not_get_the_former_one() {
+    for (text, expected) in [
+        ("time,weight\n08:02,5\n", value!({"time": "08:02", "weight": "5"})),
+        ("at,2026\n08:02,5\n", value!({"at": "08:02", "2026": "5"})),
+    ] {
+        let mut log = truncated_after("at,kg\n08:00,4\n").await;
+
+        log.append(LOG, text);
+
+        assert_eq!(log.run(4.0).await, [expected]);
     }
 }
 

@@ -15,6 +15,8 @@ pub(super) struct ReadPosition {
     pub(super) fingerprint: Option<Fingerprint>,
     /// Whether `rows` counts a CR as a line ending. That must not change if the file gets an LF later.
     pub(super) has_cr_endings: bool,
+    /// Whether a followed table is read with the header of an earlier file, so that `rows` counts its first line too.
+    pub(super) lacks_header: bool,
     /// The first lines of a followed file, which identify it while it is shorter than its fingerprint.
     pub(super) first_lines: LineHashes,
     /// The hash of a last line that the writer of a followed file is known to overwrite with its next row.
@@ -34,6 +36,7 @@ impl ReadPosition {
             "fingerprint": (self.fingerprint.map(Fingerprint::to_text)),
             "stamp": stamp,
             "cr": (self.has_cr_endings),
+            "lacks_header": (self.lacks_header),
             "lines": (self.first_lines.to_text()),
             "end_mark": (self.end_mark.map(u64::from)),
             "empty_since": (self.empty_since.and_then(nanoseconds)),
@@ -47,6 +50,7 @@ impl ReadPosition {
             rows: number("rows").unwrap_or(0),
             fingerprint: text("fingerprint").and_then(Fingerprint::parse),
             has_cr_endings: stored.get("cr") == Some(&Value::Bool(true)),
+            lacks_header: stored.get("lacks_header") == Some(&Value::Bool(true)),
             first_lines: text("lines").and_then(LineHashes::parse).unwrap_or_default(),
             end_mark: number("end_mark").and_then(|hash| hash.try_into().ok()),
             empty_since: number("empty_since")

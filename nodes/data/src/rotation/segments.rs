@@ -13,7 +13,10 @@ use kailash_core::{Error, Result, path_text};
 use kailash_nodes_kit::{files, fingerprint::Fingerprint, policy::NodePolicy};
 
 use super::claims::FileClaims;
-use crate::{growth::Growth, table};
+use crate::{
+    growth::Growth,
+    table::{self, FormerHeader},
+};
 
 /// A larger numeric suffix is treated as a date.
 const MAX_ROTATION_COUNTER: u16 = 999;
@@ -34,6 +37,7 @@ pub(crate) struct FileSegment {
     pub(crate) is_reopened: bool,
     /// Whether a CR alone ends a line.
     pub(crate) has_cr_endings: bool,
+    pub(crate) former_header: FormerHeader,
 }
 
 impl FileSegment {
@@ -47,6 +51,7 @@ impl FileSegment {
             growth: None,
             is_reopened: false,
             has_cr_endings: false,
+            former_header: FormerHeader::Unused,
         }
     }
 

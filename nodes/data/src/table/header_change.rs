@@ -202,7 +202,7 @@ impl HeaderDetector {
 }
 
 /// Recognizes numbers and times by their first characters, because this runs for each row of a table.
-fn starts_like_value(text: &[u8]) -> bool {
+pub(super) fn starts_like_value(text: &[u8]) -> bool {
     matches!(text.trim_ascii_start(), [b'0'..=b'9', ..] | [b'-' | b'+' | b'.', b'0'..=b'9', ..])
 }
 

@@ -14,6 +14,7 @@ mod column_warnings;
 #[doc(hidden)]
 pub mod edited;
 mod format;
+mod former_header;
 mod header;
 mod header_change;
 #[cfg(test)]
@@ -45,6 +46,7 @@ mod units;
 mod workbook;
 mod zstd;
 
+pub(super) use former_header::FormerHeader;
 pub(super) use header_change::LaterHeaders;
 pub(super) use input::{is_cut_off, open_decompressed, read_decompressed, read_error};
 pub(super) use transcoder::Transcoder;

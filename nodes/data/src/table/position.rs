@@ -37,6 +37,11 @@ impl PositionOffsets {
         offsets
     }
 
+    /// Starts a file that has lost its header, so that each of its rows counts.
+    pub(super) fn without_header() -> Self {
+        Self { header: None, header_line: 0, offsets: VecDeque::new(), last_line: 0, skipped_since: None }
+    }
+
     /// Adds the next row of the file. A row that is read again after inference counts once.
     pub(super) fn add(&mut self, cells: &CellBuffer, row: usize, is_data: bool) {
         let line = cells.line(row);

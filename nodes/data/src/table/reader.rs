@@ -129,8 +129,18 @@ impl Table {
     /// Returns a warning if a column that `is_read` accepts has numbers whose point may separate thousands. Call it before
     /// the first batch.
     pub(super) fn ambiguous_point(&self, is_read: impl Fn(usize) -> bool) -> Option<Error> {
-        let cells = self.rows.pending.front()?;
+        let cells = self.first_rows()?;
         ambiguous_points(cells, self.columns(), &self.settings, self.format.delimiter, is_read)
+    }
+
+    /// Returns the first rows, before the first batch is read.
+    pub(super) fn first_rows(&self) -> Option<&CellBuffer> {
+        self.rows.pending.front()
+    }
+
+    /// Returns whether the names of the columns come from an earlier file.
+    pub(crate) fn lacks_header(&self) -> bool {
+        self.settings.former_names.is_some()
     }
 
     /// Returns the columns in file order.

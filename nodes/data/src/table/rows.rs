@@ -123,7 +123,13 @@ impl BodyReader {
             let error = error.at(format!("{} line 1", path.display()));
             return Err(error.with_hint("set `headers` to false to accept an empty file"));
         };
-        self.start_at_header(cells, path, settings, format)
+        let Some(names) = &settings.former_names else {
+            return self.start_at_header(cells, path, settings, format);
+        };
+
+        self.detector = Some(HeaderDetector::new(settings.later_headers, names, &cells));
+        self.pending.push_front(cells);
+        Ok(names.clone())
     }
 
     /// Continues with `cells`, which begin with the header if there is one. Returns the column names.
@@ -368,6 +374,9 @@ fn open_scanner(
     format.delimiter = layout.dialect.delimiter;
     format.skipped_lines = lines;
     let offsets = (settings.has_position && settings.headers && !settings.is_plain).then(|| {
+        if settings.former_names.is_some() {
+            return PositionOffsets::without_header();
+        }
         let basic = LayoutSettings { is_basic: true, ..layout_settings };
         let basic = TextLayout::detect(settled, is_complete, basic, input.path());
         PositionOffsets::new(settled, basic.as_ref().unwrap_or(&layout), lines)

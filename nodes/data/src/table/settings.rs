@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 
 use jiff::tz::TimeZone;
-use kailash_core::{Error, Result, time_text::parse_zone};
+use kailash_core::{Error, Result, Text, time_text::parse_zone};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -108,6 +108,8 @@ pub struct TableSettings {
     pub(crate) has_cr_endings: bool,
     /// Where a row is taken for another header. Batches end there, until `Table::adopt_next_header` is called.
     pub(crate) later_headers: LaterHeaders,
+    /// The names of the columns, if the file has lost its header.
+    pub(crate) former_names: Option<Vec<Text>>,
 }
 
 impl Default for TableSettings {
@@ -139,6 +141,7 @@ impl Default for TableSettings {
             growth: None,
             has_cr_endings: false,
             later_headers: LaterHeaders::Never,
+            former_names: None,
         }
     }
 }
