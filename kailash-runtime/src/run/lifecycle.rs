@@ -211,8 +211,9 @@ fn build_run(
     let clock = Arc::clone(&settings.clock);
     let elapsed = prior.map_or(Duration::ZERO, |_| clock.now().saturating_since(first_start));
     let mut deadlines = RunDeadlines::new(clock.monotonic(), elapsed);
-    // The steps of a saga stay in effect while it is suspended, so that time counts for it too.
-    deadlines.add(document.timeout_ms.map(Duration::from_millis), compensates || start.has_waiting_caller);
+    // Whether a run waits in memory or is suspended must not decide its result. An open run keeps its former rule.
+    let counts_suspensions = start.has_waiting_caller || !prior.is_some_and(|prior| prior.began_before_0_3);
+    deadlines.add(document.timeout_ms.map(Duration::from_millis), counts_suspensions);
     deadlines.add(settings.timeout, start.has_waiting_caller);
     let cancelled = AtomicBool::new(false);
     let suspend_requested = AtomicBool::new(false);

@@ -161,6 +161,7 @@ suite! {
     suspended_runs {
         suspended_run_resumes_where_it_stopped,
         suspended_run_wakes_for_a_timer_that_expired_meanwhile,
+        workflow_timeout_ends_a_suspended_run,
         signal_sent_before_suspension_is_not_lost,
         unawaited_signal_is_stored_without_resuming_the_run,
         run_with_a_full_signal_buffer_accepts_the_awaited_signal,

@@ -88,6 +88,26 @@ pub(super) async fn suspended_run_wakes_for_a_timer_that_expired_meanwhile(make:
     assert_eq!(*out(&handle.await.expect("the run completes").0, "waits"), value!("time"));
 }
 
+pub(super) async fn workflow_timeout_ends_a_suspended_run(make: RuntimeFactory) {
+    let (mut harness, journal) = suspending_harness(&make);
+    harness.node("waits", waiting_node(FLAVOURS[0], &Counter::default(), on_go_signal));
+    let mut document = harness.builder.document().clone();
+    document.timeout_ms = Some(200);
+    harness.builder = document.into();
+    let (runtime, workflow) = harness.ready();
+
+    let mut outcome = runtime.start(&workflow, Params::new()).expect("it starts").await;
+    while let Err(RunError::Suspended { run, wait }) = outcome {
+        // A host resumes the run at this time.
+        let until = wait.until.expect("the timeout wakes the run");
+        tokio::time::sleep(until.saturating_since(SystemClock::default().now())).await;
+        let journaled = journal.load(run).await.expect("known");
+        outcome = runtime.resume(&workflow, journaled).expect("the run resumes").await;
+    }
+
+    assert_eq!(kailash_core::Error::from(outcome.expect_err("it times out")).code(), "run.timeout");
+}
+
 pub(super) async fn signal_sent_before_suspension_is_not_lost(make: RuntimeFactory) {
     let (mut harness, journal) = suspending_harness(&make);
     let calls = Counter::default();
