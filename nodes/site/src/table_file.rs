@@ -1,6 +1,9 @@
 //! Reads the points of a machine from a CSV file or a workbook.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::{BTreeMap, HashMap},
+    path::Path,
+};
 
 use kailash_core::{Error, Map, Result, Value, from_value, nearest, node::Role, reading::parse_number};
 use kailash_nodes_data::table::{
@@ -35,7 +38,7 @@ pub(crate) trait PointConfig: DeserializeOwned + 'static {
 }
 
 /// How to read the table of a vendor as it is. Capitals do not matter in headers and cells.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FileLayout {
     /// The header of the column for a key, such as `{address: Register}`.
@@ -46,7 +49,8 @@ pub(crate) struct FileLayout {
     #[serde(default)]
     #[schemars(transform = Role::Data)]
     ignore_columns: Vec<String>,
-    /// For a key, what the texts in its column stand for, such as `{type: {UINT: uint16}}`. Null is an empty cell.
+    /// For a key, what the texts in its column stand for, such as `{type: {UINT: uint16}}`. Null is an empty cell, and
+    /// a map sets several keys.
     #[serde(default)]
     #[schemars(transform = Role::Data)]
     cells: BTreeMap<String, BTreeMap<String, Value>>,
@@ -85,7 +89,7 @@ pub(crate) fn read_rows<C: PointConfig>(
     let headers: Vec<String> = table.columns().iter().map(|column| plain_name(column.name())).collect();
     let keys = layout.keys::<C>(&headers).map_err(|error| error.at(path.display().to_string()))?;
 
-    let mut points = Vec::new();
+    let mut rows = Vec::new();
     while let Some(batch) = table.next_batch()? {
         for row in 0..batch.len() {
             let texts: Vec<&str> =
@@ -105,12 +109,46 @@ pub(crate) fn read_rows<C: PointConfig>(
                 continue;
             }
 
-            let point = layout.read_row::<C>(&cells).and_then(|config| config.resolve(defaults));
-            let place = || format!("{} line {}", path.display(), batch.line(row));
-            points.push(point.map_err(|error| error.at(place()))?);
+            let cells = cells.into_iter().map(|(key, text)| (key, text.to_owned())).collect();
+            rows.push(PointRow { line: batch.line(row), cells });
         }
     }
+
+    // In a user's own table, a repeated name is a mistake.
+    if *layout != FileLayout::default() {
+        tell_names_apart(&mut rows);
+    }
+
+    let mut points = Vec::with_capacity(rows.len());
+    for row in &rows {
+        let point = layout.read_row::<C>(row).and_then(|config| config.resolve(defaults));
+        points.push(point.map_err(|error| error.at(format!("{} line {}", path.display(), row.line)))?);
+    }
     Ok(points)
+}
+
+/// A row that describes a point.
+struct PointRow<'k> {
+    line: u64,
+    /// The cells that are not empty, by the key of their column.
+    cells: BTreeMap<&'k str, String>,
+}
+
+/// Appends its address to each name that several rows have. None keeps the bare name, which could mean any of them.
+fn tell_names_apart(rows: &mut [PointRow<'_>]) {
+    let mut counts: HashMap<String, usize> = HashMap::new();
+    for name in rows.iter().filter_map(|row| row.cells.get("name")) {
+        *counts.entry(name.clone()).or_default() += 1;
+    }
+
+    for row in rows {
+        if let (Some(name), Some(address)) = (row.cells.get("name"), row.cells.get("address"))
+            && counts[name] > 1
+        {
+            let name = format!("{name}_{address}");
+            row.cells.insert("name", name);
+        }
+    }
 }
 
 /// A heading may fill all the cells that it spans.
@@ -203,18 +241,24 @@ impl FileLayout {
         })
     }
 
-    /// Reads the `cells` of a row that are not empty, each with the key of its column.
-    fn read_row<C: PointConfig>(&self, cells: &[(&str, &str)]) -> Result<C> {
+    fn read_row<C: PointConfig>(&self, row: &PointRow<'_>) -> Result<C> {
+        let cells = &row.cells;
         let invalid = |message: String| Error::invalid(C::Point::CONFIG_CODE, message);
         let mut fields = Map::with_capacity(cells.len());
+        let mut implied = Vec::new();
         for (key, text) in cells {
             let mut replacements = self.cells.get(*key).into_iter().flatten();
             match replacements.find(|(listed, _)| is_same(listed, text)) {
-                Some((_, Value::Null)) => None,
-                Some((_, replacement)) => fields.insert(*key, replacement.clone()),
-                None => fields.insert(*key, field(key, text)),
-            };
+                Some((_, Value::Null)) => {}
+                Some((_, Value::Map(several))) => implied.extend(several.iter()),
+                Some((_, replacement)) => drop(fields.insert(*key, replacement.clone())),
+                None => drop(fields.insert(*key, field(key, text))),
+            }
         }
+        for (key, value) in implied {
+            fields.insert(key.clone(), value.clone());
+        }
+
         for key in ["name", "address"] {
             if fields.get(key).is_none() {
                 return Err(invalid(format!("the row has no `{key}`"))
@@ -223,7 +267,7 @@ impl FileLayout {
         }
 
         from_value(&fields.into()).map_err(|error| {
-            let Some((key, text)) = cells.iter().find(|(key, _)| error.place() == Some(key)) else {
+            let Some((key, text)) = error.place().and_then(|key| cells.get_key_value(key)) else {
                 return error;
             };
             let invalid = |problem: &str| invalid(format!("`{key}` is `{text}`, {problem}"));

@@ -94,6 +94,7 @@ impl PointConfig for VariableConfig {
         ("hmi_writeable", None),
         ("typeobject_id", None),
         ("version_id", None),
+        ("belongstounit", None),
     ];
 
     fn resolve(&self, (): ()) -> Result<S7Variable> {

@@ -81,3 +81,21 @@ fn error_names_the_column_and_the_cell() {
         assert_eq!(read(table).unwrap_err().message(), message);
     }
 }
+
+#[test]
+fn cell_of_a_vendor_may_stand_for_several_keys() {
+    let layout = value!({"cells": {"type": {"string[6]": {"type": "string", "length": 6}}}});
+
+    let registers = read_with(&layout, "name,address,type\nserial,800,string[6]\n").unwrap();
+
+    assert_eq!(registers, read("name,address,type,length\nserial,800,string,6\n").unwrap());
+}
+
+#[test]
+fn repeated_names_of_a_vendor_get_their_address() {
+    let layout = value!({"columns": {"name": "Signal"}});
+
+    let registers = read_with(&layout, "Signal,address\nVoltage,26\nCurrent,27\nVoltage,259\n").unwrap();
+
+    assert_eq!(registers, read("name,address\nVoltage_26,26\nCurrent,27\nVoltage_259,259\n").unwrap());
+}

@@ -103,7 +103,7 @@ fn bytes_of_another_type_are_no_value() {
 #[test]
 fn tag_table_of_tia_portal_is_read_as_exported() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    let table = "Name;Path;Data Type;Logical Address;Comment;Hmi Visible\nx;Default tag table;Bool;%M10.0;Pump;True\n";
+    let table = "Name;Path;Data Type;Logical Address;Comment;Hmi Visible;BelongsToUnit\nx;Default tag table;Bool;%M10.0;Pump;True;Unit_1\n";
     std::fs::write(&file, table).unwrap();
 
     let variables = read_rows::<VariableConfig>(file.path(), &FileLayout::default(), ()).unwrap();
