@@ -45,3 +45,4 @@ pub mod timetable;
 #[cfg(feature = "tls")]
 pub mod tls;
 pub mod variables;
+pub mod xml;

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use kailash_core::{Error, Result};
+use kailash_nodes_kit::xml::place_of;
 use quick_xml::{Reader, events::Event};
 
-use super::document::place_of;
 use crate::encoding::Encoding;
 
 /// The declaration is searched within this many bytes.

@@ -1,13 +1,10 @@
 //! `XMLParser`: reads XML documents into values.
 //!
 //! ```text
-//! text or bytes ──decode──> text ──document──> tags and text ──ValueBuilder──> the document, or its rows
+//! text or bytes ──decode──> text ──xml::read──> tags and text ──ValueBuilder──> the document, or its rows
 //! ```
 
-mod builder;
 mod decode;
-mod document;
-mod selector;
 #[cfg(test)]
 mod tests;
 
@@ -20,13 +17,10 @@ use kailash_core::{
     },
     ports,
 };
+use kailash_nodes_kit::xml::{self, ElementSelector, KeptAttribute, ValueBuilder, ValueShape};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use self::{
-    builder::{KeptAttribute, ValueBuilder, ValueShape},
-    selector::ElementSelector,
-};
 use crate::encoding::Encoding;
 
 const DEFAULT_MAX_BYTES: u64 = 64 << 20;
@@ -74,8 +68,8 @@ impl Default for XmlParser {
             name_field: None,
             keep: BTreeMap::new(),
             attributes: true,
-            attribute_prefix: "@".to_owned(),
-            text_field: "#text".to_owned(),
+            attribute_prefix: ValueShape::ATTRIBUTE_PREFIX.to_owned(),
+            text_field: ValueShape::TEXT_FIELD.to_owned(),
             prefixes: false,
             encoding: None,
             max_bytes: DEFAULT_MAX_BYTES,
@@ -148,6 +142,7 @@ impl XmlParser {
 
         let shape = ValueShape {
             lists: self.lists.iter().map(|path| selector("lists", path)).collect::<Result<_>>()?,
+            warns_of_repeats: true,
             rows: self.rows.as_deref().map(|path| selector("rows", path)).transpose()?,
             name_field: self.name_field.as_deref().map(Text::from),
             keep,
@@ -216,8 +211,8 @@ impl XmlReader {
         let _buffers = cx.reserve("the text of an XML document", copies * bytes.len() as u64)?;
         match input.as_str() {
             // A text is decoded already, whatever it declares.
-            Some(text) => document::read(text, builder, cx),
-            None => document::read(&decode::decode(bytes, self.encoding)?, builder, cx),
+            Some(text) => xml::read(text, builder, cx),
+            None => xml::read(&decode::decode(bytes, self.encoding)?, builder, cx),
         }
     }
 }

@@ -68,27 +68,35 @@ async fn prefixes_of_a_soap_envelope_are_dropped_unless_they_are_wanted() {
 async fn rows_of_mtconnect_get_their_name_and_their_device() {
     let xml = r#"<MTConnectStreams><Header nextSequence="9"/><Streams>
         <DeviceStream name="mill"><ComponentStream>
-          <Samples><Load dataItemId="l">41</Load></Samples><Condition><Normal dataItemId="c"/></Condition>
+          <Samples><Load dataItemId="l">41</Load></Samples><Condition><Normal dataItemId="c" type="LOAD"/></Condition>
         </ComponentStream></DeviceStream>
         <DeviceStream><ComponentStream><Events><Mode>AUTO</Mode></Events></ComponentStream></DeviceStream>
         </Streams></MTConnectStreams>"#;
     let node = parser(value!({
         "rows": "ComponentStream/*/*",
-        "name_field": "type",
+        "name_field": "element",
         "keep": {"device": "DeviceStream/@name"},
         "attribute_prefix": "",
         "text_field": "value",
     }));
     let expected = value!([
-        {"dataItemId": "l", "value": "41", "type": "Load", "device": "mill"},
-        {"dataItemId": "c", "type": "Normal", "device": "mill"},
-        {"value": "AUTO", "type": "Mode", "device": null},
+        {"dataItemId": "l", "value": "41", "element": "Load", "device": "mill"},
+        {"dataItemId": "c", "type": "LOAD", "element": "Normal", "device": "mill"},
+        {"value": "AUTO", "element": "Mode", "device": null},
     ]);
     assert_eq!(parse(&node, xml).await.unwrap(), expected);
     assert!(node.warnings().is_empty());
 
     assert_eq!(parse(&node, "<MTConnectError/>").await.unwrap(), value!([]));
     assert_eq!(node.warnings()[0].1.code(), "xml.no_rows");
+}
+
+#[tokio::test]
+async fn bare_ampersand_in_a_text_stands_for_itself() {
+    for text in ["R & D", "/picture?channel=1&size=2&at=3", "&"] {
+        let data = parse(&parser(value!({})), format!("<a>{text}</a>")).await.unwrap();
+        assert_eq!(data, value!({"a": text}));
+    }
 }
 
 #[tokio::test]
@@ -135,7 +143,7 @@ async fn invalid_document_is_refused_with_its_line_and_column() {
         (b"<a>\n<b>1</b>", "xml.syntax", "line 2 column 9"),
         (b"<a/>\n<a/>", "xml.syntax", "line 2 column 1"),
         (b"<a>1 <= 2</a>", "xml.syntax", "line 1 column 6"),
-        (b"<a>R & D</a>", "xml.syntax", "line 1 column 6"),
+        (b"<a b='R & D'/>", "xml.syntax", "line 1 column 1"),
         (b"<a b='1' b='2'/>", "xml.syntax", "line 1 column 1"),
         (b"<a b=1/>", "xml.syntax", "line 1 column 1"),
         (b"<a>&#xD800;</a>", "xml.syntax", "line 1 column 4"),

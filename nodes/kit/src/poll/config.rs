@@ -76,7 +76,7 @@ enum CursorFields {
 #[derive(Clone, Debug)]
 pub struct Poll {
     pub(super) every: Duration,
-    pub(super) items: Option<Arc<Expr>>,
+    pub(super) items: Option<Arc<PartialExpr>>,
     pub(super) cursor: Vec<String>,
     pub(super) next: Option<Arc<PartialExpr>>,
     pub(super) start: Value,
@@ -94,9 +94,10 @@ impl PollConfig {
     /// An invalid setting, or one that has no effect beside the others.
     pub fn configure(&self, setup: &mut Setup<'_>) -> Result<Poll> {
         let poll = self.compile()?;
+        let items = poll.items.as_deref().map(PartialExpr::expression);
         let next = poll.next.as_deref().map(PartialExpr::expression);
         for (name, expression) in
-            [("poll.items", poll.items.as_deref()), ("poll.next", next), ("poll.id", poll.id.as_deref())]
+            [("poll.items", items), ("poll.next", next), ("poll.id", poll.id.as_deref())]
         {
             let warnings = expression.iter().flat_map(|expression| expression.warnings(name));
             setup.issues.extend(warnings.map(Issue::in_config));
@@ -111,7 +112,7 @@ impl PollConfig {
         let invalid =
             |name: &str, message: &str| Error::invalid("poll.invalid", message).at(format!("poll.{name}"));
         let compile = |name: &str, source: &Option<String>| match source {
-            Some(source) => Expr::compile(source)
+            Some(source) => PartialExpr::value(source)
                 .map(|compiled| Some(Arc::new(compiled)))
                 .map_err(|error| error.at(format!("poll.{name}"))),
             None => Ok(None),
@@ -147,20 +148,15 @@ impl PollConfig {
             .ok_or_else(|| invalid("overlap", "`overlap` must be a number of ids, or a time such as `5m`"))?;
 
         self.every.positive("poll.every")?;
-        let next = self
-            .next
-            .as_deref()
-            .map(PartialExpr::value)
-            .transpose()
-            .map_err(|error| error.at("poll.next"))?;
+        let id = self.id.as_deref().map(Expr::compile).transpose().map_err(|error| error.at("poll.id"))?;
         Ok(Poll {
             every: self.every.duration(),
             items: compile("items", &self.items)?,
             cursor,
-            next: next.map(Arc::new),
+            next: compile("next", &self.next)?,
             start: self.start.clone(),
             overlap,
-            id: compile("id", &self.id)?,
+            id: id.map(Arc::new),
             page_size: self.page_size,
             is_query: false,
         })
@@ -226,7 +222,7 @@ impl Poll {
         if is_blank(answer) {
             return Ok(Vec::new());
         }
-        let Some(expression) = &self.items else {
+        let Some(expression) = self.items.as_deref().map(PartialExpr::expression) else {
             return Ok(answer.clone().into_list().unwrap_or_else(|item| vec![item]));
         };
 

@@ -16,6 +16,7 @@ mod recent;
 mod source;
 #[cfg(test)]
 mod tests;
+mod xml_answer;
 
 use std::sync::Arc;
 

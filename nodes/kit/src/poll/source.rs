@@ -118,7 +118,8 @@ impl PollSource {
 
         let time = Time { started: self.started_at, wall: cx.clock().now() };
         let step = reporting(cx, || {
-            tracker.take_page(&answer, self.poll.items_of(&answer)?, time, &mut self.state)
+            let (answer, items) = self.poll.read_answer(answer, cx)?;
+            tracker.take_page(&answer, items, time, &mut self.state)
         })?;
 
         self.has_backlog = step.has_more;

@@ -2,6 +2,7 @@
 
 mod queries;
 mod services;
+mod xml;
 
 use std::{sync::Arc, time::Duration};
 

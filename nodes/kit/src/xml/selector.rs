@@ -6,7 +6,7 @@ use kailash_core::{Error, Result, Text};
 const ANY_NAME: &str = "*";
 
 /// The names of an element and of the nearest elements around it, outermost first.
-pub(super) struct ElementSelector {
+pub struct ElementSelector {
     steps: Vec<Text>,
     /// Whether the first step is the root element.
     is_absolute: bool,
@@ -14,7 +14,10 @@ pub(super) struct ElementSelector {
 
 impl ElementSelector {
     /// Parses `path`. Its names may have prefixes only if those of the elements do.
-    pub(super) fn new(path: &str, has_prefixes: bool) -> Result<Self> {
+    ///
+    /// # Errors
+    /// Code `config.invalid` if it is no path of elements.
+    pub fn new(path: &str, has_prefixes: bool) -> Result<Self> {
         let refuse = |hint: &str| {
             Err(Error::invalid("config.invalid", format!("`{path}` is not a path of elements"))
                 .with_hint(hint))

@@ -18,22 +18,40 @@ const FIELD_BYTES: usize = 64;
 pub(super) type TagAttributes<'a> = Vec<(&'a str, Cow<'a, str>)>;
 
 /// How elements become values.
-pub(super) struct ValueShape {
-    pub(super) lists: Vec<ElementSelector>,
-    pub(super) rows: Option<ElementSelector>,
-    pub(super) name_field: Option<Text>,
-    pub(super) keep: Vec<KeptAttribute>,
+pub struct ValueShape {
+    /// The elements that are always lists.
+    pub lists: Vec<ElementSelector>,
+    /// Whether another element that is repeated causes a warning.
+    pub warns_of_repeats: bool,
+    /// The elements that are returned in place of the document.
+    pub rows: Option<ElementSelector>,
+    /// The field for the name of a row's element.
+    pub name_field: Option<Text>,
+    /// What each row gets from the elements around it.
+    pub keep: Vec<KeptAttribute>,
     /// `None` if attributes are left out.
-    pub(super) attribute_prefix: Option<String>,
-    pub(super) text_field: Text,
-    pub(super) has_prefixes: bool,
+    pub attribute_prefix: Option<String>,
+    /// The field for the text of an element that is a map.
+    pub text_field: Text,
+    /// Whether names keep their namespace prefixes.
+    pub has_prefixes: bool,
+}
+
+impl ValueShape {
+    /// What the field of an attribute starts with by default.
+    pub const ATTRIBUTE_PREFIX: &str = "@";
+    /// The default of `text_field`.
+    pub const TEXT_FIELD: &str = "#text";
 }
 
 /// An attribute of an enclosing element that each row gets.
-pub(super) struct KeptAttribute {
-    pub(super) field: Text,
-    pub(super) element: ElementSelector,
-    pub(super) attribute: String,
+pub struct KeptAttribute {
+    /// The field of the row.
+    pub field: Text,
+    /// The enclosing element.
+    pub element: ElementSelector,
+    /// The name of its attribute.
+    pub attribute: String,
 }
 
 /// An element whose end tag is still to come.
@@ -59,7 +77,7 @@ impl OpenElement {
 }
 
 /// Collects the documents that it is given, or their rows.
-pub(super) struct ValueBuilder<'a> {
+pub struct ValueBuilder<'a> {
     shape: &'a ValueShape,
     cx: &'a Context,
     memory: Reservation,
@@ -74,7 +92,9 @@ pub(super) struct ValueBuilder<'a> {
 }
 
 impl<'a> ValueBuilder<'a> {
-    pub(super) fn new(shape: &'a ValueShape, cx: &'a Context) -> Self {
+    /// Creates a builder whose memory counts against the budget of `cx`.
+    #[must_use]
+    pub fn new(shape: &'a ValueShape, cx: &'a Context) -> Self {
         Self {
             shape,
             cx,
@@ -87,7 +107,9 @@ impl<'a> ValueBuilder<'a> {
         }
     }
 
-    pub(super) fn into_values(self) -> Vec<Value> {
+    /// Returns the documents, or their rows.
+    #[must_use]
+    pub fn into_values(self) -> Vec<Value> {
         self.values
     }
 
@@ -258,7 +280,7 @@ impl<'a> ValueBuilder<'a> {
         if !is_listed && values.len() == 1 {
             return values.pop().unwrap_or_default();
         }
-        if !is_listed {
+        if !is_listed && self.shape.warns_of_repeats {
             self.cx.warn("xml.repeated", 1, || {
                 let path = format!("{:.60}/{:.60}", self.open_element().unwrap_or_default(), name.as_str());
                 Error::invalid("xml.repeated", format!("`{path}` is a list only because it is repeated"))

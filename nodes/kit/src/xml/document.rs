@@ -7,7 +7,6 @@ use std::borrow::Cow;
 use kailash_core::{Error, ErrorKind, Result, node::Context};
 use quick_xml::{
     Reader, XmlVersion,
-    errors::IllFormedError,
     escape::{EscapeError, resolve_xml_entity},
     events::{BytesRef, BytesStart, Event, attributes::AttrError},
 };
@@ -17,7 +16,10 @@ use super::builder::{TagAttributes, ValueBuilder};
 const EVENTS_PER_CHECK: u32 = 1024;
 
 /// Reads the document `text` into `builder`.
-pub(super) fn read(text: &str, builder: &mut ValueBuilder<'_>, cx: &Context) -> Result<()> {
+///
+/// # Errors
+/// The document is not well-formed, or exceeds a limit. The error has its line and column.
+pub fn read(text: &str, builder: &mut ValueBuilder<'_>, cx: &Context) -> Result<()> {
     // Devices send the zero byte that ends a string in C.
     let text = text.trim_start_matches('\u{feff}').trim_end_matches(['\0', '\r', '\n']);
     if let Some(offset) = text.find('\0') {
@@ -26,6 +28,8 @@ pub(super) fn read(text: &str, builder: &mut ValueBuilder<'_>, cx: &Context) -> 
 
     let mut reader = Reader::from_str(text);
     reader.config_mut().expand_empty_elements = true;
+    // Cameras put addresses and names into their events without escaping them.
+    reader.config_mut().allow_dangling_amp = true;
     let mut has_root = false;
     let mut events = 0_u32;
     loop {
@@ -118,7 +122,7 @@ fn convert(error: quick_xml::Error) -> Error {
 
     match error {
         Escape(EscapeError::UnrecognizedEntity(_, name)) => entity_error(&name),
-        Escape(EscapeError::UnterminatedEntity(_)) | IllFormed(IllFormedError::UnclosedReference) => {
+        Escape(EscapeError::UnterminatedEntity(_)) => {
             syntax_error("an `&` starts no reference").with_hint("write it as `&amp;`")
         }
         InvalidAttr(AttrError::Duplicated(..)) => syntax_error("the tag has an attribute twice"),
@@ -140,7 +144,8 @@ fn entity_error(name: &str) -> Error {
 }
 
 /// Returns the line and the column of the byte at `offset`, as an editor shows them.
-pub(super) fn place_of(text: &str, offset: usize) -> String {
+#[must_use]
+pub fn place_of(text: &str, offset: usize) -> String {
     let above = &text[..text.floor_char_boundary(offset)];
     let line_breaks = above.matches(['\n', '\r']).count() - above.matches("\r\n").count();
     let column = above.rsplit(['\n', '\r']).next().unwrap_or_default().chars().count();
