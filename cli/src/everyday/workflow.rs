@@ -146,7 +146,7 @@ async fn deploy(files: &[PathBuf], vars: &VarArgs, host: &HostOptions, as_json: 
             Registration::RolledOut(started)
                 if wait_for_set(&client, &started).await? == ExitCode::SUCCESS =>
             {
-                let path = format!("workflows/{}", encode_segment(document.workflow.name()));
+                let path = format!("workflows/{}", encode_segment(&document.draft.name));
                 (client.get_json(&path, &[]).await.map_err(Refusal::from)?, true)
             }
             Registration::RolledOut(_) => return Ok(ExitCode::FAILURE),

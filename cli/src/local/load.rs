@@ -89,9 +89,11 @@ impl WorkflowArgs {
     }
 }
 
-/// A validated workflow and its parameters, in the form in which a host takes them.
+/// A workflow and its parameters, in the form in which a host takes them.
 pub(crate) struct HostDocument {
-    pub(crate) workflow: Workflow,
+    /// `None` if this program lacks one of its node types, so that only the host validates it.
+    pub(crate) workflow: Option<Workflow>,
+    pub(crate) draft: Document,
     pub(crate) document: serde_json::Value,
     pub(crate) parameters: Map,
     pub(crate) code: Attachments,
@@ -119,22 +121,24 @@ impl HostDocument {
         let text = (source.is_whole_yaml() && params.is_empty() && !has_code).then(|| source.text.clone());
         params.set_vars(&mut draft)?;
         let loaded = params.load_files()?;
-        let (_, workflow) = host_workflow(source, draft).map_err(|mut refusal| {
-            let hint = "the document is checked here first: pass `--var NAME=VALUE`, or give the var a default, \
-                        which `[vars]` of the host overrides";
-            for issue in refusal.issues.iter_mut().filter(|issue| issue.code == VAR_MISSING) {
-                issue.hint = Some(hint.to_owned());
+        let workflow = match host_workflow(source, draft.clone()) {
+            Ok((_, workflow)) => workflow,
+            Err(refusal) if is_for_the_host_to_check(&draft, &refusal) => {
+                let parameters = params.unchecked_inputs()?;
+                let document = serde_json::to_value(write(&draft, Dialect::Own)?)?;
+                return Ok(Self { workflow: None, draft, document, parameters, code, text });
             }
-            refusal
-        })?;
+            Err(refusal) => return Err(with_var_hints(refusal).into()),
+        };
+
         let params = loaded.resolve(&workflow)?;
         let per_node = params.nodes().map(|(node, inputs)| (node.clone(), inputs.clone().into()));
         let global = params.everywhere().iter().map(|(name, value)| (name.clone(), value.clone()));
         let parameters = global.chain(per_node).collect();
-        let document = serde_json::to_value(write(workflow.document(), Dialect::Own)?)?;
-        let text =
-            text.filter(|_| !pipeline::is_translated(&workflow) && !workflow.document().is_translated());
-        Ok(Self { workflow, document, parameters, code, text })
+        let draft = Document::clone(workflow.document());
+        let document = serde_json::to_value(write(&draft, Dialect::Own)?)?;
+        let text = text.filter(|_| !pipeline::is_translated(&workflow) && !draft.is_translated());
+        Ok(Self { workflow: Some(workflow), draft, document, parameters, code, text })
     }
 
     /// Asks a host what deploying the document as a flow would do.
@@ -142,7 +146,7 @@ impl HostDocument {
         // The host builds the nodes, which needs their code.
         self.code.upload(client).await?;
 
-        let path = format!("flows/{}/plan", encode_segment(self.workflow.name()));
+        let path = format!("flows/{}/plan", encode_segment(&self.draft.name));
         let document = self.text.clone().unwrap_or_else(|| self.document.to_string());
         let request = serde_json::json!({ "document": document, "parameters": self.parameters });
         client.send_json(Method::POST, &path, &request).await
@@ -151,7 +155,7 @@ impl HostDocument {
     /// Sends the document to a host, with its comments if it can.
     pub(crate) async fn register(&self, client: &HostClient) -> Result<Registration, ClientError> {
         self.code.upload(client).await?;
-        let path = format!("workflows/{}", encode_segment(self.workflow.name()));
+        let path = format!("workflows/{}", encode_segment(&self.draft.name));
         let request = client.request(Method::PUT, &path, "application/json")?;
         let request = match &self.text {
             Some(text) => request.header(CONTENT_TYPE, "application/yaml").body(text.clone()),
@@ -163,6 +167,21 @@ impl HostDocument {
             status => Registration::Stored(client.read_json(response).await?, status == StatusCode::CREATED),
         })
     }
+}
+
+/// A host inside a program may have node types of its own. A document of another dialect is translated by its types, so
+/// it needs them here.
+fn is_for_the_host_to_check(document: &Document, refusal: &Refusal) -> bool {
+    document.dialect == Dialect::Own && refusal.issues.iter().any(|issue| issue.code == "node.type.unknown")
+}
+
+fn with_var_hints(mut refusal: Refusal) -> Refusal {
+    let hint = "the document is checked here first: pass `--var NAME=VALUE`, or give the var a default, \
+                which `[vars]` of the host overrides";
+    for issue in refusal.issues.iter_mut().filter(|issue| issue.code == VAR_MISSING) {
+        issue.hint = Some(hint.to_owned());
+    }
+    refusal
 }
 
 /// Changes the working directory, against which relative paths in a document resolve.

@@ -90,6 +90,11 @@ impl ParamArgs {
         Ok(())
     }
 
+    /// Returns the inputs for a workflow that cannot be built here.
+    pub(crate) fn unchecked_inputs(&self) -> Result<Map, Refusal> {
+        self.inputs.for_schema(&serde_json::Value::Null)
+    }
+
     /// Reads the `--params` file.
     ///
     /// # Errors
@@ -138,14 +143,19 @@ impl InputArgs {
         name: &str,
         version: Option<u32>,
     ) -> Result<Map, Refusal> {
-        let mut inputs = read_variables(self.params.as_deref(), &[])?;
         if self.param.is_empty() {
-            return Ok(inputs);
+            return self.flat();
         }
         let query = version.map(|version| ("version", version.to_string()));
         let path = format!("workflows/{}/schema", encode_segment(name));
         // A key that only executes cannot read the schema, and the request itself reports every other fault.
         let schema: serde_json::Value = client.get_json(&path, query.as_slice()).await.unwrap_or_default();
+        self.for_schema(&schema)
+    }
+
+    /// Returns the inputs of a request for a workflow with this `schema`, which is null if it is not known.
+    fn for_schema(&self, schema: &serde_json::Value) -> Result<Map, Refusal> {
+        let mut inputs = read_variables(self.params.as_deref(), &[])?;
         for assignment in &self.param {
             let (name, text) = split_assignment(assignment)?;
             let declared = &schema["properties"][name];
@@ -199,7 +209,7 @@ pub(crate) fn read_variables(file: Option<&Path>, assignments: &[String]) -> Res
     let mut values = file.map(|path| from_file(read_source(path)?)).transpose()?.unwrap_or_default();
     for assignment in assignments {
         let (name, text) = split_assignment(assignment)?;
-        values.insert(name, Value::from_json(text).unwrap_or_else(|_| text.into()));
+        values.insert(name, parse_text(text, false));
     }
     Ok(values)
 }
@@ -210,6 +220,10 @@ fn parse_value(name: &str, text: &str, workflow: &Workflow) -> Value {
 }
 
 fn parse_text(text: &str, is_text: bool) -> Value {
+    if kailash_core::reading::is_code(text) {
+        return text.into();
+    }
+
     let parsed = Value::from_json(text).ok().filter(|value| !is_text || value.as_str().is_some());
     parsed.unwrap_or_else(|| text.into())
 }

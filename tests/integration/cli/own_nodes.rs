@@ -129,6 +129,22 @@ async fn host_runs_the_own_type_and_keeps_its_services() {
 }
 
 #[tokio::test]
+async fn host_decides_about_a_type_that_kailash_does_not_know() {
+    let project = ToolProject::new();
+    project.0.write("flow.yaml", FLOW);
+    project.0.write("wrong.yaml", FLOW.replace("type: Vat", "type: Vatt"));
+    let mut host = project.serve(&[]);
+    host.api().await;
+
+    host.ok("flow deploy flow.yaml");
+    let refused = host.kailash("flow deploy wrong.yaml");
+
+    assert_ne!(refused.code, 0);
+    assert!(refused.err.contains("unknown node type `Vatt`"), "{refused:?}");
+    host.stop().await;
+}
+
+#[tokio::test]
 async fn node_policy_decides_about_the_own_type() {
     for (types, is_allowed) in [(r#"["Template"]"#, false), (r#"["Template", "Vat"]"#, true)] {
         let project = ToolProject::new();

@@ -75,8 +75,8 @@ pub(crate) fn main(args: &Args) -> Result<ExitCode> {
     let client = args.host.client()?;
     let placements = match &args.subject {
         Some(file) if is_file(file) => {
-            let HostDocument { workflow, document, parameters, .. } = HostDocument::load(file, &args.params)?;
-            let place = parse_rules(&workflow, &args.place).map_err(Refusal::from)?;
+            let HostDocument { draft, document, parameters, .. } = HostDocument::load(file, &args.params)?;
+            let place = parse_rules(&draft, &args.place).map_err(Refusal::from)?;
             let question = json!({ "workflow": document, "parameters": parameters, "place": place });
             block_on(explain(&client, &question))?.map(|placement| vec![placement])
         }

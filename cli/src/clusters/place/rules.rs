@@ -1,8 +1,8 @@
 //! Parses the values of `--place` into placement rules.
 
 use kailash_core::{
-    Error, Result, Text, Value, Workflow, from_value, nearest,
-    workflow::{ALL_NODES, Coordinates, PlaceRules, PlaceSection},
+    Error, Result, Text, Value, from_value, nearest,
+    workflow::{ALL_NODES, Coordinates, Document, PlaceRules, PlaceSection},
 };
 
 /// The rules as they are written after `NODE.`.
@@ -27,8 +27,8 @@ const RULES: [&str; 14] = [
 ///
 /// # Errors
 /// Kind `Invalid`, code `place.rules`.
-pub(crate) fn parse_rules(workflow: &Workflow, arguments: &[String]) -> Result<PlaceSection> {
-    let nodes: Vec<&str> = workflow.nodes().iter().map(|node| node.id.as_str()).collect();
+pub(crate) fn parse_rules(document: &Document, arguments: &[String]) -> Result<PlaceSection> {
+    let nodes: Vec<&str> = document.nodes.iter().map(|node| node.id.as_str()).collect();
     parse(&nodes, arguments)
 }
 

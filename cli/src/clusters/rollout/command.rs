@@ -179,15 +179,15 @@ pub(crate) fn main(args: &Args) -> Result<ExitCode> {
 }
 
 fn start(args: &StartRolloutArgs) -> Result<ExitCode> {
-    let HostDocument { workflow, mut document, parameters, code, .. } =
+    let HostDocument { workflow, draft, mut document, parameters, code, .. } =
         HostDocument::load(&args.file, &args.params)?;
-    if args.kind == KindArgument::Pipeline && !pipeline::is_translated(&workflow) {
+    if args.kind == KindArgument::Pipeline && !workflow.as_ref().is_some_and(pipeline::is_translated) {
         return Err(usage(
             "the file is not a FlowMason pipeline",
             "use `kailash rollout start workflow FILE`",
         ));
     }
-    let name = args.name.as_deref().unwrap_or(workflow.name());
+    let name = args.name.as_deref().unwrap_or(draft.name.as_str());
     document["name"] = name.into();
     let mut request = json!({
         "kind": args.kind, "name": name, "version": args.version_name, "document": document,

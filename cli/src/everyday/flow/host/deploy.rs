@@ -9,9 +9,8 @@ use std::{
 
 use anyhow::{Result, bail, ensure};
 use kailash_core::{
-    Error, ErrorKind, Retry, Text, Workflow,
-    validate::Issue,
-    workflow::{ALL_NODES, PlaceSection},
+    Error, ErrorKind, Retry, Text,
+    validate::{Issue, Issues},
 };
 use kailash_host_api::flows::FlowResponse;
 use kailash_host_base::files::random_hex;
@@ -39,7 +38,6 @@ use crate::{
         params,
         refusal::Refusal,
         term::{err, sanitize},
-        warning::warn,
     },
 };
 
@@ -167,7 +165,12 @@ fn modified_time(file: &Path) -> Option<SystemTime> {
 
 fn deploy(args: &DeployArgs, file: &Path, rules: Option<&[String]>) -> Result<()> {
     let loaded = HostDocument::load(file, &args.params)?;
-    print_warnings(FlowRuntime::warnings(&loaded.workflow).iter())?;
+    if let Some(workflow) = &loaded.workflow {
+        let warnings = FlowRuntime::warnings(workflow);
+        Issues::check_new(&warnings)
+            .map_err(|Issues(mut errors)| Refusal::from_issue(errors.swap_remove(0)))?;
+        print_warnings(warnings.iter())?;
+    }
 
     for client in args.engines.clients()? {
         let planned = block_on(loaded.plan(&client))?;
@@ -182,7 +185,7 @@ fn deploy(args: &DeployArgs, file: &Path, rules: Option<&[String]>) -> Result<()
         return Ok(());
     }
     match rules {
-        None if loaded.workflow.document().place.is_none() => deploy_to_engines(args, &loaded),
+        None if loaded.draft.place.is_none() => deploy_to_engines(args, &loaded),
         rules => deploy_to_cluster(args, &loaded, rules.unwrap_or_default()),
     }
 }
@@ -192,14 +195,14 @@ fn deploy_to_set(args: &DeployArgs, loaded: &HostDocument, has_rules: bool) -> R
     let has_options =
         has_rules || args.engines.has_engines() || args.isolate.is_some() || !loaded.parameters.is_empty();
     let client = &args.engines.clients()?[0];
-    let name = encode_segment(loaded.workflow.name());
+    let name = encode_segment(&loaded.draft.name);
     block_on(async {
         // Any error comes up again in the deployment.
         let source: Json =
             client.get_json(&format!("workflows/{name}/source"), &[]).await.unwrap_or_default();
         let Some(set) = source["set"].as_str() else { return Ok(false) };
         if has_options {
-            return Err(Refusal::from(held_by_set(set, loaded.workflow.name())).into());
+            return Err(Refusal::from(held_by_set(set, &loaded.draft.name)).into());
         }
         if let Registration::RolledOut(started) = loaded.register(client).await.map_err(Refusal::from)? {
             ensure!(wait_for_set(client, &started).await? == ExitCode::SUCCESS, "the flow was not deployed");
@@ -213,7 +216,7 @@ fn deploy_to_set(args: &DeployArgs, loaded: &HostDocument, has_rules: bool) -> R
 
 /// Sends the flow to one member of a cluster, which places its nodes.
 fn deploy_to_cluster(args: &DeployArgs, loaded: &HostDocument, rules: &[String]) -> Result<()> {
-    let HostDocument { workflow, parameters, .. } = loaded;
+    let HostDocument { draft, parameters, .. } = loaded;
     if args.engines.has_engines() || !args.at.is_empty() || args.over_redis || args.isolate.is_some() {
         let error = Error::new(
             ErrorKind::Conflict,
@@ -223,10 +226,9 @@ fn deploy_to_cluster(args: &DeployArgs, loaded: &HostDocument, rules: &[String])
         let hint = "omit --engines, --at, --over-redis and --isolate, or remove `place`";
         return Err(Refusal::from(error.with_retry(Retry::Never).with_hint(hint)).into());
     }
-    let place = parse_rules(workflow, rules).map_err(Refusal::from)?;
-    warn_of_unpinned_files(workflow, &place)?;
+    let place = parse_rules(draft, rules).map_err(Refusal::from)?;
     let clients = args.engines.deploying_clients()?;
-    let name = encode_segment(workflow.name());
+    let name = encode_segment(&draft.name);
     let deployed = async {
         let client = &clients[0];
         let path = format!("flows/{name}");
@@ -251,32 +253,18 @@ fn report(flows: &[FlowResponse]) -> Result<()> {
     Ok(())
 }
 
-/// Warns of each node that uses local files and has no rule `hosts`, in the document or in `overrides`.
-fn warn_of_unpinned_files(workflow: &Workflow, overrides: &PlaceSection) -> Result<()> {
-    let is_pinned = |key: &str| {
-        let sections = workflow.document().place.iter().chain([overrides]);
-        sections.filter_map(|section| section.get(key)).any(|rules| !rules.hosts.is_empty())
-    };
-    for (position, node) in workflow.nodes().iter().enumerate() {
-        if node.uses_files(workflow.config_of(position)) && !is_pinned(&node.id) && !is_pinned(ALL_NODES) {
-            let id = &node.id;
-            warn(&format!("the files of `{id}` do not move with it; pin it with `--place {id}.hosts=HOST`"))?;
-        }
-    }
-    Ok(())
-}
-
 /// Assigns the nodes to the engines, and sends each engine its share.
 fn deploy_to_engines(args: &DeployArgs, loaded: &HostDocument) -> Result<()> {
-    let HostDocument { workflow, parameters, .. } = loaded;
-    let nodes: Vec<Text> = workflow.nodes().iter().map(|node| node.id.clone()).collect();
-    let placement = args
-        .engines
-        .assign_nodes(&nodes, &FlowRuntime::cycle_groups(workflow), &args.at)
-        .map_err(Refusal::from)?;
+    let HostDocument { workflow, draft, parameters, .. } = loaded;
+    let nodes: Vec<Text> = draft.nodes.iter().map(|node| node.id.clone()).collect();
+    let groups = match workflow {
+        Some(workflow) => FlowRuntime::cycle_groups(workflow),
+        None => (0..nodes.len()).collect(),
+    };
+    let placement = args.engines.assign_nodes(&nodes, &groups, &args.at).map_err(Refusal::from)?;
     let clients = args.engines.deploying_clients()?;
     let secret = random_hex::<32>().map_err(Refusal::from)?;
-    let name = encode_segment(workflow.name());
+    let name = encode_segment(&draft.name);
     let deployed = async {
         // Register the workflow on all hosts first, so that an unsupported one fails before any host starts the flow.
         for client in &clients {
