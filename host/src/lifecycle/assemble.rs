@@ -100,6 +100,7 @@ impl Host {
             Some(provided) => provided.clone(),
             None => monitor::open(&config, &unusable).await?,
         };
+        monitoring.with(|monitor, _| monitor.set_host_id(&identity.id));
         let plant = plant::open(&config, &unusable);
         let services = plant.overlay(&services);
         let webhook = Webhook::from_config(&config.monitor, &identity.id, &unusable)?;

@@ -1,7 +1,7 @@
 //! Evaluates new samples against thresholds and detectors, and updates alerts and edge health.
 
 use super::{
-    Comparison, MetricType, Monitor, Severity, Threshold,
+    Comparison, LOCAL, MetricType, Monitor, Severity, Threshold,
     alerts::{Cause, Finding, Resolution},
     cpu_load::SustainedLoad,
     series::{SeriesId, SeriesKey},
@@ -70,7 +70,7 @@ impl Monitor {
                 value,
                 threshold: Some(threshold.value),
             };
-            self.alert_store.report(now, &finding, || breach_message(key, value, threshold));
+            self.alert_store.report(now, &finding, || breach_message(key, &self.host_id, value, threshold));
         }
     }
 
@@ -80,8 +80,8 @@ impl Monitor {
         sync_findings(&mut self.edges, state);
         let severity = Severity::Warning;
         let finding = Finding { series: key, cause: Cause::Anomaly, severity, value, threshold: None };
-        self.alert_store
-            .report(now, &finding, || format!("{} on {} is unusual: {reason}", key.metric(), key.edge()));
+        let edge = edge_name(key, &self.host_id);
+        self.alert_store.report(now, &finding, || format!("{} on {edge} is unusual: {reason}", key.metric()));
     }
 
     /// Runs periodic work: checks every edge, resolves expired alerts, sends deferred notifications and downsamples old
@@ -152,9 +152,13 @@ pub(super) fn sync_findings(edges: &mut super::edges::EdgeTable, state: &SeriesS
     }
 }
 
+fn edge_name<'a>(key: &'a SeriesKey, host_id: &'a str) -> &'a str {
+    if key.edge() == LOCAL { host_id } else { key.edge() }
+}
+
 /// Describes a threshold breach: "latency on west is 2.400 s: critical from 2.000 s upwards".
-pub(super) fn breach_message(key: &SeriesKey, value: f64, threshold: Threshold) -> String {
-    let edge = if key.edge().is_empty() { String::new() } else { format!(" on {}", key.edge()) };
+pub(super) fn breach_message(key: &SeriesKey, host_id: &str, value: f64, threshold: Threshold) -> String {
+    let edge = if key.edge().is_empty() { String::new() } else { format!(" on {}", edge_name(key, host_id)) };
     let tags: Vec<_> = key.tags().map(|(name, value)| format!("{name} {value}")).collect();
     let tags = if tags.is_empty() { String::new() } else { format!(" ({})", tags.join(", ")) };
 

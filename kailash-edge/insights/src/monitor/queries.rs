@@ -242,7 +242,7 @@ impl Monitor {
                 let key = self.store.key(**id)?;
                 let Some(severity) = **level else { return Some(format!("{} is unusual", key.metric())) };
                 let threshold = self.thresholds.of(watch.metric, key)?.get(severity)?;
-                Some(super::evaluation::breach_message(key, watch.value, threshold))
+                Some(super::evaluation::breach_message(key, &self.host_id, watch.value, threshold))
             }));
         }
         if health.status == HealthStatus::Unknown {

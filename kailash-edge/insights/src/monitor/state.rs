@@ -65,6 +65,8 @@ pub struct Monitor {
     pub(super) overrides: SettingsOverrides,
     pub(super) journal: Option<JournalBuffer>,
     pub(super) active: bool,
+    /// What the messages of alerts call the edge [`LOCAL`](super::LOCAL).
+    pub(super) host_id: String,
 }
 
 impl Monitor {
@@ -82,8 +84,14 @@ impl Monitor {
             overrides: SettingsOverrides::default(),
             journal: None,
             active: false,
+            host_id: super::LOCAL.to_owned(),
             settings,
         }
+    }
+
+    /// Names the host in the messages of its own alerts, which people read elsewhere. Its series keep the edge `local`.
+    pub fn set_host_id(&mut self, id: &str) {
+        id.clone_into(&mut self.host_id);
     }
 
     /// Records a value, and creates its series if necessary.

@@ -27,7 +27,7 @@ async fn own_metric_raises_an_alert_that_the_program_awaits() -> Result<()> {
     let record = async { host.monitoring.record("queue_depth", 120.0) };
     let (alert, recorded) = tokio::join!(alerts.next(), record);
     recorded?;
-    assert_eq!(alert.unwrap().message, "queue_depth on local is 120: warning from 100 upwards");
+    assert_eq!(alert.unwrap().message, "queue_depth on edge-1 is 120: warning from 100 upwards");
 
     host.stop().await;
     assert_eq!(alerts.next().await, None);
