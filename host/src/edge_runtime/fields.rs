@@ -1,6 +1,6 @@
 //! Maps each field of [`EdgeConfig`] to its key in the config of a host, and to its environment variable.
 
-use kailash_core::{Error, Result, path_text};
+use kailash_core::{Error, Result, path_text, reading::parse_boolean};
 use kailash_host_base::config::Layers;
 use toml::{Table, Value};
 
@@ -95,11 +95,7 @@ impl ConfigField {
         let parsed = match self.kind {
             FieldKind::Text | FieldKind::Path => None,
             FieldKind::Number => text.trim().parse().ok(),
-            FieldKind::Flag => match text.trim().to_ascii_lowercase().as_str() {
-                "true" | "yes" | "on" | "1" => Some(true.into()),
-                "false" | "no" | "off" | "0" => Some(false.into()),
-                _ => None,
-            },
+            FieldKind::Flag => parse_boolean(text).map(Value::from),
         };
         parsed.unwrap_or_else(|| text.into())
     }

@@ -2,7 +2,7 @@
 
 use serde::{Serialize, Serializer};
 
-use crate::{Result, Value};
+use crate::{Result, Value, reading::text_holds};
 
 /// A value that is read in place, without a copy.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -60,7 +60,7 @@ impl Cell<'_> {
             Self::Bool(b) => b,
             Self::Int(n) => n != 0,
             Self::Float(x) => x != 0.0,
-            Self::Text(text) => !text.is_empty(),
+            Self::Text(text) => text_holds(text),
             Self::Other(value) => value.is_truthy(),
         }
     }

@@ -34,6 +34,9 @@ mod syntax;
 mod template;
 #[cfg(test)]
 mod tests;
+mod truth;
+#[cfg(test)]
+mod truth_tests;
 mod undefined;
 #[cfg(test)]
 mod undefined_tests;
@@ -125,9 +128,19 @@ fn syntax_error(source: &str, error: &SyntaxError) -> Error {
     catalog::with_syntax_hint(Error::invalid("expression.syntax", message), source)
 }
 
+/// The rules by which an expression takes a text as true or false, and as equal to another value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TextRules {
+    /// Those of [`reading`](crate::reading).
+    Own,
+    /// For documents of the Python SDK: a text is true unless it is empty, and equals no boolean.
+    Python,
+}
+
 /// A compiled expression.
 pub struct Expr {
     source: Text,
+    rules: TextRules,
     /// The path segments if the expression is a plain lookup, such as `item.price`.
     path: Option<Box<[Text]>>,
     /// Set if the expression is in the subset that needs no engine.
@@ -143,6 +156,10 @@ impl Expr {
     /// Kind `Invalid`, code `expression.syntax`; kind `Limit`, code `expression.length`, beyond
     /// [`MAX_SOURCE`], or `expression.operators`, beyond [`MAX_OPERATORS`], or `expression.nesting`.
     pub fn compile(source: &str) -> Result<Self> {
+        Self::compile_as(source, TextRules::Own)
+    }
+
+    pub(crate) fn compile_as(source: &str, rules: TextRules) -> Result<Self> {
         if source.len() > MAX_SOURCE {
             let message = format!("the expression has {} bytes, {MAX_SOURCE} are allowed", source.len());
             return Err(Error::new(ErrorKind::Limit, "expression.length", message)
@@ -152,16 +169,28 @@ impl Expr {
         check_operators(source, MAX_OPERATORS)?;
         nesting::check(source, SourceKind::Expression)?;
         let parsed = parse_expression(source).map_err(|error| syntax_error(source, &error))?;
-        Self::of_tree(source, &parsed, path::parse(source))
+        Self::of_tree(source, &parsed, path::parse(source), rules)
     }
 
     /// Compiles the syntax tree of `source`, or a branch of it.
-    fn of_tree(source: &str, tree: &tree::Expr<'_>, path: Option<Box<[Text]>>) -> Result<Self> {
+    fn of_tree(
+        source: &str,
+        tree: &tree::Expr<'_>,
+        path: Option<Box<[Text]>>,
+        rules: TextRules,
+    ) -> Result<Self> {
         let compile = |source| ENVIRONMENT.compile_expression_owned(source);
-        let program = LazyProgram::new(rewrite::expression(tree), compile)
+        let program = LazyProgram::new(rewrite::expression(tree, rules), compile)
             .map_err(|error| syntax_error(source, &error.into()))?;
-        let direct = DirectExpr::new(tree).map(Arc::new);
-        Ok(Self { source: source.into(), path, direct, program, names: variables::of_expression(tree) })
+        let direct = DirectExpr::new(tree).filter(|_| rules == TextRules::Own).map(Arc::new);
+        Ok(Self {
+            source: source.into(),
+            rules,
+            path,
+            direct,
+            program,
+            names: variables::of_expression(tree),
+        })
     }
 
     /// The source text.
@@ -281,12 +310,16 @@ impl Expr {
         Ok(value)
     }
 
-    /// Whether the result is truthy: true, non-zero or non-empty.
+    /// Whether the result [passes a condition](Value::is_truthy).
     ///
     /// # Errors
     /// As [`Expr::eval`].
     pub fn holds(&self, variables: impl Into<Arc<Map>>) -> Result<bool> {
-        self.eval(variables).map(|value| value.is_truthy())
+        let value = self.eval(variables)?;
+        Ok(match self.rules {
+            TextRules::Own => value.is_truthy(),
+            TextRules::Python => value.is_truthy_in_python(),
+        })
     }
 
     fn convert_error(&self, error: &minijinja::Error) -> Error {

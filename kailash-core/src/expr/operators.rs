@@ -17,7 +17,7 @@ use super::{
     misses,
 };
 use crate::{
-    reading::{Number, text_equal},
+    reading::{Number, is_respelled, parse_boolean, text_equal},
     value::{
         comparison::{display_value, text_order},
         order_check::{number_to_match, record_unordered},
@@ -50,16 +50,22 @@ pub(super) fn install(environment: &mut Environment<'_>) {
 type ComparisonTest = fn(&Value, &Value) -> Result<bool, Error>;
 
 /// The comparisons. The first name is for the operator, which fails on undefined operands; the others are the Jinja2
-/// names.
-const COMPARISON_TESTS: [(&[&str], ComparisonTest); 8] = [
+/// names, or replace those between two fields.
+const COMPARISON_TESTS: [(&[&str], ComparisonTest); 14] = [
     (&["_eq", "eq", "equalto", "=="], |a, b| guard::compare(a, b).map(|()| equal(a, b))),
     (&["_ne", "ne", "!="], |a, b| guard::compare(a, b).map(|()| !equal(a, b))),
+    (&["_eq_fields", "_is_eq_fields"], equal_fields),
+    (&["_ne_fields", "_is_ne_fields"], |a, b| equal_fields(a, b).map(|equal| !equal)),
+    (&["_eq_python"], equal_in_python),
+    (&["_ne_python"], |a, b| equal_in_python(a, b).map(|equal| !equal)),
     (&["_lt", "lt", "lessthan", "<"], |a, b| ordered(a, b, Ordering::is_lt)),
     (&["_le", "le", "<="], |a, b| ordered(a, b, Ordering::is_le)),
     (&["_gt", "gt", "greaterthan", ">"], |a, b| ordered(a, b, Ordering::is_gt)),
     (&["_ge", "ge", ">="], |a, b| ordered(a, b, Ordering::is_ge)),
     (&["_in", "in"], contains),
     (&["_not_in"], |a, b| contains(a, b).map(|found| !found)),
+    (&["_in_fields", "_is_in_fields"], contains_field),
+    (&["_not_in_fields"], |a, b| contains_field(a, b).map(|found| !found)),
 ];
 
 /// Whether `a` and `b` are comparable and their order satisfies `predicate`.
@@ -103,19 +109,45 @@ fn to_value(number: Number) -> Value {
     }
 }
 
-/// Whether `a == b`. Values other than text and numbers use the engine's equality.
+/// Whether `a == b`. Values other than text use the engine's equality.
 pub(super) fn equal(a: &Value, b: &Value) -> bool {
     match (a.kind(), b.kind()) {
         (ValueKind::String, ValueKind::String) => {
             a.as_str().zip(b.as_str()).is_some_and(|(a, b)| text_equal(a, b))
         }
-        (ValueKind::Number, ValueKind::String) => equal(b, a),
+        (ValueKind::Number | ValueKind::Bool, ValueKind::String) => equal(b, a),
+        (ValueKind::String, ValueKind::Bool) => {
+            guard::scan(a).ok().and_then(|()| parse_boolean(a.as_str()?)) == Some(b.is_true())
+        }
         (ValueKind::String, ValueKind::Number) => {
             let parsed = guard::scan(a).ok().and_then(|()| number_to_match(a.as_str()?));
             parsed.zip(number(b)).and_then(|(a, b)| a.order(b)) == Some(Ordering::Equal)
         }
         _ => a == b,
     }
+}
+
+/// `a == b` where both come from input data.
+fn equal_fields(a: &Value, b: &Value) -> Result<bool, Error> {
+    guard::compare(a, b)?;
+    refuse_respelled(a, b)?;
+    Ok(equal(a, b))
+}
+
+/// Fails for texts such as `10` and `10.0`. As amounts they are equal, and as versions or positions they are not.
+fn refuse_respelled(a: &Value, b: &Value) -> Result<(), Error> {
+    match a.as_str().zip(b.as_str()) {
+        Some((a, b)) if is_respelled(a, b) => Err(invalid_operation(format!(
+            "`{a}` and `{b}` are different texts for one number: write `a|float == b` to compare their values, `a|string == b` to compare the texts"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn equal_in_python(a: &Value, b: &Value) -> Result<bool, Error> {
+    guard::compare(a, b)?;
+    let has_boolean = a.kind() == ValueKind::Bool || b.kind() == ValueKind::Bool;
+    Ok(if has_boolean { a == b } else { equal(a, b) })
 }
 
 /// Returns the order of `a` and `b`, if they are comparable. Booleans count as 0 and 1, as in Jinja2.
@@ -178,6 +210,25 @@ fn contains(needle: &Value, haystack: &Value) -> Result<bool, Error> {
             Err(invalid_operation(format!("`in` needs a list, map or text on its right side, not {kind}")))
         }
     }
+}
+
+/// `needle in haystack` where both come from input data. Another spelling of a number matters only without a match.
+fn contains_field(needle: &Value, haystack: &Value) -> Result<bool, Error> {
+    if needle.kind() != ValueKind::String || haystack.kind() != ValueKind::Seq {
+        return contains(needle, haystack);
+    }
+
+    let mut refusal = Ok(());
+    for item in haystack.try_iter()?.checked() {
+        let item = item?;
+        budget::spend(1)?;
+        guard::compare(needle, &item)?;
+        if equal(needle, &item) {
+            return Ok(true);
+        }
+        refusal = refusal.and_then(|()| refuse_respelled(needle, &item));
+    }
+    refusal.map(|()| false)
 }
 
 /// Converts a text operand to a number. Other values pass through to the operator.

@@ -7,7 +7,7 @@
 //! `and`, `or` and `not` follow the three-valued logic of SQL.
 
 use super::{
-    Expr, parse_expression,
+    Expr, TextRules, parse_expression,
     syntax::tree::{self, BinOpKind, CallArg, UnaryOpKind},
     syntax_error,
 };
@@ -131,7 +131,7 @@ impl Logic {
             _ => {
                 let needs = needs_of(tree);
                 all_needs.extend(needs.iter().cloned());
-                let expression = Expr::of_tree(source, tree, None)?;
+                let expression = Expr::of_tree(source, tree, None, TextRules::Own)?;
                 Ok(Self::Operand(Box::new(Operand { expression, needs })))
             }
         }

@@ -103,7 +103,8 @@ fn groupby_unique_and_list_order_follow_the_comparison_rule() {
     };
     assert_eq!(groups("'10' '9' 'b' '100' 'A' '9' 'a'", ""), "9:2 10:1 100:1 A:2 b:1 ");
     assert_eq!(groups("'a' 'A'", ", case_sensitive=true"), "A:1 a:1 ");
-    assert_eq!(groups("10 '9' '10.0'", ""), "9:1 10:2 ", "a number equals its text form");
+    assert_eq!(groups("10 '9' '10'", ""), "9:1 10:2 ", "a number equals its plain spelling");
+    assert_eq!(groups("1.1 '1.10' '1.1'", ""), "1.1:2 1.10:1 ", "another spelling is another key");
     assert_eq!(
         groups("'01067' '1067' '01067'", ""),
         "01067:2 1067:1 ",
@@ -114,6 +115,7 @@ fn groupby_unique_and_list_order_follow_the_comparison_rule() {
         ("(rows|groupby(attribute='p'))[0].list", value!([{"p": "9"}])),
         ("rows|groupby('q', default='all')|map(attribute='grouper')|list", value!(["all"])),
         ("[10, '9', '10', 9, '09', 'Ä', 'ä']|unique|list", value!([10, "9", "09", "Ä"])),
+        ("[['a', 1], ['a', '1'], ['a', '1.0']]|unique|length", value!(2)),
         ("[{'k': 1}, {'k': '1'}]|unique(attribute='k')|length", value!(1)),
         ("[['10', 'a'], ['9', 'b'], ['9']]|sort", value!([["9"], ["9", "b"], ["10", "a"]])),
         ("[['10'], ['9']]|max", value!(["10"])),
@@ -138,7 +140,7 @@ fn long_chains_compile_quickly() {
         let source = part.repeat(499) + "a";
         let measure = || {
             let start = Instant::now();
-            rewrite::expression(&parse_expression(&source).unwrap());
+            rewrite::expression(&parse_expression(&source).unwrap(), super::TextRules::Own);
             start.elapsed()
         };
         // Use the fastest of several runs, to exclude other load on the machine.

@@ -8,20 +8,25 @@ mod gap;
 mod key;
 mod number;
 mod quality;
+mod time;
+#[doc(hidden)]
+pub mod time_column;
 mod time_key;
 mod truth;
 mod typed;
 
 pub use self::{
     gap::{is_gap, is_missing_marker},
-    key::{key_number, key_text, matching_form},
-    number::{as_number, parse_number, plain_number},
+    key::{coarse_form, key_number, key_text, matching_form, push_key_text},
+    number::{as_number, is_code, parse_number, plain_number, stored_number},
     quality::Quality,
+    time::{StatedTime, TimeOrder, read_stated_time, read_time, time_zone, warn_of_repeated_time},
     time_key::canonical_time,
-    truth::{text_truth, truth},
+    truth::{parse_boolean, text_truth, truth},
     typed::typed_number,
 };
 pub(crate) use self::{
-    number::Number,
+    number::{Number, is_respelled},
     time_key::{TimeKey, compare_by_day, starts_with_date, text_equal},
+    truth::text_holds,
 };

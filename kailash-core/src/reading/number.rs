@@ -24,12 +24,59 @@ pub fn parse_number(text: &str) -> Option<Value> {
     Number::parse(text).map(Number::into_value)
 }
 
+/// The significant decimal digits that every double preserves.
+const MAX_DIGITS: usize = f64::DIGITS as usize;
+
+/// Returns the number that a result or a store holds in place of `text`, in any notation. Returns `None` for a
+/// [code](is_code), and for more digits than a number can hold: such a text stays as it is.
+#[must_use]
+pub fn stored_number(text: &str) -> Option<Value> {
+    if is_code(text.trim()) {
+        return None;
+    }
+    match parse_number(text)? {
+        Value::Float(_) if mantissa(text).filter(u8::is_ascii_digit).count() > MAX_DIGITS => None,
+        number => Some(number),
+    }
+}
+
+/// Returns whether `text` is written as a code and not as an amount: `01067`, `+4179` or `519302E4`. Exponents as programs
+/// write them, such as `1e6`, `1.5E3` and `2E-4`, make no code.
+#[must_use]
+pub fn is_code(text: &str) -> bool {
+    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    match text.strip_prefix('-').unwrap_or(text).as_bytes() {
+        [b'0', b'0'..=b'9', ..] => true,
+        [b'+', ..] => text.strip_prefix('+').is_some_and(is_digits),
+        [_, b'e', ..] => false,
+        _ => text.split_once(['e', 'E']).is_some_and(|(before, after)| is_digits(before) && is_digits(after)),
+    }
+}
+
+/// Returns whether two different texts spell one number, such as `10` and `10.0`.
+#[inline]
+pub(crate) fn is_respelled(a: &str, b: &str) -> bool {
+    /// Bounds the cost of a comparison, which is charged only for its shorter operand.
+    const MAX_BYTES: usize = 64;
+    if a.starts_with(|first: char| first.is_ascii_alphabetic()) || a.len().max(b.len()) > MAX_BYTES {
+        return false;
+    }
+
+    // Nearly all pairs differ in these, so they need no parsing. So do long ids that would round to one double.
+    let nonzero_digits = |text| mantissa(text).filter(|byte| matches!(byte, b'1'..=b'9'));
+    nonzero_digits(a).eq(nonzero_digits(b))
+        && a != b
+        && Number::parse(a).zip(Number::parse(b)).and_then(|(a, b)| a.order(b)) == Some(Ordering::Equal)
+}
+
+fn mantissa(text: &str) -> impl Iterator<Item = u8> {
+    text.bytes().take_while(|byte| !matches!(byte, b'e' | b'E'))
+}
+
 /// Parses `text` as a number if that loses no character. Returns `None` for zip codes, phone numbers, codes such as
 /// `1E5`, and ids with more digits than a number can hold.
 #[must_use]
 pub fn plain_number(text: &str) -> Option<Value> {
-    /// The significant decimal digits that every double preserves.
-    const MAX_DIGITS: usize = 15;
     let digits = text.strip_prefix('-').unwrap_or(text);
     let leading_zero = digits.len() > 1 && digits.starts_with('0') && !digits.starts_with("0.");
     let simple = digits.starts_with(|c: char| c.is_ascii_digit())

@@ -22,11 +22,37 @@ pub fn truth(value: &Value) -> Option<bool> {
 /// Returns the [`truth`] of a text.
 #[must_use]
 pub fn text_truth(text: &str) -> Option<bool> {
-    let text = text.trim();
-    match WORDS.iter().find(|(word, _)| word.eq_ignore_ascii_case(text)) {
-        Some((_, truth)) => Some(*truth),
-        None => is_nonzero(Number::parse(text)?),
+    word_truth(text).or_else(|| is_nonzero(Number::parse(text)?))
+}
+
+/// Returns the boolean that `text` spells: a word such as `off`, or the number 0 or 1. Unlike in [`text_truth`], another
+/// number is none, because it would be lost as a boolean.
+#[must_use]
+pub fn parse_boolean(text: &str) -> Option<bool> {
+    if let Some(truth) = word_truth(text) {
+        return Some(truth);
     }
+
+    let number = Number::parse(text)?;
+    [false, true]
+        .into_iter()
+        .find(|truth| number.order(Number::Int((*truth).into())) == Some(Ordering::Equal))
+}
+
+/// Returns whether `text` passes a condition: it is neither empty nor false.
+#[inline]
+pub(crate) fn text_holds(text: &str) -> bool {
+    match text.as_bytes().first() {
+        None => false,
+        // Most numbers need no parsing.
+        Some(b'1'..=b'9') => true,
+        Some(_) => text_truth(text) != Some(false),
+    }
+}
+
+fn word_truth(text: &str) -> Option<bool> {
+    let text = text.trim();
+    WORDS.iter().find(|(word, _)| word.eq_ignore_ascii_case(text)).map(|(_, truth)| *truth)
 }
 
 fn is_nonzero(number: Number) -> Option<bool> {
@@ -48,6 +74,13 @@ mod tests {
             for value in values.as_list().unwrap() {
                 assert_eq!(truth(value), expected, "{value:?}");
             }
+        }
+    }
+
+    #[test]
+    fn only_zero_and_one_spell_a_boolean_among_numbers() {
+        for (text, expected) in [(" Yes", Some(true)), ("1.0", Some(true)), ("0", Some(false)), ("2", None)] {
+            assert_eq!(parse_boolean(text), expected, "{text}");
         }
     }
 }

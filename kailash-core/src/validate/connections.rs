@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     Kind, Path, Text, Value,
-    expr::Expr,
+    expr::{Expr, TextRules},
     import::sets_order,
     nearest,
     workflow::{AFTER, ConnectionDraft, ConnectionField, Cycle, CycleDraft, CycleLimits, Edge, Node},
@@ -174,8 +174,10 @@ impl Validator<'_> {
                 "max_iterations is 0: the cycle could never run",
             ));
         }
+        let rules = if self.is_translated { TextRules::Python } else { TextRules::Own };
         let compile = |source: &Option<Text>| {
-            let expr = source.as_deref().map(|source| Expr::compile(source).map(Arc::new)).transpose();
+            let expr =
+                source.as_deref().map(|source| Expr::compile_as(source, rules).map(Arc::new)).transpose();
             expr.map_err(|error| Issue::from_error(&error))
         };
         let id = cycle.id.clone().unwrap_or_else(|| format!("{}->{}", draft.from, draft.to).into());

@@ -19,7 +19,7 @@ use serde::{
 use super::{Array, Map, Value, de::Mismatch, to_value};
 use crate::{
     Error, Result,
-    reading::{as_number, parse_number},
+    reading::{as_number, parse_boolean, parse_number},
 };
 
 /// The length at which a message is cut, because serde quotes a mismatched text in full.
@@ -154,10 +154,9 @@ impl<'de, B: Borrow<Value>> Deserializer<'de> for Coercing<B> {
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
-        match self.0.borrow().as_str().map(str::trim) {
-            Some(text) if text.eq_ignore_ascii_case("true") => visitor.visit_bool(true),
-            Some(text) if text.eq_ignore_ascii_case("false") => visitor.visit_bool(false),
-            _ => self.deserialize_any(visitor),
+        match self.0.borrow().as_str().and_then(parse_boolean) {
+            Some(truth) => visitor.visit_bool(truth),
+            None => self.deserialize_any(visitor),
         }
     }
 
@@ -230,11 +229,13 @@ mod tests {
         let row = value!({"id": "007", "count": "3", "price": "2.50", "paid": "TRUE", "other": [1]});
         let expected = Row { id: "007".into(), count: 3, price: Some(2.5), paid: true };
         assert_eq!(row.read::<Row>().unwrap(), expected);
+        assert_eq!(value!(["on", "0"]).read::<Vec<bool>>().unwrap(), [true, false]);
         assert_eq!(value!({"1": 2.0}).read::<BTreeMap<u8, u8>>().unwrap(), BTreeMap::from([(1, 2)]));
     }
 
     #[test]
     fn lossy_conversions_are_rejected() {
+        assert!(value!("2").read::<bool>().is_err());
         assert!(value!(2.5).read::<u32>().is_err());
         assert!(value!("2.5").read::<u32>().is_err());
         assert!(value!("300").read::<u8>().is_err());

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | numeric text | digits with an optional sign, point and exponent, and optional surrounding whitespace; also `180,5` and `1,250.50`, but not the ambiguous `1,250` |
 //! | a number and text | compare by value: `"21.5" > 20`, `"10.0" == 10`; non-numeric text is unequal to and unordered with any number |
+//! | a boolean and text | are equal if the text spells that boolean: `"TRUE" == true`, `"0" == false` |
 //! | two strings | are equal if they are identical or the same ISO 8601 time; `<` and `>` compare by value if both are numeric or both are times, otherwise by code points |
 //! | sorting | booleans, numbers and numeric text by value, times, other text by code points, bytes, lists, maps, null |
 //! | arithmetic | accepts numbers and numeric text, and fails for anything else |
@@ -25,7 +26,7 @@ use super::{
 };
 use crate::{
     Error,
-    reading::{Number, TimeKey, compare_by_day, starts_with_date, text_equal},
+    reading::{Number, TimeKey, compare_by_day, parse_boolean, starts_with_date, text_equal},
 };
 
 /// How text is compared.
@@ -47,6 +48,9 @@ impl Comparison {
         match (a, b) {
             (Value::Str(a), Value::Str(b)) if self == Self::Number => text_equal(a, b),
             (Value::Str(a), Value::Str(b)) => a == b,
+            (Value::Str(text), Value::Bool(truth)) | (Value::Bool(truth), Value::Str(text)) => {
+                self == Self::Number && parse_boolean(text) == Some(*truth)
+            }
             (Value::Str(text), number) | (number, Value::Str(text)) => {
                 self == Self::Number
                     && Number::from_value(number).is_some_and(|number| {

@@ -236,9 +236,19 @@ impl Value {
         self.as_map().and_then(|map| map.get(key))
     }
 
-    /// Python truthiness: empty, zero and null are false.
+    /// Whether the value passes a condition. Null, zero, empty values and the texts that
+    /// [are false](crate::reading::text_truth), such as `FALSE`, `off` and `0`, do not.
     #[must_use]
     pub fn is_truthy(&self) -> bool {
+        match self {
+            Self::Str(text) => crate::reading::text_holds(text),
+            other => other.is_truthy_in_python(),
+        }
+    }
+
+    /// Python's `bool(value)`, for documents that keep its results: every text is true unless it is empty.
+    #[must_use]
+    pub fn is_truthy_in_python(&self) -> bool {
         match self {
             Self::Null => false,
             Self::Bool(b) => *b,

@@ -3,7 +3,7 @@
 use super::{Value, comparison::display_value, data_warnings::record};
 use crate::{
     Error,
-    reading::{Number, TimeKey, is_missing_marker},
+    reading::{Number, TimeKey},
     time_text::{DateOrder, ParsedTime},
 };
 

@@ -58,8 +58,11 @@ impl VarDraft {
     /// Reads a value from a command line or the environment: as JSON, unless the var is text.
     #[must_use]
     pub fn parse(&self, text: &str) -> Value {
-        let parsed = (self.kind != InputType::String).then(|| Value::from_json(text).ok());
-        parsed.flatten().unwrap_or_else(|| text.into())
+        match self.kind {
+            InputType::String => text.into(),
+            InputType::Any if crate::reading::is_code(text) => text.into(),
+            _ => Value::from_json(text).unwrap_or_else(|_| text.into()),
+        }
     }
 
     pub(crate) fn is_secret(&self) -> bool {

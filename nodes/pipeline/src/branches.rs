@@ -59,7 +59,7 @@ pub(crate) fn decides(component: &str) -> bool {
 
 /// Returns the value with which the `record` of a `return` stage ends its pipeline, if it does.
 pub(crate) fn returned_value(record: &Value) -> Option<Value> {
-    let returns = record.get("should_return").is_some_and(Value::is_truthy);
+    let returns = record.get("should_return").is_some_and(Value::is_truthy_in_python);
     returns.then(|| record.get("return_value").cloned().unwrap_or_default())
 }
 
@@ -128,7 +128,7 @@ fn conditional(call: &ComponentCall, expression: Option<&Condition>) -> Result<M
     let value = fields.required::<Value>("condition")?;
     let holds = match expression {
         Some(expression) => expression.holds(&record([("value", value.clone())]))?,
-        None => value.is_truthy(),
+        None => value.is_truthy_in_python(),
     };
     let (taken, other) =
         if holds { ("true", "false_branch_stages") } else { ("false", "true_branch_stages") };

@@ -95,14 +95,14 @@ class Parser:
         left = self.both()
         while self.take("or"):
             right = self.both()
-            left = lambda v, a=left, b=right: (lambda x: x if truth(x) else b(v))(a(v))
+            left = lambda v, a=left, b=right: (lambda x: x if truth(x) else b(v))(logical(a(v)))
         return left
 
     def both(self):
         left = self.negated()
         while self.take("and"):
             right = self.negated()
-            left = lambda v, a=left, b=right: (lambda x: b(v) if truth(x) else x)(a(v))
+            left = lambda v, a=left, b=right: (lambda x: b(v) if truth(x) else False if is_false_text(x) else x)(a(v))
         return left
 
     def negated(self):
@@ -254,9 +254,18 @@ def as_number(x):
     return x if number(x) and not isinstance(x, bool) else None
 
 
+def as_boolean(x):
+    """Returns the boolean that the string `x` spells, or None."""
+    words = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
+    return words.get(x.strip().lower(), {0: False, 1: True}.get(as_number(x)))
+
+
 def same(a, b):
-    """Whether a == b. A number and a string compare by value; two strings must be identical."""
+    """Whether a == b. A string compares with a number or a boolean by value; two strings must be identical."""
     if isinstance(a, str) != isinstance(b, str):
+        written, other = (a, b) if isinstance(a, str) else (b, a)
+        if isinstance(other, bool):
+            return as_boolean(written) is other
         return as_number(a) is not None and as_number(a) == as_number(b)
     return a == b
 
@@ -267,7 +276,25 @@ def in_order(a, b):
 
 
 def truth(x):
-    return bool(x)
+    return bool(x) and not is_false_text(x)
+
+
+def is_false_text(x):
+    return isinstance(x, str) and as_boolean(x) is False
+
+
+def logical(x):
+    """The left operand of `or`, whose right one may be a default."""
+    if is_false_text(x):
+        raise Unsure("a text that is false before `or`")
+    return x
+
+
+def same_fields(a, b):
+    """As `same`, in an expression, where two fields that spell one number differently are an error."""
+    if isinstance(a, str) and isinstance(b, str) and a != b and as_number(a) is not None and same(a, as_number(b)):
+        raise Unsure("two spellings of one number")
+    return same(a, b)
 
 
 def there(x):
@@ -322,11 +349,11 @@ def arithmetic(sign, a, b):
 def compare(sign, a, b):
     a, b = there(a), there(b)
     if sign in ("==", "!="):
-        return same(a, b) == (sign == "==")
+        return same_fields(a, b) == (sign == "==")
     if sign in ("in", "not in"):
         if isinstance(b, str) and not isinstance(a, str) or not isinstance(b, (str, list, dict)):
             raise Unsure("`in` of other kinds")
-        found = any(same(a, item) for item in b) if isinstance(b, list) else a in b
+        found = any(same_fields(a, item) for item in b) if isinstance(b, list) else a in b
         return found == (sign == "in")
     if isinstance(a, str) and isinstance(b, str):
         a, b = in_order(a, b)

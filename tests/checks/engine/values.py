@@ -60,7 +60,7 @@ def json_text(x):
 
 def equal(a, b):
     """Equality in which booleans are not numbers."""
-    return same(a, b) and isinstance(a, bool) == isinstance(b, bool)
+    return same(a, b) and (isinstance(a, bool) == isinstance(b, bool) or isinstance(a, str) or isinstance(b, str))
 
 
 def matches(operator, a, b):

@@ -52,7 +52,7 @@ pub(super) fn workflows(
 fn is_abstract_pipeline(file: &Path) -> bool {
     let document = store::read_text(file).and_then(|text| Value::from_json(&text));
     document.is_ok_and(|document| {
-        is_pipeline(&document) && document.get("abstract").is_some_and(Value::is_truthy)
+        is_pipeline(&document) && document.get("abstract").is_some_and(Value::is_truthy_in_python)
     })
 }
 

@@ -6,7 +6,7 @@ use crate::{
     Value,
     columns::{Cell, Decimal},
     expr::budget::LARGE_TEXT_BYTES,
-    reading::{Number, text_equal},
+    reading::{Number, is_respelled, parse_boolean, text_equal},
     value::{
         comparison::text_order,
         order_check::{number_to_match, record_unordered},
@@ -42,6 +42,8 @@ pub(super) enum ExprNode {
     Binary(BinaryOperator, Box<[ExprNode; 2]>),
     And(Box<[ExprNode; 2]>),
     Or(Box<[ExprNode; 2]>),
+    /// An `or` that supplies a default, and keeps every text that is not empty.
+    OrElse(Box<[ExprNode; 2]>),
     /// All comparisons of a chain such as `a < b < c`.
     All(Vec<ExprNode>),
     /// Whether the value equals an item of the list.
@@ -126,10 +128,16 @@ impl ExprNode {
             }
             Self::Unary(op, operand) => op.apply(eval(operand)?),
             Self::Binary(op, operands) => op.apply(eval(&operands[0])?, eval(&operands[1])?),
-            Self::And(operands) => {
-                let left = eval(&operands[0])?;
-                if left.is_truthy() { eval(&operands[1]) } else { Some(left) }
-            }
+            Self::And(operands) => match eval(&operands[0])? {
+                left if left.is_truthy() => eval(&operands[1]),
+                Cell::Text(text) if !text.is_empty() => Some(Cell::Bool(false)),
+                left => Some(left),
+            },
+            Self::OrElse(operands) => match eval(&operands[0])? {
+                Cell::Text(text) if !text.is_empty() => Some(Cell::Text(text)),
+                left if left.is_truthy() => Some(left),
+                _ => eval(&operands[1]),
+            },
             Self::Or(operands) => {
                 let left = eval(&operands[0])?;
                 if left.is_truthy() { Some(left) } else { eval(&operands[1]) }
@@ -240,7 +248,12 @@ impl ArithmeticOperator {
 #[inline]
 fn equal(a: Cell<'_>, b: Cell<'_>) -> Option<bool> {
     Some(match (a, b) {
+        // The engine refuses these between two fields.
+        (Cell::Text(a), Cell::Text(b)) if is_respelled(a, b) => return None,
         (Cell::Text(a), Cell::Text(b)) => text_equal(a, b),
+        (Cell::Text(text), Cell::Bool(truth)) | (Cell::Bool(truth), Cell::Text(text)) => {
+            parse_boolean(text) == Some(truth)
+        }
         (Cell::Int(a), Cell::Int(b)) => a == b,
         (Cell::Bool(a), Cell::Bool(b)) => a == b,
         (Cell::Null, Cell::Null) => true,

@@ -45,6 +45,8 @@ fn pairs() -> Columns {
         "1e3",
         "2,5",
         "ab",
+        "off",
+        "TRUE",
         "äb",
         "inf",
         "30 °C",
@@ -169,6 +171,9 @@ fn each_operator_matches_the_engine_for_every_pair_of_values() {
         "a is endingwith(b)",
         "0 < a <= b",
         "a if b else 'x'",
+        "a or b or 'x'",
+        "(a and b) or 7",
+        "a == '007'",
     ];
     for source in OPERATORS.map(|op| format!("a {op} b")).iter().map(String::as_str).chain(others) {
         assert!(

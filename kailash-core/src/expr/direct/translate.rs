@@ -102,6 +102,7 @@ impl Translator {
                 UnaryOpKind::Not => unary(UnaryOperator::Not, self.node(&op.expr)?),
                 UnaryOpKind::Neg => unary(UnaryOperator::Negate, self.operand(&op.expr)?),
             },
+            Expr::BinOp(op) if op.is_default() => self.alternatives(expr)?,
             Expr::BinOp(op) => self.binary(op.op, &op.left, &op.right)?,
             Expr::Compare(chain) => {
                 let mut left = &chain.expr;
@@ -135,6 +136,19 @@ impl Translator {
             },
             _ => return None,
         })
+    }
+
+    /// Translates `a or b or 'unknown'`.
+    fn alternatives(&mut self, chain: &Expr<'_>) -> Option<ExprNode> {
+        let Expr::BinOp(op) = chain else { return self.node(chain) };
+        if !matches!(op.op, BinOpKind::Or) || self.depth == MAX_DEPTH {
+            return self.node(chain);
+        }
+
+        self.depth += 1;
+        let operands = self.alternatives(&op.left).zip(self.node(&op.right));
+        self.depth -= 1;
+        Some(ExprNode::OrElse(Box::new(operands?.into())))
     }
 
     fn filter(&mut self, filter: &Filter<'_>) -> Option<ExprNode> {
@@ -221,7 +235,11 @@ impl Translator {
         let may_be_literal = |node: &ExprNode| {
             matches!(
                 node,
-                ExprNode::Constant(Value::Str(_)) | ExprNode::And(_) | ExprNode::Or(_) | ExprNode::If(_)
+                ExprNode::Constant(Value::Str(_))
+                    | ExprNode::And(_)
+                    | ExprNode::Or(_)
+                    | ExprNode::OrElse(_)
+                    | ExprNode::If(_)
             )
         };
         self.node(expr).filter(|node| !may_be_literal(node))

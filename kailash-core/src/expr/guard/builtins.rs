@@ -20,7 +20,7 @@ use crate::expr::{
     library::{Arguments, bind_optional, bytes, durations, formats, lists, numbers, patterns, text, time},
     limits, misses,
     operators::{self, invalid_operation},
-    output, sorting, url,
+    output, sorting, truth, url,
 };
 
 /// The maximum number of initial entries in a namespace. The engine copies the names whenever it needs the length.
@@ -84,8 +84,8 @@ pub(super) fn install(environment: &mut Environment<'_>) {
             "any": lists::any, "all": lists::all, "enumerate": lists::enumerate, "flatten": lists::flatten,
             "average" | "mean": numbers::average, "median": numbers::median,
         }
-        CallCost::Items(1) => { "select": filters::select, "reject": filters::reject, "map": filters::map }
-        CallCost::Items(2) => { "selectattr": filters::selectattr, "rejectattr": filters::rejectattr }
+        CallCost::Items(1) => { "select": truth::select, "reject": truth::reject, "map": filters::map }
+        CallCost::Items(2) => { "selectattr": truth::selectattr, "rejectattr": truth::rejectattr }
         CallCost::AllItems => { "chain": filters::chain, "zip": filters::zip, "combine": lists::combine }
         CallCost::Custom(charge_join) => { "join": limits::join }
         CallCost::Custom(charge_reverse) => { "reverse" | "reversed": lists::reverse }
@@ -126,6 +126,7 @@ pub(super) fn install(environment: &mut Environment<'_>) {
         });
     }
     install_constant(environment);
+    truth::install(environment);
 }
 
 /// Registers the constant-time filters and tests, and `attr`, which is an index operation.

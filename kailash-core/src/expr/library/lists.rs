@@ -9,6 +9,7 @@ use super::{Arguments, bad_value, bind, defined};
 use crate::expr::{
     budget, guard, misses,
     operators::{equal, items},
+    truth::holds,
 };
 
 pub(in crate::expr) fn list(state: &State<'_, '_>, value: Value) -> Result<Value, Error> {
@@ -42,11 +43,11 @@ pub(in crate::expr) fn reverse(value: &Value) -> Result<Value, Error> {
 }
 
 pub(in crate::expr) fn any(list: &Value) -> Result<bool, Error> {
-    Ok(items(list)?.iter().any(Value::is_true))
+    items(list)?.iter().try_fold(false, |any, item| Ok(any || holds(item)?))
 }
 
 pub(in crate::expr) fn all(list: &Value) -> Result<bool, Error> {
-    Ok(items(list)?.iter().all(Value::is_true))
+    items(list)?.iter().try_fold(true, |all, item| Ok(all && holds(item)?))
 }
 
 pub(in crate::expr) fn enumerate(list: &Value, arguments: Arguments) -> Result<Vec<Value>, Error> {
@@ -135,5 +136,5 @@ pub(in crate::expr) fn index(container: &Value, wanted: &Value) -> Result<usize,
 }
 
 pub(in crate::expr) fn iif(condition: &Value, if_true: Value, if_false: Value) -> Result<Value, Error> {
-    Ok(if defined(condition)?.is_true() { if_true } else { if_false })
+    Ok(if holds(defined(condition)?)? { if_true } else { if_false })
 }

@@ -6,7 +6,10 @@ use minijinja::{Error, State, Value, filters, value::Kwargs};
 use minijinja_contrib::filters as contrib;
 
 use super::{Arguments, bad_value, bind, bytes, or_default};
-use crate::expr::{budget, convert::to_jinja, guard::check_text_len, limits, operators::invalid_operation};
+use crate::{
+    expr::{budget, convert::to_jinja, guard::check_text_len, limits, operators::invalid_operation},
+    reading::parse_boolean,
+};
 
 /// The most memory that one byte of JSON needs when it is parsed, as in `[[],[]]`.
 const BYTES_PER_JSON_BYTE: usize = 32;
@@ -115,9 +118,8 @@ pub(in crate::expr) fn bool(
     arguments: Arguments,
 ) -> Result<Value, Error> {
     let options = bind(&["default"], arguments)?;
-    match value.as_str().map(|text| text.trim().to_ascii_lowercase()).as_deref() {
-        Some("true" | "yes" | "on" | "1") => Ok(true.into()),
-        Some("false" | "no" | "off" | "0") => Ok(false.into()),
+    match value.as_str().map(parse_boolean) {
+        Some(Some(truth)) => Ok(truth.into()),
         other if (other.is_some() || value.is_none()) && options.has("default") => options.get("default"),
         _ => filters::bool(state, value).map(Value::from),
     }

@@ -65,10 +65,10 @@ impl SourcePrinter {
         std::mem::replace(&mut self.fuel.uncharged, outside)
     }
 
-    /// Writes an expression that a run may skip, such as the right side of `and`.
-    pub(super) fn skippable(&mut self, expr: &Expr<'_>, min_precedence: u8) {
+    /// Calls `write` for an expression that a run may skip, such as the right side of `and`.
+    pub(super) fn skippable(&mut self, write: impl FnOnce(&mut Self)) {
         let before = self.fuel.uncharged;
-        self.expr(expr, min_precedence);
+        write(self);
         self.fuel.make_skippable_since(before);
     }
 
@@ -110,7 +110,7 @@ impl SourcePrinter {
 
     /// Writes the condition of `for .. if`, which the engine evaluates for each item, also for those that it rejects.
     pub(super) fn loop_condition(&mut self, entry: Instructions, condition: &Expr<'_>) {
-        let own = self.measured(|printer| printer.expr(condition, precedence::FILTERED));
+        let own = self.measured(|printer| printer.condition(condition, precedence::FILTERED));
         self.push(&format!("|_ran({})", entry.plus(own).charge()));
     }
 

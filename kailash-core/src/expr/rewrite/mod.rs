@@ -8,6 +8,7 @@
 //! can. Operators whose cost depends on their operands also become calls: see `bounded`.
 
 mod bounded;
+mod conditions;
 mod fuel;
 mod origin;
 mod precedence;
@@ -23,15 +24,16 @@ use self::{
     origin::{OperandOrigin, OriginCache},
 };
 use super::{
+    TextRules,
     catalog::CallKind,
     library::time,
-    syntax::tree::{BinOpKind, Compare, CompareOpKind, Expr, UnaryOpKind},
+    syntax::tree::{BinOp, BinOpKind, Compare, CompareOpKind, Expr, UnaryOpKind},
     variables::GLOBALS,
 };
 
 /// Returns the source of `parsed`, rewritten to follow the comparison rule for text and numbers.
-pub(super) fn expression(parsed: &Expr<'_>) -> String {
-    let mut printer = SourcePrinter::default();
+pub(super) fn expression(parsed: &Expr<'_>, rules: TextRules) -> String {
+    let mut printer = SourcePrinter { rules, ..SourcePrinter::default() };
     printer.expr(parsed, precedence::IF);
     printer.out
 }
@@ -40,6 +42,7 @@ pub(super) fn expression(parsed: &Expr<'_>) -> String {
 struct SourcePrinter {
     out: String,
     line: usize,
+    rules: TextRules,
     origins: OriginCache,
     fuel: FuelMeter,
     /// The number of enclosing blocks that may capture their output in memory.
@@ -56,6 +59,7 @@ impl Default for SourcePrinter {
         Self {
             out: String::new(),
             line: 1,
+            rules: TextRules::Own,
             origins: OriginCache::default(),
             fuel: FuelMeter::default(),
             captures: 0,
@@ -103,7 +107,7 @@ impl SourcePrinter {
             Expr::UnaryOp(op) => match op.op {
                 UnaryOpKind::Not => {
                     self.push("not ");
-                    self.expr(&op.expr, precedence::NOT);
+                    self.condition(&op.expr, precedence::NOT);
                 }
                 UnaryOpKind::Neg => {
                     self.push("-");
@@ -137,16 +141,16 @@ impl SourcePrinter {
                 (BinOpKind::Mul, _) if !self.origins.is_number(expr) => {
                     self.binary_filter(&op.left, "_product(", &op.right);
                 }
-                _ => self.binary(op.op, &op.left, &op.right),
+                _ => self.binary(op),
             },
             Expr::Compare(compare) => self.chain(compare),
             Expr::Choice(choice) => {
-                self.skippable(&choice.true_expr, precedence::OR);
+                self.skippable(|printer| printer.expr(&choice.true_expr, precedence::OR));
                 self.push(" if ");
-                self.expr(&choice.test_expr, precedence::OR);
+                self.condition(&choice.test_expr, precedence::OR);
                 if let Some(other) = &choice.false_expr {
                     self.push(" else ");
-                    self.skippable(other, precedence::IF);
+                    self.skippable(|printer| printer.expr(other, precedence::IF));
                 }
             }
             Expr::Filter(filter) => {
@@ -156,14 +160,9 @@ impl SourcePrinter {
                 }
                 self.advance_to_line(filter.line);
                 self.push(filter.name);
-                self.arguments(&filter.args);
+                self.filter_arguments(filter);
             }
-            Expr::Test(test) => {
-                self.expr(&test.expr, precedence::FILTERED);
-                self.push(" is ");
-                self.push(test.name);
-                self.arguments(&test.args);
-            }
+            Expr::Test(test) => self.named_test(test),
             Expr::GetAttr(attribute)
                 if time::FIELDS.contains(&attribute.name) && !self.origins.is_input(&attribute.expr) =>
             {
@@ -245,29 +244,26 @@ impl SourcePrinter {
         }
     }
 
-    fn binary(&mut self, op: BinOpKind, left: &Expr<'_>, right: &Expr<'_>) {
-        let (symbol, precedence) = match op {
-            BinOpKind::Eq => return self.test(left, "_eq", right),
-            BinOpKind::Ne => return self.test(left, "_ne", right),
-            BinOpKind::Lt => return self.test(left, "_lt", right),
-            BinOpKind::Lte => return self.test(left, "_le", right),
-            BinOpKind::Gt => return self.test(left, "_gt", right),
-            BinOpKind::Gte => return self.test(left, "_ge", right),
-            BinOpKind::In => return self.test(left, "_in", right),
-            BinOpKind::And => (" and ", precedence::AND),
-            BinOpKind::Or => (" or ", precedence::OR),
-            BinOpKind::Concat => return self.concat(left, right),
-            BinOpKind::Add => return self.arithmetic(left, " + ", right, precedence::SUM),
-            BinOpKind::Sub => return self.arithmetic(left, " - ", right, precedence::SUM),
-            BinOpKind::Mul => return self.arithmetic(left, " * ", right, precedence::PRODUCT),
-            BinOpKind::Div => return self.arithmetic(left, " / ", right, precedence::PRODUCT),
-            BinOpKind::FloorDiv => return self.arithmetic(left, " // ", right, precedence::PRODUCT),
-            BinOpKind::Rem => return self.arithmetic(left, " % ", right, precedence::PRODUCT),
-            BinOpKind::Pow => return self.arithmetic(left, " ** ", right, precedence::POWER),
-        };
-        self.expr(left, precedence);
-        self.push(symbol);
-        self.skippable(right, precedence + 1);
+    fn binary(&mut self, binary: &BinOp<'_>) {
+        let BinOp { op, left, right } = binary;
+        match op {
+            BinOpKind::Eq => self.test(left, CompareOpKind::Eq, right),
+            BinOpKind::Ne => self.test(left, CompareOpKind::Ne, right),
+            BinOpKind::Lt => self.test(left, CompareOpKind::Lt, right),
+            BinOpKind::Lte => self.test(left, CompareOpKind::Lte, right),
+            BinOpKind::Gt => self.test(left, CompareOpKind::Gt, right),
+            BinOpKind::Gte => self.test(left, CompareOpKind::Gte, right),
+            BinOpKind::In => self.test(left, CompareOpKind::In, right),
+            BinOpKind::And | BinOpKind::Or => self.logic(binary),
+            BinOpKind::Concat => self.concat(left, right),
+            BinOpKind::Add => self.arithmetic(left, " + ", right, precedence::SUM),
+            BinOpKind::Sub => self.arithmetic(left, " - ", right, precedence::SUM),
+            BinOpKind::Mul => self.arithmetic(left, " * ", right, precedence::PRODUCT),
+            BinOpKind::Div => self.arithmetic(left, " / ", right, precedence::PRODUCT),
+            BinOpKind::FloorDiv => self.arithmetic(left, " // ", right, precedence::PRODUCT),
+            BinOpKind::Rem => self.arithmetic(left, " % ", right, precedence::PRODUCT),
+            BinOpKind::Pow => self.arithmetic(left, " ** ", right, precedence::POWER),
+        }
     }
 
     /// Writes a sum of strings. Literal text anywhere in `year + month + '-01'` turns the whole chain into a
@@ -297,8 +293,9 @@ impl SourcePrinter {
         self.push(")");
     }
 
-    /// Writes `left is name(right)`.
-    fn test(&mut self, left: &Expr<'_>, name: &str, right: &Expr<'_>) {
+    /// Writes a comparison as `left is name(right)`.
+    fn test(&mut self, left: &Expr<'_>, op: CompareOpKind, right: &Expr<'_>) {
+        let name = self.test_name(left, op, right);
         self.expr(left, precedence::FILTERED);
         self.push(" is ");
         self.push(name);
@@ -331,46 +328,35 @@ impl SourcePrinter {
 
     /// Writes `a < b < c`, which the engine would compare by its own rules.
     fn chain(&mut self, compare: &Compare<'_>) {
+        let mut left = &compare.expr;
         if !precedence::is_joined(compare) {
             // Write each operand once: a large operand in the middle could otherwise grow exponentially.
             self.filter_call("", &compare.expr, "_chain(");
             for op in &compare.ops {
+                let name = self.test_name(left, op.op, &op.expr);
                 self.push("\"");
-                self.push(test_name(op.op));
+                self.push(name);
                 self.push("\", ");
                 self.expr(&op.expr, precedence::IF);
                 self.push(", ");
+                left = &op.expr;
             }
             return self.push(")");
         }
-        let mut left = &compare.expr;
         for (index, op) in compare.ops.iter().enumerate() {
             self.push(if index == 0 { "" } else { " and " });
             let negated = matches!(op.op, CompareOpKind::NotIn);
             self.push(if negated { "not " } else { "" });
-            self.test(left, if negated { "_in" } else { test_name(op.op) }, &op.expr);
+            self.test(left, if negated { CompareOpKind::In } else { op.op }, &op.expr);
             left = &op.expr;
         }
-    }
-}
-
-fn test_name(op: CompareOpKind) -> &'static str {
-    match op {
-        CompareOpKind::Eq => "_eq",
-        CompareOpKind::Ne => "_ne",
-        CompareOpKind::Lt => "_lt",
-        CompareOpKind::Lte => "_le",
-        CompareOpKind::Gt => "_gt",
-        CompareOpKind::Gte => "_ge",
-        CompareOpKind::In => "_in",
-        CompareOpKind::NotIn => "_not_in",
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::expression;
-    use crate::expr::syntax::parse_expression;
+    use crate::expr::{TextRules, syntax::parse_expression};
 
     #[test]
     fn operators_become_calls_where_data_may_be_text() {
@@ -382,22 +368,22 @@ mod tests {
             ("'-' * n", "\"-\"|_repeat(n|_num())"),
             ("a + b + '-01'", "a|_joined(b, \"-01\", )"),
             ("'a' + (b + c)", "\"a\"|_joined(b|_add(c), )"),
-            ("('0' if a else '') + b", "(\"0\" if a else \"\")|_joined(b, )"),
-            ("a + ('0' + b if c else b)", "a|_joined(\"0\"|_joined(b, ) if c else b, )"),
-            ("(a if a else '-') * 2 + 1", "(a if a else \"-\")|_times(2)|_plus(1)"),
+            ("('0' if a else '') + b", "(\"0\" if a|_truth() else \"\")|_joined(b, )"),
+            ("a + ('0' + b if c else b)", "a|_joined(\"0\"|_joined(b, ) if c|_truth() else b, )"),
+            ("(a if a else '-') * 2 + 1", "(a if a|_truth() else \"-\")|_times(2)|_plus(1)"),
             ("-x ** 2", "-(x|_num()) ** 2"),
-            ("not a in b or c", "not a is _in(b) or c"),
+            ("not a in b or c", "not a is _in_fields(b) or c"),
             ("0 < x <= 10", "0 is _lt(x) and x is _le(10)"),
             ("0 < x|length < 9", "0|_chain(\"_lt\", x|length(), \"_lt\", 9, )"),
-            ("(a if b else c).d[1:][0]", "((a if b else c).d|_slice(1, none, none))[0]"),
+            ("(a if b else c).d[1:][0]", "((a if b|_truth() else c).d|_slice(1, none, none))[0]"),
             ("a ~ b ~ xs[i]", "a|_concat(b, xs|_item(i), )"),
             ("[1] + xs", "[1]|_plus(xs)"),
             ("xs|length * 2 + 1", "xs|length() * 2 + 1"),
             ("x is defined and x is not none", "x is defined() and not x is none()"),
-            ("(a and b) is _lt(3)", "(a and b) is _lt(3)"),
+            ("(a and b) is _lt(3)", "(a|_truth() and b) is _lt(3)"),
             ("{'a': 1.0, \"b\\n\": [(1,), ()]}", "{\"a\": 1.0, \"b\\n\": [(1,), ()], }"),
         ] {
-            assert_eq!(expression(&parse_expression(source).unwrap()), expected, "{source}");
+            assert_eq!(expression(&parse_expression(source).unwrap(), TextRules::Own), expected, "{source}");
         }
     }
 }

@@ -193,14 +193,14 @@ impl SourcePrinter {
     fn if_block(&mut self, block: &IfBlock<'_>) {
         let before = self.origins.names();
         self.open_tag("if ", block.first.line);
-        self.expr(&block.first.condition, precedence::OR);
+        self.condition(&block.first.condition, precedence::OR);
         self.push(" %}");
         self.branch(&block.first.body);
         let mut names = self.origins.replace_names(before.clone());
 
         for Branch { condition, body, line } in &block.elifs {
             self.open_tag("elif ", *line);
-            self.skippable(condition, precedence::OR);
+            self.skippable(|printer| printer.condition(condition, precedence::OR));
             self.push(" %}");
             self.branch(body);
             names = merge_branches(&names, &self.origins.replace_names(before.clone()));
@@ -225,7 +225,7 @@ impl SourcePrinter {
             self.target(&parameter.name);
             if let Some(default) = &parameter.default {
                 self.push("=");
-                self.skippable(default, precedence::IF);
+                self.skippable(|printer| printer.expr(default, precedence::IF));
             }
         }
         self.push(")");
@@ -292,7 +292,7 @@ mod tests {
     #[test]
     fn statements_round_trip_unchanged() {
         for source in [
-            "a\n{{ x }}\n\n{% if a %}1{% elif b %}2{% else %}3{% endif %}",
+            "a\n{{ x }}\n\n{% if a is none() %}1{% elif b is none() %}2{% else %}3{% endif %}",
             "{% set a = 1 %}{% set b = a %}{% set c %}x{% endset %}{% with d = 2, e = 3 %}{{ d }}{% endwith %}",
             "{% filter upper() %}x{% endfilter %}{% raw %}{{ x }}{% endraw %}",
         ] {
@@ -304,7 +304,7 @@ mod tests {
     fn loop_charges_its_condition_and_each_pass() {
         assert_eq!(
             template("{% for x in xs if x recursive %}{{ x }}{% else %}-{% endfor %}"),
-            "{% for x in xs if x|_ran(3) recursive %}{{ x }}{% if 0|_ran(4) %}{% endif %}{% else %}-{% endfor %}"
+            "{% for x in xs if x|_truth()|_ran(3) recursive %}{{ x }}{% if 0|_ran(4) %}{% endif %}{% else %}-{% endfor %}"
         );
     }
 
@@ -315,7 +315,7 @@ mod tests {
         assert_eq!(template("a\n"), "a");
         assert_eq!(
             template("{% if a -%}\n\n b {%- endif %}{{\n c }}"),
-            "{% if a %}b{% endif %}{{ \n\n\nc }}"
+            "{% if a|_truth() %}b{% endif %}{{ \n\n\nc }}"
         );
     }
 }

@@ -1,6 +1,6 @@
 //! The syntax tree. A node has its `line` if the rewritten source must keep it there, for the places of errors.
 
-use minijinja::Value;
+use minijinja::{Value, value::ValueKind};
 
 pub(in crate::expr) enum Expr<'s> {
     Var(Var<'s>),
@@ -45,6 +45,21 @@ pub(in crate::expr) struct BinOp<'s> {
     pub op: BinOpKind,
     pub left: Expr<'s>,
     pub right: Expr<'s>,
+}
+
+impl BinOp<'_> {
+    /// Whether this is `x or 'unknown'`, which supplies a default and is no condition: the right side is a literal other
+    /// than a boolean, or a joined text.
+    pub(in crate::expr) fn is_default(&self) -> bool {
+        let is_literal = match &self.right {
+            Expr::Const(constant) => constant.kind() != ValueKind::Bool,
+            Expr::List(_) | Expr::Tuple(_) | Expr::Map(_) => true,
+            Expr::UnaryOp(sign) => matches!((sign.op, &sign.expr), (UnaryOpKind::Neg, Expr::Const(_))),
+            Expr::BinOp(other) => matches!(other.op, BinOpKind::Concat),
+            _ => false,
+        };
+        is_literal && matches!(self.op, BinOpKind::Or)
+    }
 }
 
 #[derive(Clone, Copy)]

@@ -105,6 +105,25 @@ fn sorting_orders_values_by_kind() {
 }
 
 #[test]
+fn text_equals_the_boolean_that_it_spells() {
+    assert!(NUMBER.equal(&value!("TRUE"), &value!(true)));
+    assert!(NUMBER.equal(&value!(false), &value!("0")));
+    assert!(!NUMBER.equal(&value!("STOPPED"), &value!(true)));
+    assert!(!Comparison::Text.equal(&value!("true"), &value!(true)));
+}
+
+#[test]
+fn code_is_not_stored_as_a_number() {
+    for text in ["519302E4", "519302e4", "1E5", "01067", "+4179", "1234567890123456789012", "1,250"] {
+        assert_eq!(stored_number(text), None, "{text}");
+    }
+    for text in ["1500", " 1500 ", "1500,0", "1.5E3", "15E+2", "1,500.00"] {
+        assert_eq!(stored_number(text), Some(value!(1500)), "{text}");
+    }
+    assert_eq!(stored_number("1e6"), Some(value!(1_000_000)));
+}
+
+#[test]
 fn plain_number_accepts_only_lossless_text() {
     for (text, number) in
         [("7", value!(7)), ("-10.50", value!(-10.5)), ("0", value!(0)), ("0.25", value!(0.25))]
@@ -126,38 +145,6 @@ fn plain_number_accepts_only_lossless_text() {
     ] {
         assert_eq!(plain_number(text), None, "{text}");
     }
-}
-
-#[test]
-fn keys_are_equal_across_numbers_and_their_plain_text() {
-    let key = |value: Value| key_text(&value).unwrap();
-    assert_eq!(key(value!(7)), key(value!("7")));
-    assert_eq!(key(value!(7.0)), key(value!("7")));
-    assert_eq!(key(value!(7)), key(value!("7.0")));
-    assert_ne!(key(value!(7)), key(value!("007")));
-    assert_ne!(key(value!(null)), key(value!("null")));
-}
-
-#[test]
-fn matching_form_is_the_same_for_all_spellings_of_a_number() {
-    let form = |value: Value| matching_form(&value).map(|form| form.to_json().unwrap());
-    for spelling in [value!(1.0), value!("1"), value!("1.0")] {
-        assert_eq!(form(spelling).unwrap(), "1");
-    }
-    assert_eq!(form(value!(["a", "2.50", {"id": 1.0}])).unwrap(), r#"["a",2.5,{"id":1}]"#);
-
-    for unchanged in
-        [value!(1), value!(2.5), value!("01"), value!("1E5"), value!("10.100.200"), value!(["a", 1])]
-    {
-        assert_eq!(form(unchanged), None);
-    }
-}
-
-#[test]
-fn point_in_a_key_puts_no_decimal_comma_in_doubt() {
-    let mut warnings = DataWarnings::default();
-    warnings.collect(|| (matching_form(&value!("1.250")), parse_number("7,5")));
-    assert!(warnings.find("compare.separators").is_none());
 }
 
 fn any_value() -> impl Strategy<Value = Value> {
@@ -211,7 +198,8 @@ proptest! {
         if let Some(order) = by.order(&a, &b).filter(|_| !numbers_first) {
             prop_assert_eq!(order, SortKey::new(by, &a).cmp(&SortKey::new(by, &b)));
         }
-        if by.equal(&a, &b) && !a.is_null() && a.as_list().is_none() {
+        let has_order = !a.is_null() && a.as_list().is_none() && a.as_bool().is_some() == b.as_bool().is_some();
+        if by.equal(&a, &b) && has_order {
             prop_assert_eq!(by.order(&a, &b), Some(Ordering::Equal));
         }
     }

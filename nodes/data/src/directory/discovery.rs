@@ -102,7 +102,7 @@ impl NodeType for FileDiscovery {
             if native_keys.iter().any(|key| config.get(key).is_some() || config.has_input(key)) {
                 return;
             }
-            if config.take("include_checksums").is_some_and(|value| value.is_truthy()) {
+            if config.take("include_checksums").is_some_and(|value| value.is_truthy_in_python()) {
                 config.refuse(
                     "include_checksums",
                     "`include_checksums` cannot be `true`: checksums are not supported",

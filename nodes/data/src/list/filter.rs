@@ -354,6 +354,18 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn texts_that_are_false_do_not_match() {
+        let data = value!([{"released": "true"}, {"released": "FALSE"}, {"released": "0"}]);
+        for config in [
+            value!({"condition": "released"}),
+            value!({"condition": "released == true"}),
+            value!({"field": "released", "value": true}),
+        ] {
+            assert_eq!(filter(config, data.clone()).await.unwrap(), value!([{"released": "true"}]));
+        }
+    }
+
+    #[tokio::test]
     async fn run_parameters_override_the_config() {
         let config = value!({"field": "value", "operator": ">=", "value": 10});
         let inputs = value!({"data": (rows()), "operator": "<"});

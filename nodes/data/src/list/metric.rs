@@ -16,7 +16,7 @@ use kailash_core::{
     data_warnings::record,
     node::Role,
     order_check::{READING_HINT, record_unreadable, resembles_measure},
-    reading::{as_number, is_missing_marker, parse_number, plain_number},
+    reading::{as_number, is_missing_marker, parse_number, stored_number},
 };
 use kailash_nodes_kit::field::Field;
 use schemars::JsonSchema;
@@ -335,10 +335,7 @@ impl Accumulator {
             Self::Moments { .. } | Self::Unknown => Value::Null,
             // Text is converted to a number only if the conversion is lossless.
             Self::Extreme { best: Some(Value::Str(text)), .. } => {
-                let regional = || {
-                    parse_number(&text).filter(|_| text.contains(',') && text.len() <= f64::DIGITS as usize)
-                };
-                plain_number(&text).or_else(regional).unwrap_or(Value::Str(text))
+                stored_number(&text).unwrap_or(Value::Str(text))
             }
             Self::Extreme { best, .. } => best.into(),
             Self::First(value) | Self::Last(value) => value.into(),

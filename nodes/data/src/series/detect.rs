@@ -167,12 +167,8 @@ impl KeyedLogic for DetectLogic {
     }
 
     fn on_item(&self, slot: &mut Option<Self::State>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
-        let is_true = |flag: &Value| {
-            flag.as_str().map_or(flag.is_truthy(), |text| {
-                !matches!(&*text.trim().to_lowercase(), "" | "false" | "no" | "0")
-            })
-        };
-        if event.item.value.get(NO_PROBLEM).is_some_and(is_true) {
+        let is_set = |flag: &Value| flag.is_truthy() && !kailash_core::reading::is_gap(flag);
+        if event.item.value.get(NO_PROBLEM).is_some_and(is_set) {
             return self.dismiss(slot.as_mut(), event, out);
         }
         let value = read_number(&self.value, event)?;

@@ -5,11 +5,14 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use kailash_core::{Error, Result, Text, Value, columns::Cell, reading::is_missing_marker};
+use kailash_core::{
+    Error, Result, Text, Value,
+    columns::Cell,
+    reading::{is_missing_marker, parse_boolean},
+};
 
 use super::{
     number::{NumberFormat, ParsedNumber},
-    profile::parse_boolean,
     settings::ColumnType,
     time_column::TimeReader,
 };
@@ -132,7 +135,7 @@ impl Column {
     }
 
     pub(super) fn boolean(&self, text: &str) -> Result<Option<bool>> {
-        match parse_boolean(text.trim()) {
+        match parse_boolean(text) {
             None if !is_missing(text) => Err(self.type_error(text)),
             value => Ok(value),
         }

@@ -6,6 +6,7 @@
 use kailash_core::{
     Error, Result,
     columns::{Cell, Decimal},
+    reading::is_code,
 };
 use serde::{Deserialize, Serialize};
 
@@ -250,12 +251,7 @@ pub(super) fn has_non_numeric_prefix(text: &str) -> bool {
 
 /// Returns whether numeric `text` is an identifier: it has leading zeros, a plus sign or surrounding spaces.
 pub(super) fn is_identifier(text: &str) -> bool {
-    let digits = text.strip_prefix('-').unwrap_or(text).as_bytes();
-    match digits {
-        [b'0', next, ..] => next.is_ascii_digit(),
-        [b'+' | b' ', ..] | [.., b' '] => true,
-        _ => false,
-    }
+    is_code(text) || text.starts_with(['+', ' ']) || text.ends_with(' ')
 }
 
 /// Digits in groups of three without decimals, such as `12 345 678`.

@@ -80,14 +80,11 @@ impl Default for ColumnProfile {
     }
 }
 
-/// Parses a cell as a boolean.
-pub(super) fn parse_boolean(text: &str) -> Option<bool> {
+/// Returns whether `text` is a boolean as programs write it. Inference leaves words such as `NO` and `off` as they are,
+/// because they are also countries and states.
+fn is_written_boolean(text: &str) -> bool {
     // Match on bytes, which compiles to comparisons without a function call.
-    match text.as_bytes() {
-        b"true" | b"True" | b"TRUE" => Some(true),
-        b"false" | b"False" | b"FALSE" => Some(false),
-        _ => None,
-    }
+    matches!(text.as_bytes(), b"true" | b"True" | b"TRUE" | b"false" | b"False" | b"FALSE")
 }
 
 impl ColumnProfile {
@@ -162,7 +159,7 @@ impl ColumnProfile {
 
     #[inline]
     fn add_word(&mut self, text: &str) {
-        if parse_boolean(text).is_some() {
+        if is_written_boolean(text) {
             self.booleans += 1;
         } else if !self.has_words && is_missing_marker(text) {
             self.missing += 1;

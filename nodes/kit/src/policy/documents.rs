@@ -116,7 +116,7 @@ fn check_variables(environment: DeclaredValue<'_>, policy: &NodePolicy) -> Vec<R
 /// Checks `text`, which is `value` or an item of its list.
 fn check_text(value: DeclaredValue<'_>, text: &str, files: &FileAccess) -> Result<()> {
     let policy = &files.policy;
-    let is_set = |name: &str| value.sibling(name).is_some_and(Value::is_truthy);
+    let is_set = |name: &str| value.sibling(name).is_some_and(Value::is_truthy_in_python);
     match value.role {
         Role::CodeFile if is_set("artifact") => Ok(()),
         Role::ReadFile | Role::CodeFile => files.readable(text).map(drop),

@@ -91,7 +91,9 @@ impl FilterCriteria<'_> {
             return self.test_fields(data, &mut WorkBudget::default());
         };
         Ok(match condition.evaluate(&Map::from_iter([(Text::from("data"), data.clone())]))? {
-            Ok(value) => (value.is_truthy(), format!("Expression '{source}' = {}", python::to_text(&value)?)),
+            Ok(value) => {
+                (value.is_truthy_in_python(), format!("Expression '{source}' = {}", python::to_text(&value)?))
+            }
             Err(message) if self.is_lenient => {
                 (true, format!("Expression error (pass_if_missing): {message}"))
             }

@@ -70,7 +70,7 @@ fn coerce(data: &Value, schema: &Value) -> Result<Value> {
         (Some("boolean"), Value::Str(text)) => {
             matches!(text.to_lowercase().as_str(), "true" | "1" | "yes").into()
         }
-        (Some("boolean"), _) => data.is_truthy().into(),
+        (Some("boolean"), _) => data.is_truthy_in_python().into(),
         (Some("object"), Value::Map(map)) => {
             let entries = map.iter().map(|(name, value)| {
                 Ok((name.clone(), coerce(value, part("properties").get(name).unwrap_or(&Value::Null))?))

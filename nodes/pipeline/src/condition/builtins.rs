@@ -104,7 +104,7 @@ fn on_value(
 ) -> EvalResult<Value> {
     budget.scan(value.as_str().unwrap_or_default())?;
     match (name, value) {
-        ("bool", _) => Ok(value.is_truthy().into()),
+        ("bool", _) => Ok(value.is_truthy_in_python().into()),
         ("str", _) => budget.text(python::to_text(value)?),
         ("int", Value::Str(text)) if arguments.get(1, "base").is_some() => {
             let base = as_index(&arguments.get(1, "base").unwrap_or_default())?;
@@ -141,8 +141,8 @@ fn on_value(
             let start = arguments.get(1, "start").unwrap_or(Value::Int(0));
             items(value, budget)?.iter().try_fold(start, |sum, item| arithmetic("+", &sum, item, budget))
         }
-        ("any", _) => Ok(items(value, budget)?.iter().any(Value::is_truthy).into()),
-        ("all", _) => Ok(items(value, budget)?.iter().all(Value::is_truthy).into()),
+        ("any", _) => Ok(items(value, budget)?.iter().any(Value::is_truthy_in_python).into()),
+        ("all", _) => Ok(items(value, budget)?.iter().all(Value::is_truthy_in_python).into()),
         ("reversed", _) => {
             let reversed: Value = items(value, budget)?.iter().rev().cloned().collect();
             budget.container(reversed)
@@ -245,7 +245,7 @@ fn ordered(name: &str, arguments: &CallArguments, budget: &mut WorkBudget) -> Ev
         return found.map_or_else(|| raise(format!("{name}() arg is an empty sequence")), Ok);
     }
     // Reversing twice keeps equal items in their order.
-    let is_reversed = arguments.get(2, "reverse").is_some_and(|flag| flag.is_truthy());
+    let is_reversed = arguments.get(2, "reverse").is_some_and(|flag| flag.is_truthy_in_python());
     if is_reversed {
         pairs.reverse();
     }
@@ -286,7 +286,7 @@ fn combined(name: &str, arguments: &CallArguments, budget: &mut WorkBudget) -> E
         let result = apply(arguments.positional.first(), item, budget)?;
         if name == "map" {
             results.push(result);
-        } else if result.is_truthy() {
+        } else if result.is_truthy_in_python() {
             results.push(item.clone());
         }
     }

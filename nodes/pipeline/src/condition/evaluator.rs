@@ -73,12 +73,14 @@ impl<'a> TermEvaluator<'a> {
             Term::Name(name) => self.lookup(name),
             Term::Display(kind, terms) => self.display(*kind, terms),
             Term::Comprehension(kind, item, clauses) => self.comprehension(*kind, item, clauses, None),
-            Term::Unary("not", term) => self.operand(term).map(|operand| (!operand.is_truthy()).into()),
+            Term::Unary("not", term) => {
+                self.operand(term).map(|operand| (!operand.is_truthy_in_python()).into())
+            }
             Term::Unary(symbol, term) => operators::unary(symbol, &self.value(term)?).map(Operand::Data),
             Term::Binary(symbol, terms) => self.binary(symbol, terms),
             Term::Compare(first, chain) => self.compare(first, chain),
             Term::Conditional(terms) => {
-                let branch = if self.operand(&terms[0])?.is_truthy() { 1 } else { 2 };
+                let branch = if self.operand(&terms[0])?.is_truthy_in_python() { 1 } else { 2 };
                 self.operand(&terms[branch])
             }
             Term::Index(terms) => self.subscript(terms.as_slice()),
@@ -140,7 +142,7 @@ impl<'a> TermEvaluator<'a> {
         let Some((clause, inner)) = clauses.split_first() else {
             let value = self.value(item)?;
             self.budget.reserve_items(1)?;
-            found.has_stopped = found.stop_at == Some(value.is_truthy());
+            found.has_stopped = found.stop_at == Some(value.is_truthy_in_python());
             found.values.push(value);
             return Ok(());
         };
@@ -179,7 +181,7 @@ impl<'a> TermEvaluator<'a> {
 
     fn all_hold(&mut self, tests: &[Term]) -> EvalResult<bool> {
         for test in tests {
-            if !self.operand(test)?.is_truthy() {
+            if !self.operand(test)?.is_truthy_in_python() {
                 return Ok(false);
             }
         }
@@ -189,7 +191,11 @@ impl<'a> TermEvaluator<'a> {
     fn binary(&mut self, symbol: &str, [left, right]: &[Term; 2]) -> EvalResult<Operand> {
         let left = self.operand(left)?;
         if matches!(symbol, "and" | "or") {
-            return if left.is_truthy() == (symbol == "or") { Ok(left) } else { self.operand(right) };
+            return if left.is_truthy_in_python() == (symbol == "or") {
+                Ok(left)
+            } else {
+                self.operand(right)
+            };
         }
         let right = self.operand(right)?;
         operators::binary(symbol, left, right, &mut self.budget)

@@ -102,7 +102,7 @@ fn on_set(
     match Operand::set(&items(&arguments.required(0, name)?, budget)?, budget)? {
         Operand::Set(other) if symbol.len() == 1 => {
             let combined = combine_sets(symbol, &members, &other, budget)?;
-            Ok(if name == "isdisjoint" { (!combined.is_truthy()).into() } else { combined })
+            Ok(if name == "isdisjoint" { (!combined.is_truthy_in_python()).into() } else { combined })
         }
         other => compare(symbol, Operand::Set(members), other, budget).map(Operand::from),
     }

@@ -95,7 +95,7 @@ impl Condition {
     /// # Errors
     /// As [`Condition::evaluate`].
     pub(crate) fn holds(&self, variables: &Map) -> Result<bool> {
-        Ok(self.evaluate(variables)?.is_ok_and(|value| value.is_truthy()))
+        Ok(self.evaluate(variables)?.is_ok_and(|value| value.is_truthy_in_python()))
     }
 
     /// Returns the items for which the condition holds. It reads each under the name `item`.
@@ -120,7 +120,7 @@ impl Condition {
         let mut evaluator = TermEvaluator::new(variables, self.has_builtins);
         let test = |item: &Value| {
             evaluator.start_item(item);
-            Ok(self.run(&mut evaluator)?.ok().map(|value| value.is_truthy()))
+            Ok(self.run(&mut evaluator)?.ok().map(|value| value.is_truthy_in_python()))
         };
         items.iter().map(test).collect()
     }

@@ -50,9 +50,9 @@ impl Operand {
         }
     }
 
-    pub(super) fn is_truthy(&self) -> bool {
+    pub(super) fn is_truthy_in_python(&self) -> bool {
         match self {
-            Self::Data(value) => value.is_truthy(),
+            Self::Data(value) => value.is_truthy_in_python(),
             Self::Set(members) => !members.is_empty(),
             Self::Builtin(_) => true,
         }

@@ -19,7 +19,7 @@ pub(super) struct SchemaCheck {
 impl SchemaCheck {
     /// Compiles the schema in `settings`, if there is one. An invalid one is an error only if it is strict.
     pub(super) fn new(settings: &Map, issues: &mut Vec<Issue>) -> Result<Option<Self>> {
-        let is_strict = settings.get("strict").is_some_and(Value::is_truthy);
+        let is_strict = settings.get("strict").is_some_and(Value::is_truthy_in_python);
         match settings.get("schema").map(JsonSchemaCheck::compile).transpose() {
             Ok(schema) => Ok(schema.map(|schema| Self { schema, is_strict })),
             Err(error) if is_strict => Err(error.at("settings.schema")),

@@ -72,7 +72,7 @@ pub(super) fn open(node: &ControlNode, settings: &Map, inputs: &Inputs) -> Resul
 /// item that failed is null.
 pub(super) fn end_item(node: &ControlNode, inputs: &Inputs, _: &Context) -> Result<Outcome> {
     match node.halt(inputs)? {
-        Some(Halt::Error(_)) if !node.state("breaks", inputs).is_truthy() => {
+        Some(Halt::Error(_)) if !node.state("breaks", inputs).is_truthy_in_python() => {
             return Ok(outputs([Value::Null, Value::Null]));
         }
         Some(halt) => return Err(halt.into_break()),
@@ -102,7 +102,7 @@ pub(super) fn close(node: &ControlNode, inputs: &Inputs, _: &Context) -> Result<
             iterations.insert(format!("{id}_iter_{index}"), record.clone());
         }
     }
-    let collects = node.state("collects", inputs).is_truthy();
+    let collects = node.state("collects", inputs).is_truthy_in_python();
     let results = finished.iter().filter(|_| collects).filter_map(|item| item.get("result").cloned());
     let items = node.state("items", inputs);
     let selected = items.as_list().unwrap_or_default();

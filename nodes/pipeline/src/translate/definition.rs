@@ -111,7 +111,7 @@ impl Definition {
         if !name.is_empty() {
             check_name("pipeline", &name).map_err(|error| error.at("name"))?;
         }
-        if fields.get("abstract").is_some_and(Value::is_truthy) {
+        if fields.get("abstract").is_some_and(Value::is_truthy_in_python) {
             return Err(abstract_error(&format!("the pipeline `{name}`")).at("abstract"));
         }
         let dialect = dialect::detect(fields, entries(fields, "stages")?);
@@ -134,7 +134,7 @@ impl Definition {
                 stages.push(StageDefinition { place, ..stage });
             }
         }
-        let schema = |field| fields.get(field).filter(|schema| schema.is_truthy()).cloned();
+        let schema = |field| fields.get(field).filter(|schema| schema.is_truthy_in_python()).cloned();
         Ok(Self {
             name,
             version: text(fields, "version")?,
@@ -145,7 +145,7 @@ impl Definition {
             output_stage: text(fields, "output_stage_id")?.filter(|id| !id.is_empty()),
             input_schema: schema("input_schema"),
             output_schema: schema("output_schema"),
-            strict_schemas: fields.get("strict_schemas").is_some_and(Value::is_truthy),
+            strict_schemas: fields.get("strict_schemas").is_some_and(Value::is_truthy_in_python),
             sample_input: map(fields, "sample_input")?,
             warnings,
         })

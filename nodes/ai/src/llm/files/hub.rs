@@ -208,7 +208,7 @@ fn variable(name: &str) -> Option<String> {
 
 /// Returns the token that a login with Hugging Face's own client has stored. Blocks.
 fn login_token() -> Option<String> {
-    let is_on = |flag: String| ["1", "on", "true", "yes"].contains(&flag.to_ascii_lowercase().as_str());
+    let is_on = |flag: String| kailash_core::reading::parse_boolean(&flag) == Some(true);
     if variable("HF_HUB_DISABLE_IMPLICIT_TOKEN").is_some_and(is_on) {
         return None;
     }

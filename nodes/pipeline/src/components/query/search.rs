@@ -166,5 +166,5 @@ impl<'a> QuerySearch<'a> {
 
 /// Unlike in Python, 0 is true.
 fn is_true(value: &Value) -> bool {
-    value.as_f64().is_some() || value.is_truthy()
+    value.as_f64().is_some() || value.is_truthy_in_python()
 }

@@ -65,7 +65,7 @@ pub(super) fn message(
             }
             format!("does not match {}", quote(pattern))
         }
-        ("uniqueItems", Value::List(items)) if rule.is_truthy() => {
+        ("uniqueItems", Value::List(items)) if rule.is_truthy_in_python() => {
             let mut distinct = HashSet::new();
             for item in items.iter() {
                 let text = canonical(item)?;

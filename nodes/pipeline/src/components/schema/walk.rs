@@ -257,7 +257,7 @@ impl<'a> SchemaWalk<'a> {
             let is_declared = self.declares(check.schema, name)?;
             if !is_declared && check.rule.as_map().is_some() {
                 self.descend((check.rule, None), (value, Some(name.clone().into())), &mut check.violations)?;
-            } else if !is_declared && !check.rule.is_truthy() {
+            } else if !is_declared && !check.rule.is_truthy_in_python() {
                 extras.push(name);
             }
         }
