@@ -7,6 +7,7 @@ mod address;
 mod assignments;
 mod async_database;
 mod bulk_upsert;
+mod cell_reading;
 mod comparisons;
 mod confinement;
 mod connection;

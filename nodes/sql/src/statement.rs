@@ -161,13 +161,13 @@ impl SqlStatement {
         Ok(Self { placeholders, is_bulk: false, is_internal: true, ..Self::bulk(text, values) })
     }
 
-    /// Returns a copy that binds null to `placeholders`. Other uses of their parameters keep the value.
-    pub(crate) fn with_nulls(&self, placeholders: &[usize]) -> Self {
+    /// Returns a copy that binds other values to some placeholders. Other uses of their parameters keep the value.
+    pub(crate) fn with_values(&self, by_placeholder: Vec<(usize, Value)>) -> Self {
         let mut copy = self.clone();
-        for index in placeholders {
-            copy.placeholders[*index].1 = self.values.len();
+        for (index, value) in by_placeholder {
+            copy.placeholders[index].1 = copy.values.len();
+            copy.values.push(value);
         }
-        copy.values.push(Value::Null);
         copy
     }
 

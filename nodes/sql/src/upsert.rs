@@ -6,7 +6,10 @@
 
 use std::collections::HashSet;
 
-use kailash_core::{Error, Map, Result, Text, Value};
+use kailash_core::{
+    Error, Map, Result, Text, Value,
+    data_warnings::{DataWarnings, SEPARATORS},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -157,31 +160,39 @@ impl UpsertTable {
         Ok((dialect == Dialect::Postgres && self.on_conflict == OnConflict::Update).then_some(key))
     }
 
-    /// Sets the cells to null for which `is_missing` holds, given the index of their column.
+    /// Replaces each cell for which `convert` has a value, given the index of its column.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `sql.rows`, for such a cell in a key column.
-    pub(crate) fn clear_cells(
+    /// Kind `Invalid`: code `sql.rows` if a key becomes null, and `compare.separators` for `1.250` beside `7,5`.
+    pub(crate) fn convert_cells(
         &self,
         group: &mut RowGroup,
-        is_missing: impl Fn(usize, &Value) -> bool,
+        convert: impl Fn(usize, &Value) -> Option<Value>,
     ) -> SqlResult<()> {
-        for (number, row) in (group.first..).zip(&mut group.rows) {
-            for (index, (cell, column)) in row.iter_mut().zip(&group.columns).enumerate() {
-                if !is_missing(index, cell) {
-                    continue;
+        let convert_all = || {
+            for (number, row) in (group.first..).zip(&mut group.rows) {
+                for (index, (cell, column)) in row.iter_mut().zip(&group.columns).enumerate() {
+                    let Some(converted) = convert(index, cell) else { continue };
+                    if converted.is_null() && self.keys.iter().any(|key| key == column.as_str()) {
+                        return Err(Error::invalid(
+                            "sql.rows",
+                            format!("key column `{column}` of the row is empty"),
+                        )
+                        .at(format!("row {number}"))
+                        .with_hint("fill in the key, or remove such rows with a Filter"));
+                    }
+                    *cell = converted;
                 }
-                if self.keys.iter().any(|key| key == column.as_str()) {
-                    let error =
-                        Error::invalid("sql.rows", format!("key column `{column}` of the row is empty"))
-                            .at(format!("row {number}"))
-                            .with_hint("fill in the key, or remove such rows with a Filter");
-                    return Err(SqlFailure { usable: true, ..SqlFailure::from(error) });
-                }
-                *cell = Value::Null;
             }
+            Ok(())
+        };
+
+        let mut warnings = DataWarnings::default();
+        let converted = warnings.collect(convert_all);
+        match converted.err().or_else(|| warnings.find(SEPARATORS).cloned()) {
+            Some(error) => Err(SqlFailure { usable: true, ..SqlFailure::from(error) }),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     /// Returns those of `columns` that change in a row whose key exists.

@@ -89,7 +89,7 @@ impl MySqlSession {
                 generated_key = Some(index);
             }
         }
-        table.clear_cells(group, |index, cell| kinds[index].is_missing(cell))?;
+        table.convert_cells(group, |index, cell| kinds[index].convert(cell))?;
 
         for (number, row) in (group.first..).zip(&mut group.rows) {
             for ((cell, kind), name) in row.iter_mut().zip(&kinds).zip(&group.columns) {

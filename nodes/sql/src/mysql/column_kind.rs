@@ -4,9 +4,12 @@
 //! day of 2002, and finds every word equal to 0. MariaDB compares times without their offsets.
 
 use jiff::{Timestamp, tz::TimeZone};
-use kailash_core::{Error, Result, Value};
+use kailash_core::{Error, Result, Value, reading::parse_boolean};
 
-use crate::value_text::{is_blank, to_text};
+use crate::{
+    cell_reading::{CellReading, is_plain_number},
+    value_text::to_text,
+};
 
 /// The most characters of a value that an error quotes.
 const MAX_QUOTED_CHARS: usize = 40;
@@ -54,9 +57,15 @@ impl ColumnKind {
         }
     }
 
-    /// Returns whether `value` is an empty cell for a type that has no empty value.
-    pub(super) fn is_missing(self, value: &Value) -> bool {
-        !matches!(self, Self::Text | Self::Json | Self::Other) && is_blank(value)
+    /// Returns the value to store in place of the text `cell`, if it needs another.
+    pub(super) fn convert(self, cell: &Value) -> Option<Value> {
+        let reading = match self {
+            Self::Integer => CellReading::NumberOrBoolean,
+            Self::Number => CellReading::Number,
+            Self::Date | Self::DateTime | Self::Time | Self::Uuid => CellReading::Other,
+            Self::Text | Self::Json | Self::Other => return None,
+        };
+        reading.convert(cell)
     }
 
     /// Returns `value` in the form in which it is stored. `zone` is that of the session.
@@ -64,10 +73,8 @@ impl ColumnKind {
     /// # Errors
     /// Kind `Invalid`, code `sql.value`.
     pub(super) fn stored(self, value: &Value, zone: &TimeZone) -> Result<Value> {
-        if self.is_missing(value) {
-            return Ok(Value::Null);
-        }
-
+        let converted = self.convert(value);
+        let value = converted.as_ref().unwrap_or(value);
         match (self, value) {
             // As in PostgreSQL, the day of a time is the one that is written.
             (Self::Date, Value::Str(text)) if parse_instant(text).is_some() => {
@@ -99,9 +106,7 @@ impl ColumnKind {
                 None => Err(not_a_number(value)),
             },
             // It stays text, which keeps all digits of a decimal number.
-            (Self::Number, Value::Str(text)) if parse_float(text.trim()).is_none() => {
-                Err(not_a_number(value))
-            }
+            (Self::Number, Value::Str(text)) if !is_plain_number(text.trim()) => Err(not_a_number(value)),
             (Self::Date | Self::DateTime, Value::Str(text)) => match parse_instant(text) {
                 Some(instant) => Ok(session_time(instant, zone).into()),
                 None if starts_with_year(text.trim()) => Ok(value.clone()),
@@ -129,14 +134,10 @@ fn parse_integer(text: &str) -> Option<Value> {
     if let Ok(number) = whole.parse::<u64>() {
         return Some(number.into());
     }
-    if let Ok(flag) = text.to_ascii_lowercase().parse::<bool>() {
-        return Some(flag.into());
+    if is_plain_number(text) {
+        return text.parse::<f64>().ok().map(Value::from);
     }
-    parse_float(text).map(Value::from)
-}
-
-fn parse_float(text: &str) -> Option<f64> {
-    text.parse().ok().filter(|number: &f64| number.is_finite())
+    parse_boolean(text).map(Value::Bool)
 }
 
 /// Parses a time that has an offset or `Z`, and the usual hyphens.

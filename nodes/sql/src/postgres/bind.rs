@@ -10,8 +10,9 @@ use sqlx::{
 };
 
 use crate::{
+    cell_reading::CellReading,
     statement::write,
-    value_text::{is_blank, json, to_text},
+    value_text::{json, to_text},
 };
 
 /// How one parameter is sent.
@@ -136,27 +137,19 @@ fn is_json(type_info: &PgTypeInfo) -> bool {
     matches!(base_type(type_info).name(), "JSON" | "JSONB")
 }
 
-/// Returns whether `value` is an empty cell for a type that has no empty value.
-pub(super) fn is_missing(type_info: &PgTypeInfo, value: &Value) -> bool {
-    is_blank(value)
-        && matches!(
-            base_type(type_info).name(),
-            "INT2"
-                | "INT4"
-                | "INT8"
-                | "FLOAT4"
-                | "FLOAT8"
-                | "NUMERIC"
-                | "MONEY"
-                | "BOOL"
-                | "UUID"
-                | "DATE"
-                | "TIME"
-                | "TIMETZ"
-                | "TIMESTAMP"
-                | "TIMESTAMPTZ"
-                | "INTERVAL"
-        )
+/// Returns the value to store in place of the text `cell` in a column of this type, if it needs another.
+pub(super) fn convert_cell(type_info: &PgTypeInfo, cell: &Value) -> Option<Value> {
+    let reading = match base_type(type_info).name() {
+        // The server writes this value in this way, so a copied row keeps it.
+        "FLOAT4" | "FLOAT8" | "NUMERIC" if cell.as_str() == Some("NaN") => return None,
+        "INT2" | "INT4" | "INT8" | "FLOAT4" | "FLOAT8" | "NUMERIC" => CellReading::Number,
+        "BOOL" => CellReading::Boolean,
+        "MONEY" | "UUID" | "DATE" | "TIME" | "TIMETZ" | "TIMESTAMP" | "TIMESTAMPTZ" | "INTERVAL" => {
+            CellReading::Other
+        }
+        _ => return None,
+    };
+    reading.convert(cell)
 }
 
 /// Encodes `value` in the binary form of the type `name`, if that is supported. The inner `None` is null.

@@ -39,9 +39,7 @@ impl PostgresConnection {
         // Prepared only to get the column types.
         let probe = table.insert_sql(&group.columns, &values)?;
         let types = &self.parameter_types(&probe).await.map_err(failed)?;
-        table.clear_cells(&mut group, |column, cell| {
-            types.get(column).is_some_and(|type_info| bind::is_missing(type_info, cell))
-        })?;
+        table.convert_cells(&mut group, |column, cell| bind::convert_cell(types.get(column)?, cell))?;
         let sql = table.insert_sql(&group.columns, &unnest_source(types))?;
         let mut arguments = PgArguments::default();
         for (column, type_info) in types.iter().enumerate() {

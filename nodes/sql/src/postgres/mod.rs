@@ -16,7 +16,7 @@ mod time;
 mod transport;
 
 use futures_util::{FutureExt, TryStreamExt};
-use kailash_core::{Result, Text, Value};
+use kailash_core::{Result, Text};
 use sqlx::{
     AssertSqlSafe, Column, ConnectOptions, Connection as _, Either, Executor, PgConnection, Row, SqlSafeStr,
     Statement as _,
@@ -230,8 +230,10 @@ impl PostgresConnection {
         let mut values = statement.values.clone();
         for assignment in &statement.assignments.columns {
             let index = assignment.parameter;
-            if types.get(index).is_some_and(|type_info| bind::is_missing(type_info, &values[index])) {
-                values[index] = Value::Null;
+            if let Some(converted) =
+                types.get(index).and_then(|type_info| bind::convert_cell(type_info, &values[index]))
+            {
+                values[index] = converted;
             }
         }
 

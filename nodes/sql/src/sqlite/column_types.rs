@@ -8,6 +8,7 @@ use super::InterruptibleSqlite;
 use crate::{
     ResultFormat,
     assignments::ColumnRef,
+    cell_reading::{CellReading, is_plain_number},
     error::{SqlFailure, SqlResult},
     row_batcher::{RowBatcher, RowCollector},
     statement::SqlStatement,
@@ -24,9 +25,8 @@ const MAX_QUOTED_CHARS: usize = 40;
 /// A column of a table.
 struct TableColumn {
     name: String,
-    is_numeric: bool,
-    /// Whether an empty text is a value of its type.
-    allows_blank: bool,
+    /// `None` if it holds any text.
+    reading: Option<CellReading>,
 }
 
 impl TableColumn {
@@ -35,27 +35,35 @@ impl TableColumn {
         let cells = row.as_list()?;
         let declared = cells.get(1)?.as_str()?;
         let has = |parts: &[&str]| parts.iter().any(|part| declared.contains(*part));
-        let is_numeric = has(&["INT", "REAL", "FLOA", "DOUB", "NUMERIC", "NUMBER", "DEC", "MONEY"])
-            && !has(&["POINT", "INTERVAL"]);
-        let allows_blank = !is_numeric && !has(&["DATE", "TIME", "BOOL"]);
-        Some(Self { name: cells.first()?.as_str()?.to_owned(), is_numeric, allows_blank })
+        let reading = if has(&["POINT", "INTERVAL"]) {
+            None
+        } else if has(&["INT"]) {
+            Some(CellReading::NumberOrBoolean)
+        } else if has(&["REAL", "FLOA", "DOUB", "NUMERIC", "NUMBER", "DEC", "MONEY"]) {
+            Some(CellReading::Number)
+        } else if has(&["BOOL"]) {
+            Some(CellReading::Boolean)
+        } else {
+            has(&["DATE", "TIME"]).then_some(CellReading::Other)
+        };
+        Some(Self { name: cells.first()?.as_str()?.to_owned(), reading })
     }
 
-    fn is_missing(&self, value: &Value) -> bool {
-        !self.allows_blank && is_blank(value)
-    }
-
-    /// Checks that `value` does not stay text among numbers.
+    /// Checks that `value` does not stay text among numbers or booleans.
     fn check(&self, value: &Value) -> Result<()> {
-        if !self.is_numeric || !stays_text(value) || is_blank(value) {
+        let expected = match self.reading {
+            Some(CellReading::Number | CellReading::NumberOrBoolean) => "a number",
+            Some(CellReading::Boolean) => "a boolean",
+            Some(CellReading::Other) | None => return Ok(()),
+        };
+        if !stays_text(value) {
             return Ok(());
         }
 
         let text: String = value.as_str().unwrap_or_default().chars().take(MAX_QUOTED_CHARS).collect();
-        let message =
-            format!("`{text}` is not a number, and would distort the numeric column `{}`", self.name);
+        let message = format!("`{text}` is not {expected}, and would distort the column `{}`", self.name);
         Err(Error::invalid("sql.value", message)
-            .with_hint("convert it to a number or to null first, or declare the column as `TEXT`"))
+            .with_hint(format!("convert it to {expected} or to null first, or declare the column as `TEXT`")))
     }
 }
 
@@ -65,7 +73,7 @@ fn rejection(error: Error) -> SqlFailure {
 
 /// Returns whether `value` is a text that SQLite does not convert to a number.
 fn stays_text(value: &Value) -> bool {
-    value.as_str().is_some_and(|text| !text.trim_ascii().parse::<f64>().is_ok_and(f64::is_finite))
+    value.as_str().is_some_and(|text| !is_plain_number(text))
 }
 
 fn named<'a>(columns: &'a [TableColumn], name: &str) -> Option<&'a TableColumn> {
@@ -73,13 +81,15 @@ fn named<'a>(columns: &'a [TableColumn], name: &str) -> Option<&'a TableColumn> 
 }
 
 impl InterruptibleSqlite {
-    /// Replaces the empty cells of `group` with null where their columns need it, and refuses words among numbers.
+    /// Converts the texts of `group` for their columns, and refuses words among numbers.
     pub(super) async fn fit_group(&mut self, table: &UpsertTable, group: &mut RowGroup) -> SqlResult<()> {
         if !group.rows.iter().flatten().any(stays_text) {
             return Ok(());
         }
         let declared = self.table_columns(&table.path).await?;
         let columns: Vec<_> = group.columns.iter().map(|name| named(&declared, name)).collect();
+        table.convert_cells(group, |index, cell| columns[index]?.reading?.convert(cell))?;
+
         for (number, row) in (group.first..).zip(&group.rows) {
             for (cell, column) in row.iter().zip(&columns) {
                 if let Some(column) = column {
@@ -89,10 +99,10 @@ impl InterruptibleSqlite {
                 }
             }
         }
-        table.clear_cells(group, |index, cell| columns[index].is_some_and(|column| column.is_missing(cell)))
+        Ok(())
     }
 
-    /// Returns `statement` with null in place of the empty cells that need it, or `None` if it has none.
+    /// Returns `statement` with its texts converted for their columns, or `None` if none changes.
     pub(crate) async fn fit_statement(
         &mut self,
         statement: &SqlStatement,
@@ -104,7 +114,7 @@ impl InterruptibleSqlite {
             return Ok(None);
         }
         let declared = self.table_columns(&assignments.table).await?;
-        let mut missing = Vec::new();
+        let mut replacements = Vec::new();
         for assignment in &assignments.columns {
             let column = match &assignment.column {
                 ColumnRef::Name(name) => named(&declared, name),
@@ -112,19 +122,19 @@ impl InterruptibleSqlite {
             };
             let Some(column) = column else { continue };
             let value = &statement.values[assignment.parameter];
-            if let Err(error) = column.check(value) {
+            // The Python SDK stores any text, and its documents keep their results.
+            let reading = column.reading.filter(|_| !form.is_sdk() || is_blank(value));
+            if let Some(converted) = reading.and_then(|reading| reading.convert(value)) {
+                replacements.push((assignment.placeholder, converted));
+            } else if let Err(error) = column.check(value) {
                 let error = error.at(format!("parameter {}", assignment.parameter + 1));
                 if !form.is_sdk() {
                     return Err(rejection(error));
                 }
-                // The Python SDK stores it, and its documents keep their results.
                 cx.warn("sql.value", 1, || error);
             }
-            if column.is_missing(value) {
-                missing.push(assignment.placeholder);
-            }
         }
-        Ok((!missing.is_empty()).then(|| statement.with_nulls(&missing)))
+        Ok((!replacements.is_empty()).then(|| statement.with_values(replacements)))
     }
 
     /// Returns the columns of the table at `path`, or none if it does not exist.

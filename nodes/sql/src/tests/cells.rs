@@ -20,20 +20,50 @@ async fn word_in_a_numeric_column_of_sqlite_is_refused_unless_the_document_is_of
     db.execute_all([TABLE]).await;
 
     let bulk = db.bulk(value!({"table": "t", "key_columns": ["id"]}));
-    let rows = ["1.5", "", "180,5"].map(|price| value!({"id": 1, "price": price, "note": "x"}));
+    let rows = ["1.5", "", "1,250"].map(|price| value!({"id": 1, "price": price, "note": "x"}));
     let error = bulk.run(value!({"rows": (Value::list(rows.into()))})).await.unwrap_err();
     assert_eq!(error.code(), "sql.value");
     assert_eq!(error.place(), Some("row 3, column price"));
 
-    let insert = value!({"query": "INSERT INTO t (price) VALUES (?)", "parameters": ["NAN"]});
+    let insert = value!({"query": "INSERT INTO t (price) VALUES (?)", "parameters": ["soon"]});
     assert_eq!(db.node(value!({})).run(insert.clone()).await.unwrap_err().code(), "sql.value");
 
     db.node(value!({"outputs": "sdk"})).run(insert).await.unwrap();
-    assert_eq!(db.rows("SELECT price FROM t", Value::Null).await, value!([["NAN"]]));
+    assert_eq!(db.rows("SELECT price FROM t", Value::Null).await, value!([["soon"]]));
+}
+
+async fn check_texts_are_read_for_their_columns(db: &TestDatabase) {
+    db.execute_all([
+        "CREATE TABLE t (id INTEGER PRIMARY KEY, kg DOUBLE PRECISION, sound BOOLEAN, note TEXT)",
+    ])
+    .await;
+    db.sql("INSERT INTO t VALUES (1, ?, ?, ?)", value!(["180,5", "TRUE", "n/a"])).await.unwrap();
+    let bulk = db.bulk(value!({"table": "t", "key_columns": ["id"]}));
+    let row = |id: i64, kg: &str, sound: &str| value!({"id": id, "kg": kg, "sound": sound, "note": "0,5"});
+    bulk.run(value!({"rows": [(row(2, "0,25", "off")), (row(3, "n/a", "yes"))]})).await.unwrap();
+
+    let rows = db.rows("SELECT id, kg, note FROM t WHERE sound ORDER BY id", Value::Null).await;
+    assert_eq!(rows, value!([[1, 180.5, "n/a"], [3, null, "0,5"]]));
+    assert_eq!(db.rows("SELECT sum(kg) FROM t", Value::Null).await, value!([[180.75]]));
+
+    let mixed = value!({"rows": [(row(4, "7,5", "1")), (row(5, "1.250", "1"))]});
+    assert_eq!(bulk.run(mixed).await.unwrap_err().code(), "compare.separators");
+}
+
+#[tokio::test]
+async fn sqlite_gets_regional_numbers_booleans_and_gaps_as_values() {
+    check_texts_are_read_for_their_columns(&TestDatabase::sqlite()).await;
 }
 
 mod needs_database_servers {
     use super::*;
+
+    #[tokio::test]
+    async fn every_database_gets_regional_numbers_booleans_and_gaps_as_values() {
+        for db in all_databases().await {
+            check_texts_are_read_for_their_columns(&db).await;
+        }
+    }
 
     #[tokio::test]
     async fn empty_cell_is_null_unless_its_column_holds_text() {

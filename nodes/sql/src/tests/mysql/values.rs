@@ -77,7 +77,7 @@ mod needs_mariadb {
             ("n", value!(-1)),
             ("n", value!(1.5)),
             ("n", value!("1.5")),
-            ("x", value!("180,5")),
+            ("x", value!("1,250")),
             ("x", value!(f64::NAN)),
             ("day", value!("02.03.26")),
             ("day", value!("2026-02-30")),
