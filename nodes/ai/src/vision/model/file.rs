@@ -83,26 +83,7 @@ impl ModelFile {
                 "export it for float32 and check its results, or run it with onnxruntime in a `Python` node",
             ));
         }
-
-        let constant = constants.iter().find(|constant| has_long_integer(constant))?;
-        Some(doubt(
-            format!("the constant `{}` needs 64 bits, and integers have 32 here", constant.name.as_deref()?),
-            "run the model with onnxruntime in a `Python` node",
-        ))
-    }
-}
-
-fn has_long_integer(constant: &TensorProto) -> bool {
-    /// Exporters write the end of the range for "up to the last element", which means the same in 32 bits.
-    const UNBOUNDED: u64 = 1 << 62;
-    let is_long = |number: i64| i32::try_from(number).is_err() && number.unsigned_abs() < UNBOUNDED;
-
-    if constant.data_type != Some(DataType::INT64) {
-        return false;
-    }
-    match &constant.raw_data {
-        Some(raw) => raw.borrow().as_chunks().0.iter().any(|bytes| is_long(i64::from_le_bytes(*bytes))),
-        None => constant.int64_data.iter().copied().any(is_long),
+        None
     }
 }
 

@@ -3,6 +3,7 @@
 mod decode;
 mod errors;
 mod file;
+mod integers;
 mod labels;
 mod ml;
 mod network;

@@ -12,6 +12,7 @@ use rten::{RunOptions, ThreadPool};
 use super::{
     errors::model_error,
     file::{FindWeights, ModelFile},
+    integers::IntegerWatch,
     ml,
     port::ModelPort,
     steps::{self, Step, Tensors},
@@ -27,6 +28,7 @@ pub(in crate::vision) struct Network {
     pub(super) warnings: Vec<Error>,
     metadata: HashMap<String, String>,
     steps: Vec<Step>,
+    integers: IntegerWatch,
     threads: usize,
     /// Each concurrent call takes a pool, so that replicas do not wait for each other.
     idle_pools: Mutex<Vec<Arc<ThreadPool>>>,
@@ -60,6 +62,7 @@ impl Network {
 
         let metadata = std::mem::take(&mut file.header.metadata_props);
         let metadata = metadata.into_iter().filter_map(|entry| entry.key.zip(entry.value)).collect();
+        let integers = IntegerWatch::add_to(&mut file.graph)?;
         let steps = steps::divide(&mut file)?;
         Ok(Self {
             inputs,
@@ -68,6 +71,7 @@ impl Network {
             warnings,
             metadata,
             steps,
+            integers,
             threads,
             idle_pools: Mutex::default(),
         })
@@ -90,6 +94,7 @@ impl Network {
         let outcome = self.steps.iter().try_for_each(|step| step.run(&mut tensors, &options));
         self.idle_pools.locked().push(pool);
         outcome?;
+        self.integers.check(&tensors)?;
 
         let take = |output: &ModelPort| {
             tensors

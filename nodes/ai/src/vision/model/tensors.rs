@@ -1,6 +1,8 @@
 //! Converts between values and the tensors of a model.
 
-use kailash_core::{Array, Map, Numbers, Result, Text, Value, json::arrays_as_lists};
+use kailash_core::{
+    Array, Map, Numbers, Result, Text, Value, comparison::display_value, json::arrays_as_lists,
+};
 use rten_onnx::onnx::DataType;
 use rten_tensor::Layout;
 
@@ -123,6 +125,10 @@ fn number_of(scalar: &Value, port: &ModelPort, network: &Network) -> Result<f64>
         Value::Null => Err(input_error("a number is missing, and the model has no rule for that").with_hint(
             "filter such items out, or train the model with an imputer for all columns of this input",
         )),
+        Value::Int(_) | Value::UInt(_) if port.is_float() && !is_exact_float(scalar) => {
+            Err(input_error(format!("{} would lose digits as a float32", display_value(scalar)))
+                .with_hint("subtract an offset, or accept the rounding by converting it with `|float`"))
+        }
         Value::Bool(flag) => Ok(f64::from(*flag)),
         Value::Str(_) => Err(input_error("expected a number, not text")
             .with_hint("convert it, for example with `infer_types: true` of a reader")),
@@ -131,6 +137,11 @@ fn number_of(scalar: &Value, port: &ModelPort, network: &Network) -> Result<f64>
                 .with_hint("for a picture, set `task`")
         }),
     }
+}
+
+/// Returns whether a float of 32 bits holds the number `whole` exactly.
+fn is_exact_float(whole: &Value) -> bool {
+    whole.as_f64().is_some_and(|number| *whole == Value::Float((number as f32).into()))
 }
 
 /// Appends the numbers of `value` in row-major order, and returns its shape.

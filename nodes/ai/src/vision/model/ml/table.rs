@@ -3,7 +3,10 @@
 use kailash_core::Result;
 use rten_tensor::prelude::*;
 
-use crate::vision::model::errors::{input_error, model_error};
+use crate::vision::model::{
+    errors::{input_error, model_error},
+    integers::too_long,
+};
 
 /// The most numbers in the result of an operator. A model's file can demand any number of columns.
 const MAX_NUMBERS: usize = 1 << 26;
@@ -33,7 +36,9 @@ impl Table {
     pub(in crate::vision::model) fn into_tensor(self) -> Result<rten::Value> {
         let Self { shape, numbers, is_integer } = self;
         if is_integer {
-            let integers: Vec<i32> = numbers.into_iter().map(|number| number as i32).collect();
+            let narrow =
+                |number: f64| i32::try_from(number as i64).map_err(|_| too_long(&number.to_string()));
+            let integers = numbers.into_iter().map(narrow).collect::<Result<Vec<_>>>()?;
             return rten::Value::from_shape(shape, integers).map_err(model_error);
         }
 

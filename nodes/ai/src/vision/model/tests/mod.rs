@@ -4,6 +4,7 @@ mod needs_science;
 mod onnx_file;
 mod pictures;
 mod tables;
+mod whole_numbers;
 
 use image::{Rgb, RgbImage};
 use kailash_core::{Array, Numbers, Services, testing::NodeTest, value};

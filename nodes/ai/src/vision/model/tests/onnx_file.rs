@@ -83,6 +83,15 @@ impl OnnxFile {
         self.output(name, "Identity", &[&weights])
     }
 
+    /// Adds the constant `name` of the type int64.
+    pub(super) fn whole_number(mut self, name: &str, value: u64) -> Self {
+        self.graph.extend(message(
+            5,
+            [number(1, 1), number(2, INT64), message(8, name), message(9, value.to_le_bytes())].concat(),
+        ));
+        self
+    }
+
     /// Adds the constant `name`, whose two floats are in the file at `location`.
     pub(super) fn external(mut self, name: &str, location: &str) -> Self {
         let place = message(13, [message(1, "location"), message(2, location)].concat());
