@@ -3,7 +3,7 @@
 //! Adding numbers is cheaper than reading labels, so a label is looked for only beside a number that equals the sum.
 
 use kailash_core::{
-    Error, Value,
+    Error, Map, Text, Value,
     columns::{Cell, Columns, Decimal, segments},
     comparison::{is_total_label, may_be_total_label},
     node::Context,
@@ -114,6 +114,22 @@ impl TotalFinder {
         fields.dedup_by(|a, b| a.name() == b.name());
         let sums = vec![ColumnSum::default(); fields.len()];
         Self { fields, sums, numbers: Vec::new(), keys, treatment }
+    }
+
+    /// Returns the sums by the names of their fields, for a checkpoint.
+    pub(super) fn encode(&self) -> Value {
+        let encode = |sum: &ColumnSum| Value::list(vec![sum.all.into(), sum.section.into(), sum.rows.into()]);
+        let sums = self.fields.iter().zip(&self.sums);
+        sums.map(|(field, sum)| (Text::from(field.name()), encode(sum))).collect::<Map>().into()
+    }
+
+    /// Continues with the sums of [`TotalFinder::encode`]. A field that has none starts at zero.
+    pub(super) fn restore(&mut self, stored: Option<&Value>) {
+        for (field, sum) in self.fields.iter().zip(&mut self.sums) {
+            let parts = stored.and_then(|stored| stored.get(field.name())?.read().ok());
+            let (all, section, rows) = parts.unwrap_or_default();
+            *sum = ColumnSum { all, section, rows };
+        }
     }
 
     /// Adds the next `rows`, and warns of the labelled ones. Returns the ascending positions of the totals.
