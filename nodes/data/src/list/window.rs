@@ -13,13 +13,13 @@ mod held;
 mod held_tests;
 mod metrics;
 mod plain;
+mod result_names;
 mod spans;
 #[cfg(test)]
 mod time_tests;
 
 use std::{collections::VecDeque, sync::Arc};
 
-use jiff::SignedDuration;
 use kailash_core::{
     Error, Kind, Result, Value,
     node::{
@@ -37,7 +37,7 @@ use self::{
     held::Holding,
     metrics::WindowMetrics,
     plain::PlainWindows,
-    spans::{CalendarConfig, CalendarUnit, Spans},
+    spans::{CalendarConfig, Spans},
 };
 use super::metric::{MetricConfig, MetricOp, Metrics};
 use crate::keyed::{KeyedSettings, Seconds, TimeBase, keyed_config, value_bytes};
@@ -154,6 +154,7 @@ impl NodeType for WindowNode {
         self.check_combination()?;
         let settings = self.keyed_settings()?;
         settings.warn(setup);
+        result_names::check_key(self, settings.keys[0].names())?;
         let is_taken = |name: &str| {
             settings.keys[0].names().any(|key| key == name)
                 || if self.size.is_some() { name == "index" } else { matches!(name, "start" | "end") }
@@ -296,13 +297,8 @@ impl WindowNode {
 
     fn shape(&self, settings: &KeyedSettings) -> Result<WindowShape> {
         let offset = self.offset.unwrap_or_default().0;
-        if let Some(CalendarConfig::Borders(borders)) = &self.calendar {
-            return Spans::between(borders, settings.zone.clone()).map(WindowShape::Spans);
-        }
-        if let Some(CalendarConfig::Unit(calendar)) = &self.calendar {
-            let unit = CalendarUnit::parse(calendar)?;
-            let offset = SignedDuration::from_micros(offset);
-            return Ok(WindowShape::Spans(Spans::Calendar { unit, zone: settings.zone.clone(), offset }));
+        if let Some(calendar) = &self.calendar {
+            return calendar.spans(settings.zone.clone(), offset).map(WindowShape::Spans);
         }
         let Some(length) = self.length else {
             return self.gap.unwrap_or_default().positive("gap").map(WindowShape::Session);
