@@ -2,6 +2,8 @@
 
 mod counting;
 mod meter;
+#[cfg(test)]
+mod simulation;
 
 use std::sync::Arc;
 
