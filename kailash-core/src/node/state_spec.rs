@@ -41,7 +41,7 @@ pub struct StateSpec {
     /// The prefixes of the entries that come from items. A state without such an entry counts as empty.
     pub entries: &'static [&'static str],
     /// The setting that names the key of an item, if each of those prefixes is followed by the JSON of a key. A flow
-    /// can then move the entries to another number of replicas.
+    /// can then move the entries to another number of replicas. A second line in a name tells entries of one key apart.
     pub key: Option<&'static str>,
     /// The settings that shape the state. All others may change freely.
     pub settings: Vec<StateSetting>,

@@ -53,7 +53,7 @@ impl<'m> KeyRouter<'m> {
     /// Returns the JSON of the key in the entry `name` and its replica, or `None` if the entry belongs to no key.
     fn replica_of<'n>(&self, name: &'n str) -> Option<(&'n str, usize)> {
         let json = self.prefixes.iter().find_map(|prefix| name.strip_prefix(prefix))?;
-        let key = Value::from_json(json).ok()?;
+        let key = Value::from_json(json.lines().next()?).ok()?;
         let value = match (self.part, key.as_list()) {
             (Some(position), Some(parts)) => parts.get(position)?,
             // The setting may also name one key for each of several streams.

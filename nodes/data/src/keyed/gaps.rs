@@ -4,41 +4,31 @@ use kailash_core::{
     Error, Result, Text, Value,
     data_warnings::{self, DataWarnings},
     expr::PartialExpr,
-    reading::is_missing_marker,
+    reading::{Quality, is_gap, is_missing_marker},
 };
-use kailash_nodes_kit::field::{ITEM, missing_step};
+use kailash_nodes_kit::field::{Field, ITEM, missing_step};
 
 use super::{Key, logic::an_item_of};
 
-/// The fields of a reading that hold its value, and how far that can be trusted.
-const VALUE: &str = "value";
-const QUALITY: &str = "quality";
-
-/// Returns whether `value` is null, blank text, NaN, or a reading with the quality `bad`.
-pub(crate) fn is_gap(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::Str(text) => text.trim().is_empty(),
-        Value::Float(number) => number.is_nan(),
-        other => is_bad_reading(other),
-    }
-}
-
-/// Returns whether `item` states that its quality is `bad`.
-pub(crate) fn is_bad_reading(item: &Value) -> bool {
-    item.get(QUALITY).and_then(Value::as_str).is_some_and(|quality| quality.eq_ignore_ascii_case("bad"))
-}
-
-/// Returns whether the field `name` of `item` has no value to trust, because `item` is a bad reading. One that has the
-/// field `value` still tells its name, its time and its error.
+/// Returns whether the field `name` of `item` is the value of a bad reading. Its name, its time and its error still count.
 pub(crate) fn is_spoiled(item: &Value, name: &str) -> bool {
-    name != QUALITY && is_bad_reading(item) && (name == VALUE || item.get(VALUE).is_none())
+    name == "value" && Quality::of(item) == Quality::Bad
+}
+
+/// Returns the field with the reading whose value `field` is: `boiler` for `boiler.value`.
+pub(crate) fn reading_around(field: &Field) -> Option<Field> {
+    field.name().strip_suffix(".value").map(Field::new)
 }
 
 /// Returns whether the `lookup` of an expression ends in a gap of `item`, or passes through one. A field that the item
 /// lacks is no gap, because it may be a mistake in the expression.
 pub(crate) fn finds_gap(item: &Value, lookup: &[Text]) -> bool {
     finds(item, lookup, is_gap)
+}
+
+/// Returns whether `item` has a gap, or a word such as `unavailable`, in a field that `expression` needs.
+pub(crate) fn meets_gap(expression: &PartialExpr, item: &Value) -> bool {
+    expression.needs().any(|lookup| finds(item, lookup, is_gap_or_marker))
 }
 
 /// Returns whether `value` is a gap, or a word such as `unavailable` that may stand for one.
@@ -72,7 +62,7 @@ fn finds(item: &Value, lookup: &[Text], is_missing: fn(&Value) -> bool) -> bool 
 pub(crate) fn eval_unless_gap(expression: &PartialExpr, item: &Value) -> Result<Option<Value>> {
     let is_missing = |lookup: &[Text]| finds_gap(item, lookup);
     let may_be_missing = |lookup: &[Text]| finds(item, lookup, is_gap_or_marker);
-    if !expression.needs().any(may_be_missing) {
+    if !meets_gap(expression, item) {
         return expression.expression().eval_item(ITEM, item).map(Some);
     }
 
@@ -118,7 +108,8 @@ mod tests {
     fn lookup_finds_the_gaps_on_its_way() {
         let item = value!({
             "null": null, "blank": " ", "zero": 0, "list": [1, null],
-            "reading": {"name": "t", "value": 7, "quality": "bad"}, "row": {"celsius": 7, "quality": "Bad"}
+            "reading": {"name": "t", "value": 7, "quality": "BadCommunicationError"},
+            "doubted": {"value": 7, "quality": "stale"}, "part": {"grams": 7, "quality": "bad"}
         });
         for (path, expected) in [
             ("null", true),
@@ -128,11 +119,12 @@ mod tests {
             ("list.1", true),
             ("reading", true),
             ("reading.value", true),
-            ("row.celsius", true),
+            ("doubted.value", false),
+            ("part.grams", false),
             ("zero", false),
             ("list.0", false),
             ("reading.name", false),
-            ("row.quality", false),
+            ("reading.quality", false),
             ("absent", false),
         ] {
             let lookup: Vec<Text> = path.split('.').map(Text::from).collect();

@@ -19,7 +19,7 @@ use kailash_nodes_kit::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Emitted, Key, KeyReader, KeyedLogic, KeyedSettings, decode, encode, with_fields};
+use super::{AddedFields, Emitted, Key, KeyReader, KeyedLogic, KeyedSettings, decode, encode};
 
 /// The state entry with the [`Publication`].
 const PUBLICATION_KEY: &str = "publication";
@@ -108,6 +108,7 @@ struct Publication {
 #[derive(Clone)]
 pub(crate) struct Listing {
     wording: Arc<Wording>,
+    added: AddedFields,
     /// Whether `key` reads a field that a tap would mask.
     has_secret_key: bool,
     list: Option<AlarmList>,
@@ -122,13 +123,19 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    pub(crate) fn new(wording: Wording, settings: &KeyedSettings, cx: &BuildContext<'_>) -> Self {
+    pub(crate) fn new(
+        wording: Wording,
+        added: AddedFields,
+        settings: &KeyedSettings,
+        cx: &BuildContext<'_>,
+    ) -> Self {
         let mut names = settings.keys.iter().flat_map(KeyReader::expressions).flat_map(|expression| {
             expression.source().split(|character: char| !character.is_alphanumeric() && character != '_')
         });
 
         Self {
             wording: Arc::new(wording),
+            added,
             has_secret_key: names.any(is_sensitive_name),
             list: cx.services.get().cloned(),
             reporter: None,
@@ -202,8 +209,9 @@ impl Listing {
         reporting(cx, || {
             for item in raised.iter_mut() {
                 let (text, severity) = self.render(&item.value);
-                item.value =
-                    with_fields(item.value.clone(), [("text", text.into()), ("severity", severity.into())]);
+                item.value = self
+                    .added
+                    .add(item.value.clone(), [("text", text.into()), ("severity", severity.into())]);
             }
         });
 
@@ -259,7 +267,7 @@ impl Listing {
     fn render(&self, item: &Value) -> (Text, &'static str) {
         let mut shown = mask_data(item);
         if self.has_secret_key {
-            shown = with_fields(shown, [("key", MASK.into())]);
+            shown = self.added.add(shown, [("key", MASK.into())]);
         }
         self.wording.render(&shown)
     }
@@ -274,8 +282,9 @@ impl Listing {
     ) -> RaisedAlarm {
         let item = logic.raised_item(state, key, rule, out);
         let (text, severity) = self.render(&item);
-        let since =
-            Timestamp::from_unix_micros(read_time(&item["since"], &TimeZone::UTC).unwrap_or_default());
+        let since = Timestamp::from_unix_micros(
+            read_time(&item[self.added.name("since").as_str()], &TimeZone::UTC).unwrap_or_default(),
+        );
 
         let key = key.to_value();
         let shown_key = if self.has_secret_key { MASK.into() } else { mask_data(&key) };

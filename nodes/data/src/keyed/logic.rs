@@ -54,6 +54,9 @@ pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
 
     const OLD_ITEMS: OldItems = OldItems::Taken;
 
+    /// Whether the items of merged sources are put in the order of their time first.
+    const ORDERS_SOURCES: bool = false;
+
     /// Returns what must be the same for stored states to mean the same.
     fn settings(&self) -> Value;
 

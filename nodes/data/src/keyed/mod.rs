@@ -6,10 +6,12 @@
 //! A node type only decides, in a [`KeyedLogic`]. The stage owns the states, their timers and their limit, and hands
 //! each changed key to the `StageState` as one entry. The rules for time are in `timeline/`, and hold for every type.
 
+mod added_fields;
 mod gaps;
 mod inspection;
 mod listing;
 mod logic;
+mod merge;
 mod recovery;
 mod settings;
 mod stage;
@@ -27,7 +29,10 @@ use kailash_core::node::{StateSetting, StateSpec};
 pub(crate) use kailash_nodes_kit::key::{Key, KeyConfig, KeyReader};
 
 pub(crate) use self::{
-    gaps::{count_gap, eval_unless_absent, eval_unless_gap, finds_gap, is_bad_reading, is_gap, is_spoiled},
+    added_fields::{AddedFields, field_is_taken},
+    gaps::{
+        count_gap, eval_unless_absent, eval_unless_gap, finds_gap, is_spoiled, meets_gap, reading_around,
+    },
     listing::{Listing, Wording},
     logic::{
         Emitted, Event, KeyedLogic, OldItems, StateConverter, an_item_of, check_state_size, decode, encode,
@@ -94,6 +99,13 @@ pub(crate) use keyed_config;
 pub(crate) fn state_spec(settings: impl IntoIterator<Item = StateSetting>) -> StateSpec {
     let state = StateSpec::new(&[table::KEY_PREFIX, table::SNAPSHOT_PREFIX]).by_key("key");
     state.shaped_by([StateSetting::Mode("time")]).shaped_by(settings)
+}
+
+/// Like [`state_spec`], for a node whose logic has [`KeyedLogic::ORDERS_SOURCES`].
+pub(crate) fn ordered_state_spec(settings: impl IntoIterator<Item = StateSetting>) -> StateSpec {
+    let mut state = state_spec(settings);
+    state.entries = &[table::KEY_PREFIX, merge::WAITING_PREFIX];
+    state
 }
 
 pub(crate) fn default_max_keys() -> usize {

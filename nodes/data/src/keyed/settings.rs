@@ -13,7 +13,7 @@ use kailash_nodes_kit::item_time::time_zone;
 
 use super::{
     EventTime, KeyConfig, KeyReader, KeyedLogic, Micros, Seconds, TimeBase, collect_outputs,
-    stage::KeyedStage,
+    merge::InTimeOrder, stage::KeyedStage,
 };
 
 /// The parameters that all keyed nodes have.
@@ -113,6 +113,9 @@ impl<L: KeyedLogic> StageFactory for KeyedFactory<L> {
     fn open(&self, _: Inputs, cx: &Context) -> Result<Box<dyn Stage>> {
         let mut stage = self.stage();
         stage.table.logic.start(cx)?;
+        if L::ORDERS_SOURCES && matches!(self.settings.time, TimeBase::Event(_)) {
+            return Ok(Box::new(InTimeOrder::new(stage, self.settings.clone())));
+        }
         Ok(stage)
     }
 

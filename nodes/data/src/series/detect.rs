@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, Kind, Result, Value,
+    Error, Kind, Result, Text, Value,
     expr::PartialExpr,
     node::{Body, BuildContext, NodeType, Role, Setup, Spec, StateSetting},
     ports,
@@ -14,11 +14,13 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{logged_model::LoggedModel, on_wall_clock, read_number};
-use crate::keyed::{self, Emitted, Event, KeyedLogic, keyed_config, with_fields};
+use crate::keyed::{self, AddedFields, Emitted, Event, KeyedLogic, keyed_config};
 
 /// The field that marks an item as feedback, and the one that names its alarm.
 const NO_PROBLEM: &str = "no_problem";
 const ALARM_AT: &str = "alarm_at";
+/// What the node adds to a reading.
+const ADDED_FIELDS: [&str; 7] = ["score", "rarity", "low", "high", "explanation", "since", ALARM_AT];
 
 keyed_config! {
     /// Scores each value against the earlier ones of its key, as `kailash detect` does.
@@ -33,6 +35,11 @@ keyed_config! {
         /// ordinary series has less than one in 10,000 values.
         #[serde(default)]
         false_alarms_per_week: Option<f64>,
+        /// A text before the name of each field that the node adds, such as `usual_`. Without it, an item fails if it has a
+        /// field of such a name.
+        #[serde(default)]
+        #[schemars(transform = Role::Data)]
+        prefix: Option<Text>,
     }
     max_keys = "super::default_max_keys"
 }
@@ -102,6 +109,7 @@ impl NodeType for Detect {
             },
             settings: DetectorSettings::new(settings.zone.clone(), self.false_alarms_per_week),
             has_event_time: self.time.is_some(),
+            added: AddedFields::new(self.prefix.as_ref(), &ADDED_FIELDS),
         };
         Ok(settings.body(logic, Out::LEN))
     }
@@ -113,6 +121,7 @@ struct DetectLogic {
     quality: DetectorQuality,
     settings: DetectorSettings,
     has_event_time: bool,
+    added: AddedFields,
 }
 
 impl DetectLogic {
@@ -123,7 +132,9 @@ impl DetectLogic {
         out: &Emitted,
     ) -> Result<()> {
         let known: Vec<_> = state.iter().flat_map(|state| state.model.alarms()).collect();
-        let at = match event.item.value.get(ALARM_AT).filter(|time| time.is_truthy()) {
+        let item = &event.item.value;
+        let alarm_at = item.get(&self.added.name(ALARM_AT)).or(item.get(ALARM_AT));
+        let at = match alarm_at.filter(|time| time.is_truthy()) {
             Some(time) => read_time(time, &self.settings.zone)?,
             None if self.has_event_time => event.time,
             None => known.first().copied().unwrap_or(event.time),
@@ -171,6 +182,8 @@ impl KeyedLogic for DetectLogic {
         if event.item.value.get(NO_PROBLEM).is_some_and(is_set) {
             return self.dismiss(slot.as_mut(), event, out);
         }
+
+        self.added.check(&event.item.value, event.key)?;
         let value = read_number(&self.value, event)?;
         let state = slot.get_or_insert_with(|| LoggedModel::new(Detector::new(self.quality)));
         let assessment = state.model.assess(event.time, value, &self.settings);
@@ -181,14 +194,14 @@ impl KeyedLogic for DetectLogic {
             ("low", assessment.expected.map(|range| range.low).into()),
             ("high", assessment.expected.map(|range| range.high).into()),
         ];
-        let scored = with_fields(event.item.value.clone(), fields);
+        let scored = self.added.add(event.item.value.clone(), fields);
         if let Some(alarm) = assessment.alarm {
             let fields = [
                 ("explanation", alarm.explanation.into()),
                 ("since", out.time(alarm.since_micros)),
                 (ALARM_AT, out.time(event.time)),
             ];
-            out.push(Out::ALARMS, event.item.with_value(with_fields(scored.clone(), fields)));
+            out.push(Out::ALARMS, event.item.with_value(self.added.add(scored.clone(), fields)));
         }
         out.push(Out::SCORED, event.item.with_value(scored));
         Ok(())

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, Kind, Map, Result, Value,
+    Error, Kind, Map, Result, Text, Value,
     expr::PartialExpr,
     node::{Body, BuildContext, Context, Effect, NodeType, Role, Setup, Spec, StateSetting},
     ports, value,
@@ -13,7 +13,10 @@ use kailash_nodes_kit::{policy::FileAccess, seconds::SECOND};
 
 use super::{logged_model::LoggedModel, on_wall_clock, read_number};
 use crate::{
-    keyed::{self, Emitted, Event, Key, KeyReader, KeyedLogic, Micros, Seconds, keyed_config, with_fields},
+    keyed::{
+        self, Emitted, Event, Key, KeyReader, KeyedLogic, Micros, Seconds, field_is_taken, keyed_config,
+        with_fields,
+    },
     table::read_holidays,
 };
 
@@ -90,7 +93,15 @@ impl NodeType for Forecast {
         if self.holidays.is_some() {
             setup.effect = Effect::Idempotent;
         }
-        self.keyed_settings().map(|settings| settings.warn(setup))
+
+        let settings = self.keyed_settings()?;
+        let is_added = |name: &&Text| matches!(name.as_str(), "time" | "forecast" | "reason");
+        if let Some(name) = settings.keys[0].names().find(is_added) {
+            let hint = format!("give it another name, as in `key: {{series: {name}}}`");
+            return Err(field_is_taken("the key", name).at("key").with_hint(hint));
+        }
+        settings.warn(setup);
+        Ok(())
     }
 
     fn always_emits(&self, _: &str) -> bool {

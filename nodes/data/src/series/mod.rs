@@ -6,9 +6,14 @@ mod logged_model;
 #[cfg(test)]
 mod tests;
 
-use kailash_core::{Registry, Result, comparison::not_a_number, expr::PartialExpr, reading::as_number};
+use kailash_core::{
+    Registry, Result,
+    comparison::not_a_number,
+    expr::PartialExpr,
+    reading::{as_number, is_gap},
+};
 
-use crate::keyed::{Event, KeyedSettings, TimeBase, eval_unless_gap, is_gap};
+use crate::keyed::{Event, KeyedSettings, TimeBase, eval_unless_gap};
 
 pub(crate) fn register(registry: &mut Registry) -> Result<()> {
     registry.register_replaceable::<detect::Detect>()?;

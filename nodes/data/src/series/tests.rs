@@ -1,7 +1,8 @@
 //! `Detect` and `Forecast` behind a durable link, with a crash after each item.
 
-use kailash_core::{Value, value};
+use kailash_core::{Services, Value, testing::NodeTest, value};
 
+use super::forecast::Forecast;
 use crate::keyed::testing::{DrivenStage, play};
 
 /// Returns an ordinary temperature.
@@ -73,4 +74,20 @@ async fn forecast_comes_for_each_key_with_new_values() {
     let is_high: Vec<_> =
         points.iter().map(|point| point.get("expected").unwrap().as_f64() > Some(50.0)).collect();
     assert_eq!(is_high, [false, true, false]);
+}
+
+#[tokio::test]
+async fn reading_that_would_lose_a_field_fails() {
+    let played = play("Detect", value!({"value": "high"}), value!([[0, {"high": 7}]]), 1).await;
+
+    assert_eq!(played.errors, ["state.field"]);
+}
+
+#[test]
+fn key_that_a_forecast_would_lose_is_refused() {
+    let config = value!({"value": "minutes", "key": "reason"});
+
+    let error = NodeTest::new::<Forecast>(config, &Services::default()).err().unwrap();
+
+    assert!(error.message().contains("the key has a field `reason`"), "{error}");
 }

@@ -12,13 +12,15 @@ use kailash_core::{
     Error, Kind, Map, Result, Text, Value,
     expr::PartialExpr,
     node::{Body, BuildContext, Item, NodeType, Role, Setup, Spec, StateSetting},
-    ports, value,
+    ports,
+    reading::Quality,
+    value,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::keyed::{
-    self, Emitted, Event, Key, KeyedLogic, Listing, Micros, OldItems, Seconds, Wording, count_gap,
-    eval_unless_gap, is_bad_reading, keyed_config, seconds_value, with_fields,
+    self, AddedFields, Emitted, Event, Key, KeyedLogic, Listing, Micros, OldItems, Seconds, Wording,
+    count_gap, eval_unless_gap, keyed_config, seconds_value,
 };
 
 /// How many reminders a leap of the event time may make up for.
@@ -66,6 +68,11 @@ keyed_config! {
         #[serde(default)]
         #[schemars(transform = Role::Template)]
         severity: Option<String>,
+        /// A text before the name of each field that the node adds, such as `alarm_`. Without it, an item fails if it has a
+        /// field of such a name.
+        #[serde(default)]
+        #[schemars(transform = Role::Data)]
+        prefix: Option<Text>,
     }
 }
 
@@ -114,7 +121,8 @@ impl NodeType for Alarm {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let settings = self.keyed_settings()?.with_idle(self.idle)?;
-        let listing = self.wording()?.map(|wording| Listing::new(wording, &settings, cx));
+        let listing =
+            self.wording()?.map(|wording| Listing::new(wording, self.added_fields(), &settings, cx));
         Ok(settings.body(AlarmLogic { listing, ..self.logic()? }, Out::LEN))
     }
 }
@@ -122,6 +130,18 @@ impl NodeType for Alarm {
 impl Alarm {
     fn wording(&self) -> Result<Option<Wording>> {
         Wording::new(self.text.as_deref(), self.severity.as_deref())
+    }
+
+    fn added_fields(&self) -> AddedFields {
+        let mut names = vec!["since", "seconds"];
+        if self.key.is_some() {
+            names.push("key");
+        }
+        // The user has named `text`, and `severity` if that is set.
+        if self.text.is_some() && self.severity.is_none() {
+            names.push("severity");
+        }
+        AddedFields::new(self.prefix.as_ref(), &names)
     }
 
     fn logic(&self) -> Result<AlarmLogic> {
@@ -147,6 +167,7 @@ impl Alarm {
             has_event_time: self.time.is_some(),
             expected: self.expect.iter().cloned().chain(only_key).map(Key::new).collect::<Result<_>>()?,
             listing: None,
+            added: self.added_fields(),
         })
     }
 }
@@ -162,6 +183,7 @@ struct AlarmLogic {
     has_event_time: bool,
     expected: Vec<Key>,
     listing: Option<Listing>,
+    added: AddedFields,
 }
 
 /// A key whose alarm is pending or raised.
@@ -178,18 +200,18 @@ impl AlarmState {
     fn pending(item: Value, since: Micros) -> Self {
         Self { item, since, raised_at: None, clearing_since: None }
     }
-
-    fn report(&self, key: &Key, now: Micros, out: &Emitted) -> Value {
-        let fields = [
-            ("key", key.to_value()),
-            ("since", out.time(self.since)),
-            ("seconds", seconds_value((now - self.since).max(0))),
-        ];
-        with_fields(self.item.clone(), fields.into_iter().skip(usize::from(*key == Key::Null)))
-    }
 }
 
 impl AlarmLogic {
+    fn report(&self, state: &AlarmState, key: &Key, now: Micros, out: &Emitted) -> Value {
+        let fields = [
+            ("key", key.to_value()),
+            ("since", out.time(state.since)),
+            ("seconds", seconds_value((now - state.since).max(0))),
+        ];
+        self.added.add(state.item.clone(), fields.into_iter().skip(usize::from(*key == Key::Null)))
+    }
+
     fn clears_at(&self, state: &AlarmState) -> Option<Micros> {
         state.clearing_since.map(|since| since + self.clear_after)
     }
@@ -209,11 +231,11 @@ impl AlarmLogic {
         // With event time, an input that has waited gives the same reminders as one that has not.
         let is_reminder_first = self.has_event_time && raises_at.is_some() && raises_at < clears_at;
         if let (Some(since), Some(_), false) = (state.clearing_since, clears_at, is_reminder_first) {
-            out.push(Out::CLEARED, cause.with_value(state.report(key, since, out)));
+            out.push(Out::CLEARED, cause.with_value(self.report(state, key, since, out)));
             *slot = None;
         } else if let Some(due) = raises_at {
             if !out.is_silenced {
-                out.push(Out::RAISED, cause.with_value(state.report(key, due, out)));
+                out.push(Out::RAISED, cause.with_value(self.report(state, key, due, out)));
             }
             state.raised_at = Some(self.last_reminder(due, now));
         }
@@ -231,14 +253,14 @@ impl AlarmLogic {
     /// Takes an item that is a sign of life.
     fn end_silence(&self, slot: &mut Option<AlarmState>, event: Event<'_>, out: &mut Emitted) {
         let item = &event.item.value;
-        if is_bad_reading(item) {
+        if Quality::of(item) == Quality::Bad {
             count_gap("silent", event.key);
             return;
         }
 
         if let Some(state) = slot.as_mut().filter(|state| state.raised_at.is_some()) {
             state.item = item.clone();
-            out.push(Out::CLEARED, event.item.with_value(state.report(event.key, event.time, out)));
+            out.push(Out::CLEARED, event.item.with_value(self.report(state, event.key, event.time, out)));
         }
         *slot = Some(AlarmState::pending(item.clone(), event.time));
     }
@@ -271,6 +293,7 @@ impl KeyedLogic for AlarmLogic {
 
     fn on_item(&self, slot: &mut Option<AlarmState>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         let item = &event.item.value;
+        self.added.check(item, event.key)?;
         let Some(when) = &self.when else {
             out.check_replacement(slot.as_ref().map(|state| &state.item), item)?;
             self.end_silence(slot, event, out);
@@ -331,7 +354,7 @@ impl KeyedLogic for AlarmLogic {
     }
 
     fn raised_item(&self, state: &AlarmState, key: &Key, _: Option<&Text>, out: &Emitted) -> Value {
-        state.report(key, state.raised_at.unwrap_or(state.since), out)
+        self.report(state, key, state.raised_at.unwrap_or(state.since), out)
     }
 
     fn describe(&self, state: &AlarmState, out: &Emitted) -> Value {

@@ -16,6 +16,8 @@ use kailash_nodes_kit::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use crate::keyed::field_is_taken;
+
 /// Emits each item with the running count of its key. Behind a durable link, the counts survive crashes and moves.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -25,18 +27,17 @@ pub struct Counter {
     #[serde(default)]
     #[schemars(transform = Role::Data)]
     key: Option<String>,
-    /// The name of the field that receives the count. It replaces a field of that name.
-    #[serde(default = "default_field")]
-    #[schemars(transform = Role::Data)]
-    field: Text,
+    /// The name of the field that receives the count, and replaces one of that name. If omitted, it is `count`, and an
+    /// item fails that has such a field.
+    #[serde(default)]
+    #[schemars(transform = Role::Data, extend("default" = DEFAULT_FIELD))]
+    field: Option<Text>,
     /// The maximum number of different keys. An item with a further key fails.
     #[serde(default = "default_max_keys")]
     max_keys: usize,
 }
 
-fn default_field() -> Text {
-    "count".into()
-}
+const DEFAULT_FIELD: &str = "count";
 
 fn default_max_keys() -> usize {
     1_000_000
@@ -66,7 +67,7 @@ impl NodeType for Counter {
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
-        if self.field.is_empty() || self.field.as_str() == VALUE_FIELD {
+        if matches!(self.field.as_deref(), Some("" | VALUE_FIELD)) {
             let message =
                 format!("`field` cannot be empty or `{VALUE_FIELD}`, which holds items that are not maps");
             return Err(Error::invalid("counter.field", message).at("field").with_hint("field: count"));
@@ -114,7 +115,7 @@ impl NodeType for Counter {
 
 struct CounterStage {
     key: Option<Field>,
-    field: Text,
+    field: Option<Text>,
     max_keys: usize,
     unseen: UnseenFields,
     counts: KeyEntries,
@@ -135,6 +136,11 @@ impl CounterStage {
 
     /// Counts `item`, and returns the new count of its key.
     fn increment(&mut self, item: &Value) -> Result<u64> {
+        if self.field.is_none() && item.get(DEFAULT_FIELD).is_some_and(|own| !own.is_null()) {
+            return Err(field_is_taken("the item", DEFAULT_FIELD)
+                .with_hint("set `field` to another name, or to `count` to replace it"));
+        }
+
         let key = self.counts.claim(&self.key.as_ref().and_then(|key| key.get(item)).unwrap_or_default())?;
         let previous = self.counts.state.get(&key).and_then(Value::as_u64);
         if previous.is_none() && self.counts.count() >= self.max_keys {
@@ -154,7 +160,7 @@ impl CounterStage {
     fn with_count(&self, item: Value, count: u64) -> Value {
         let mut fields =
             item.into_map().unwrap_or_else(|other| Map::from_iter([(VALUE_FIELD.into(), other)]));
-        fields.insert(self.field.clone(), count);
+        fields.insert(self.field.clone().unwrap_or_else(|| DEFAULT_FIELD.into()), count);
         fields.into()
     }
 }

@@ -9,6 +9,7 @@ use kailash_core::{
     expr::EvaluationTime,
     node::{Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Outputs, Role, Setup, Spec, Stage},
     ports,
+    reading::is_gap,
     validate::Issue,
 };
 use schemars::JsonSchema;
@@ -18,7 +19,7 @@ use super::live_table::{
     KeyColumns, LiveTable, TableConfig, TableSource, Trimming, default_refresh, default_settle, find_by_key,
     tidy_rows, unknown_column,
 };
-use crate::keyed::{Key, KeyConfig, KeyReader, Seconds, collect_outputs, is_gap, with_fields};
+use crate::keyed::{Key, KeyConfig, KeyReader, Seconds, collect_outputs, with_fields};
 
 const MISSING: &str = "missing";
 

@@ -6,6 +6,8 @@ mod changes;
 mod counter;
 mod cron_timer;
 mod cut_lines;
+#[cfg(test)]
+mod field_tests;
 mod fuse;
 mod lines_log;
 mod live_table;

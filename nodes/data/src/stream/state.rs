@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, Kind, Result, Value,
+    Error, Kind, Result, Text, Value,
     comparison::display_value,
     data_warnings,
     expr::{Expr, PartialExpr},
@@ -14,8 +14,8 @@ use kailash_nodes_kit::field::ITEM;
 use serde::{Deserialize, Serialize};
 
 use crate::keyed::{
-    self, Emitted, Event, Key, KeyedLogic, Micros, Seconds, StateConverter, check_state_size, count_gap,
-    finds_gap, keyed_config, with_fields,
+    self, AddedFields, Emitted, Event, Key, KeyedLogic, Micros, Seconds, StateConverter, check_state_size,
+    count_gap, finds_gap, keyed_config, with_fields,
 };
 
 /// The names under which expressions and the emitted item have the state, and the one before it.
@@ -60,6 +60,11 @@ keyed_config! {
         #[serde(default)]
         #[schemars(transform = Role::Expression)]
         on_timer: Option<String>,
+        /// A text before the name of each field that the node adds, such as `total_`. Without it, an item fails if it has a
+        /// field of such a name.
+        #[serde(default)]
+        #[schemars(transform = Role::Data)]
+        prefix: Option<Text>,
     }
 }
 
@@ -110,6 +115,8 @@ impl NodeType for KeyState {
         let compile = |source: &Option<String>| {
             source.as_deref().map(|source| Expr::compile(source).map(Arc::new)).transpose()
         };
+        let names: &[&str] =
+            if self.set_timer.is_some() { &[STATE, PREVIOUS, TIMER] } else { &[STATE, PREVIOUS] };
         let logic = StateLogic {
             update: Arc::new(PartialExpr::value(&self.update)?),
             initial: self.initial.clone(),
@@ -118,6 +125,7 @@ impl NodeType for KeyState {
             cancel_timer: compile(&self.cancel_timer)?,
             on_timer: compile(&self.on_timer)?,
             keeps_gaps: self.keep_gaps,
+            added: AddedFields::new(self.prefix.as_ref(), names),
         };
         Ok(self.keyed_settings()?.body(logic, Out::LEN))
     }
@@ -132,6 +140,7 @@ struct StateLogic {
     cancel_timer: Option<Arc<Expr>>,
     on_timer: Option<Arc<Expr>>,
     keeps_gaps: bool,
+    added: AddedFields,
 }
 
 /// What is kept for a key.
@@ -238,6 +247,7 @@ impl KeyedLogic for StateLogic {
 
     fn on_item(&self, slot: &mut Option<KeptState>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         let item = &event.item.value;
+        self.added.check(item, event.key)?;
         let previous = self.value_of(slot.as_ref());
         let is_gap = self.is_gap(event);
         let state = if is_gap {
@@ -265,7 +275,7 @@ impl KeyedLogic for StateLogic {
             let timer = self.set_timer.as_ref().map(|_| (TIMER, false.into()));
             out.push(
                 Out::STATES,
-                event.item.with_value(with_fields(item.clone(), states.into_iter().chain(timer))),
+                event.item.with_value(self.added.add(item.clone(), states.into_iter().chain(timer))),
             );
         }
 
@@ -290,7 +300,7 @@ impl KeyedLogic for StateLogic {
 
         let state = self.state_after_timer(&previous, &timer.item);
         let fields = [(STATE, state.clone()), (PREVIOUS, previous), (TIMER, true.into())];
-        out.push(Out::STATES, with_fields(timer.item, fields));
+        out.push(Out::STATES, self.added.add(timer.item, fields));
         *slot = kept(state, None);
     }
 

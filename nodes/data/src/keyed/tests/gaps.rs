@@ -6,7 +6,7 @@ use super::{from_file, item, keyed, types_with_key_clocks};
 use crate::keyed::testing::NOW;
 
 fn gaps(time: i64) -> [Value; 4] {
-    let bad = value!({"k": "a", "t": time, "v": 5, "quality": "bad"});
+    let bad = item("a", time, value!({"value": 5, "quality": "BadCommunicationError"}));
     [item("a", time, Value::Null), item("a", time, ""), item("a", time, " "), bad]
 }
 
@@ -47,6 +47,16 @@ async fn an_alarm_checks_the_other_fields_and_sees_a_gap_that_it_asks_for() {
 }
 
 #[tokio::test]
+async fn an_alarm_sees_an_uncertain_reading_and_a_part_of_bad_quality() {
+    for (when, item) in [
+        ("value > 80", value!({"value": 95, "quality": "stale"})),
+        ("grams > 80", value!({"grams": 95, "quality": "bad"})),
+    ] {
+        assert_eq!(from_file("Alarm", &value!({"when": when}), &[item]).await.items.len(), 1, "{when}");
+    }
+}
+
+#[tokio::test]
 async fn a_word_in_place_of_a_number_does_not_end_an_alarm() {
     let items = [item("a", NOW, 90), item("a", NOW + 1, "unavailable"), item("a", NOW + 2, 91)];
     let recording = from_file("Alarm", &keyed(value!({"when": "v > 80"})), &items).await;
@@ -55,7 +65,7 @@ async fn a_word_in_place_of_a_number_does_not_end_an_alarm() {
 
 #[tokio::test]
 async fn a_bad_reading_is_no_sign_of_life() {
-    let [.., bad] = gaps(NOW + 40);
+    let bad = value!({"k": "a", "t": (NOW + 40), "value": 5, "quality": "Bad_NotConnected"});
     let recording = from_file("Alarm", &keyed(value!({"silent": 30})), &[item("a", NOW, 1), bad]).await;
     assert_eq!(recording.fields(0, &["v"]), value!([[1]]));
     assert_eq!(recording.fields(1, &["v"]), value!([]));

@@ -58,7 +58,7 @@ impl Weighted {
         Self { kind, unit, covered: 0, area: 0.0, by_state: Vec::new() }
     }
 
-    /// Returns what holds from an item on that has `value` in `field`. A gap gives null, so the value before it holds on.
+    /// Returns what holds from an item on that has `value` in `field`. A gap gives null.
     pub(in crate::list) fn read(&self, field: &Field, value: &Value) -> Result<Value> {
         if is_empty(value) {
             return Ok(Value::Null);

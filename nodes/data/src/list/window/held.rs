@@ -27,6 +27,17 @@ use crate::{
 const MAX_LEAP_WINDOWS: i64 = 1_000_000;
 const MAX_LEAP: Micros = 366 * 86_400 * SECOND;
 
+/// Returns what a gap gives in place of a value, which ends the one before it. Null is taken: it says that an item lacks
+/// the field. No metric holds a list.
+pub(super) fn end_of_value() -> Value {
+    Value::list(Vec::new())
+}
+
+/// Returns the `held` value of a metric with its time, unless a gap has ended it.
+fn present_value(held: Option<&(Micros, Value)>) -> Option<&(Micros, Value)> {
+    held.filter(|(_, value)| value.as_list().is_none())
+}
+
 /// The settings by which a key continues without items.
 #[derive(Clone, Copy)]
 pub(super) struct Holding {
@@ -39,7 +50,7 @@ pub(super) struct Holding {
 /// The values of one key that hold now, and those that will.
 #[derive(Serialize, Deserialize)]
 pub(super) struct HeldValues {
-    /// For each metric, its value with the time of that.
+    /// For each metric, its value or the [`end_of_value`], with the time of that.
     values: Vec<Option<(Micros, Value)>>,
     /// The time and the values of each item that does not count yet, in the order of their times.
     waiting: VecDeque<(Micros, Vec<Value>)>,
@@ -76,7 +87,7 @@ impl HeldValues {
         keyed::encode(&held).ok()
     }
 
-    /// Lets the `values` of an item at `time` hold, unless newer ones do. Null is a gap.
+    /// Lets the `values` of an item at `time` hold, unless newer ones do. Null changes nothing.
     fn replace(&mut self, time: Micros, values: Vec<Value>) {
         for (held, value) in self.values.iter_mut().zip(values) {
             if !value.is_null() && held.as_ref().is_none_or(|(since, _)| *since <= time) {
@@ -151,8 +162,8 @@ impl HeldWindows<'_> {
     /// Returns the next window that a key gets even if no item falls into it.
     fn next_without_item(&self, held: &HeldValues) -> Option<Bounds> {
         let next = self.spans.after(held.counted.max(held.closed)).next()?;
-        let has_value =
-            held.values.iter().flatten().any(|(since, _)| self.lapse_of(*since) > held.counted.max(next.0));
+        let mut values = held.values.iter().filter_map(|value| present_value(value.as_ref()));
+        let has_value = values.any(|(since, _)| self.lapse_of(*since) > held.counted.max(next.0));
         if has_value || self.gets_empty(held, next) {
             return Some(next);
         }
@@ -198,7 +209,7 @@ impl HeldWindows<'_> {
 
         for (start, end) in self.spans.after(from.max(held.closed)).take_while(|(start, _)| *start < until) {
             for (position, value) in held.values.iter().enumerate() {
-                let Some((since, value)) = value else { continue };
+                let Some((since, value)) = present_value(value.as_ref()) else { continue };
                 let length = until.min(end).min(self.lapse_of(*since)) - from.max(start);
                 if length > 0
                     && let Accumulator::Weighted(metric) =

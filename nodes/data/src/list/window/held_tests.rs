@@ -24,6 +24,11 @@ fn power(minute: i64, kw: impl Into<Value>) -> Value {
     value!({"at": (MORNING + 60 * minute), "kw": (kw.into())})
 }
 
+/// Returns an item of another sensor.
+fn without_power(minute: i64) -> Value {
+    value!({"at": (MORNING + 60 * minute)})
+}
+
 fn energy(settings: Value) -> Value {
     let metrics = value!({"mean": {"op": "time_mean", "field": "kw"}, "kwh": {"op": "integral", "field": "kw", "unit": "1h"}});
     let mut config = value!({"length": "1h", "time": "at", "metrics": metrics}).into_map().unwrap();
@@ -33,11 +38,42 @@ fn energy(settings: Value) -> Value {
 
 #[tokio::test]
 async fn value_counts_for_as_long_as_it_holds() {
-    let items = [power(30, 2), power(45, "6"), power(50, Value::Null), power(135, 0), power(180, 9)];
+    let items = [power(30, 2), power(45, "6"), without_power(50), power(135, 0), power(180, 9)];
 
     let windows = from_file(&energy(value!({})), &items).await;
 
     assert_eq!(windows.fields(0, &["mean", "kwh"]), value!([[4.0, 2.0], [6.0, 6.0], [1.5, 1.5]]));
+}
+
+#[tokio::test]
+async fn gap_ends_a_value() {
+    let metrics = value!({
+        "kwh": {"op": "integral", "field": "kw", "unit": "1h"}, "on": {"op": "duration", "when": "kw > 1", "unit": 60}
+    });
+    let config = energy(value!({"metrics": metrics}));
+    for gap in [Value::Null, " ".into(), "unavailable".into(), f64::NAN.into()] {
+        let items = [power(0, 40), power(15, gap.clone()), power(210, 8), power(240, 0)];
+
+        let windows = from_file(&config, &items).await;
+
+        assert_eq!(windows.fields(0, &["kwh", "on"]), value!([[10.0, 15.0], [4.0, 30.0]]), "{gap:?}");
+    }
+}
+
+#[tokio::test]
+async fn bad_reading_ends_a_value() {
+    let reading = |minute: i64, kw: i64, quality: &str| {
+        let meter = value!({"value": kw, "quality": quality});
+        value!({"at": (MORNING + 60 * minute), "value": kw, "quality": quality, "meter": meter})
+    };
+    let items = [reading(0, 40, "good"), reading(15, 40, "BadCommunicationError"), reading(180, 0, "good")];
+    for field in ["value", "meter.value"] {
+        let metrics = value!({"kwh": {"op": "integral", "field": field, "unit": "1h"}});
+
+        let windows = from_file(&energy(value!({"metrics": metrics})), &items).await;
+
+        assert_eq!(windows.fields(0, &["kwh"]), value!([[10.0]]), "{field}");
+    }
 }
 
 #[tokio::test]
@@ -53,7 +89,7 @@ async fn value_holds_only_up_to_its_limit() {
 
 #[tokio::test]
 async fn late_value_holds_from_the_time_that_is_not_counted_yet() {
-    let items = [power(0, 6), power(70, Value::Null), power(50, 0), power(120, 0)];
+    let items = [power(0, 6), without_power(70), power(50, 0), power(120, 0)];
 
     let windows = from_file(&energy(value!({})), &items).await;
 

@@ -2,13 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use kailash_core::{Result, Text, Value, expr::PartialExpr};
+use kailash_core::{
+    Result, Text, Value,
+    expr::PartialExpr,
+    reading::{Quality, is_gap},
+};
 use kailash_nodes_kit::field::{Field, ITEM};
 use smallvec::SmallVec;
 
+use super::held::end_of_value;
 use crate::{
-    keyed::{eval_unless_absent, is_bad_reading, is_spoiled, value_bytes},
-    list::metric::{Accumulator, Metrics},
+    keyed::{eval_unless_absent, is_spoiled, meets_gap, reading_around, value_bytes},
+    list::metric::{Accumulator, Metrics, Weighted},
 };
 
 pub(super) struct WindowMetrics {
@@ -16,17 +21,19 @@ pub(super) struct WindowMetrics {
     metrics: Vec<(Text, Option<Field>, Accumulator)>,
     /// The conditions of the metrics that have `when`, by their position.
     conditions: BTreeMap<usize, PartialExpr>,
+    /// The readings of the metrics with a field such as `boiler.value`, by their position.
+    readings: BTreeMap<usize, Field>,
 }
 
 impl WindowMetrics {
     pub(super) fn new(metrics: &Metrics) -> Result<Self> {
-        let mut all = Self { metrics: Vec::new(), conditions: BTreeMap::new() };
+        let mut all = Self { metrics: Vec::new(), conditions: BTreeMap::new(), readings: BTreeMap::new() };
         for (position, (name, metric)) in metrics.0.iter().enumerate() {
-            all.metrics.push((
-                name.clone(),
-                metric.field.as_deref().map(Field::new),
-                Accumulator::by_time(metric),
-            ));
+            let field = metric.field.as_deref().map(Field::new);
+            if let Some(reading) = field.as_ref().and_then(reading_around) {
+                all.readings.insert(position, reading);
+            }
+            all.metrics.push((name.clone(), field, Accumulator::by_time(metric)));
             if let Some(when) = &metric.when {
                 let condition =
                     PartialExpr::condition(when).map_err(|error| error.at(format!("metrics.{name}.when")))?;
@@ -96,20 +103,22 @@ impl WindowMetrics {
     /// # Errors
     /// A value that [`WindowMetrics::add`] would refuse, so that an item counts in all metrics or in none.
     pub(super) fn read(&self, item: &Value) -> Result<SmallVec<[Value; 4]>> {
-        let is_bad = is_bad_reading(item);
         let mut values = SmallVec::new();
         for (position, (_, field, empty)) in self.metrics.iter().enumerate() {
             let value = match (field, empty) {
-                (None, Accumulator::Weighted(_)) => eval_unless_absent(&self.conditions[&position], item)?
-                    .map(|holds| holds.is_truthy())
-                    .into(),
+                (None, Accumulator::Weighted(_)) => held_truth(&self.conditions[&position], item)?,
                 (None, _) => item.clone(),
-                (Some(field), _) if is_bad && is_spoiled(item, field.name()) => Value::Null,
                 (Some(field), Accumulator::Weighted(weighted)) => {
-                    weighted.read(field, &field.get(item).unwrap_or_default())?
+                    match self.value_in(item, position, field) {
+                        Some(value) => held_value(weighted, field, &value)?,
+                        None => Value::Null,
+                    }
                 }
                 (Some(field), _) => {
-                    let value = field.get(item).unwrap_or_default();
+                    let mut value = self.value_in(item, position, field).unwrap_or_default();
+                    if Quality::of(&value) == Quality::Bad {
+                        value = Value::Null;
+                    }
                     empty.check(field, &value)?;
                     value
                 }
@@ -117,6 +126,15 @@ impl WindowMetrics {
             values.push(value);
         }
         Ok(values)
+    }
+
+    /// Returns what `item` has in the `field` of the metric at `position`. The value of a bad reading is null.
+    fn value_in(&self, item: &Value, position: usize, field: &Field) -> Option<Value> {
+        let is_bad = match self.readings.get(&position).and_then(|reading| reading.get(item)) {
+            Some(reading) => Quality::of(&reading) == Quality::Bad,
+            None => is_spoiled(item, field.name()),
+        };
+        if is_bad { Some(Value::Null) } else { field.get(item) }
     }
 
     /// Returns whether the metrics have fields, and `item` has a value in none of them.
@@ -149,4 +167,19 @@ impl WindowMetrics {
             .zip(accumulators)
             .map(|((name, ..), accumulator)| (name.clone(), accumulator.finish()))
     }
+}
+
+/// Returns what holds from an item on that has `value` in the `field` of a weighted metric.
+fn held_value(metric: &Weighted, field: &Field, value: &Value) -> Result<Value> {
+    let held = if is_gap(value) { Value::Null } else { metric.read(field, value)? };
+    Ok(if held.is_null() { end_of_value() } else { held })
+}
+
+/// Returns what holds for a `condition` from `item` on, or null if the item is not about its fields.
+fn held_truth(condition: &PartialExpr, item: &Value) -> Result<Value> {
+    Ok(match eval_unless_absent(condition, item)? {
+        Some(holds) => holds.is_truthy().into(),
+        None if meets_gap(condition, item) => end_of_value(),
+        None => Value::Null,
+    })
 }

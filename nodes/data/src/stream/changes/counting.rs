@@ -53,7 +53,7 @@ impl ChangeLogic {
                 let is_change = is_zero && !last.has_read_zero && self.config.deadband.is_none();
                 last.has_read_zero = is_zero;
                 if is_change || self.passes_unchanged(last, reading.at) {
-                    reading.emit(Some(last), Some(Value::Int(0)), out);
+                    self.emit(reading, Some(last), Some(Value::Int(0)), out);
                     last.passed_at = Some(reading.at);
                 }
             }

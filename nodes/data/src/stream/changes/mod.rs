@@ -8,12 +8,12 @@ mod simulation;
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, Kind, Result, Value,
+    Error, Kind, Result, Text, Value,
     comparison::{Comparison, not_a_number},
     expr::PartialExpr,
     node::{Body, BuildContext, Item, NodeType, Role, Setup, Spec, StateSetting},
     ports,
-    reading::{as_number, is_missing_marker},
+    reading::{as_number, is_gap, is_missing_marker},
     value,
 };
 use kailash_nodes_kit::field::ITEM;
@@ -24,9 +24,12 @@ use self::{
     meter::{Meter, difference},
 };
 use crate::keyed::{
-    self, Emitted, Event, Key, KeyedLogic, Micros, OldItems, Seconds, count_gap, eval_unless_gap, is_gap,
-    keyed_config, seconds_value, with_fields,
+    self, AddedFields, Emitted, Event, Key, KeyedLogic, Micros, OldItems, Seconds, count_gap,
+    eval_unless_gap, keyed_config, seconds_value, with_fields,
 };
+
+/// What the node adds to an item.
+const ADDED_FIELDS: [&str; 5] = ["previous", "since", "seconds", "difference", "rate"];
 
 keyed_config! {
     /// Compares the value of each item with the last one that the node has emitted for its key.
@@ -66,6 +69,11 @@ keyed_config! {
         /// a gap does not pass, and the next one is compared with the last value.
         #[serde(default)]
         keep_gaps: bool,
+        /// A text before the name of each field that the node adds, such as `kwh_`. Without it, an item fails if it has a
+        /// field of such a name.
+        #[serde(default)]
+        #[schemars(transform = Role::Data)]
+        prefix: Option<Text>,
     }
 }
 
@@ -133,7 +141,8 @@ impl NodeType for Changes {
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let value = Arc::new(PartialExpr::value(&self.value)?);
-        let logic = ChangeLogic { value, meter: self.meter(), config: Arc::new(self.clone()) };
+        let added = AddedFields::new(self.prefix.as_ref(), &ADDED_FIELDS);
+        let logic = ChangeLogic { value, added, meter: self.meter(), config: Arc::new(self.clone()) };
         Ok(self.keyed_settings()?.body(logic, Out::LEN))
     }
 }
@@ -149,6 +158,7 @@ impl Changes {
 struct ChangeLogic {
     value: Arc<PartialExpr>,
     meter: Option<Meter>,
+    added: AddedFields,
     config: Arc<Changes>,
 }
 
@@ -207,12 +217,18 @@ impl LastValue {
     }
 }
 
-impl Reading<'_> {
-    /// Emits the item, compared with the `last` value if there is one.
-    fn emit(self, last: Option<&LastValue>, difference: Option<Value>, out: &mut Emitted) {
+impl ChangeLogic {
+    /// Emits the item of a `reading`, compared with the `last` value if there is one.
+    fn emit(
+        &self,
+        reading: Reading<'_>,
+        last: Option<&LastValue>,
+        difference: Option<Value>,
+        out: &mut Emitted,
+    ) {
         let mut comparison = [const { Value::Null }; 5];
         if let Some(last) = last {
-            let seconds = seconds_value((self.at - last.at).max(0));
+            let seconds = seconds_value((reading.at - last.at).max(0));
             let mut rate = Value::Null;
             if let (Some(size), Some(seconds)) =
                 (difference.as_ref().and_then(Value::as_f64), seconds.as_f64())
@@ -223,12 +239,10 @@ impl Reading<'_> {
             comparison = [last.value.clone(), out.time(last.at), seconds, difference.into(), rate];
         }
 
-        let fields = ["previous", "since", "seconds", "difference", "rate"].into_iter().zip(comparison);
-        out.push(Out::CHANGES, self.item.with_value(with_fields(self.item.value.clone(), fields)));
+        let compared = self.added.add(reading.item.value.clone(), ADDED_FIELDS.into_iter().zip(comparison));
+        out.push(Out::CHANGES, reading.item.with_value(compared));
     }
-}
 
-impl ChangeLogic {
     /// Returns the value of an item, or `None` for a gap.
     fn read(&self, item: &Value) -> Result<Option<Value>> {
         let needs_number = self.config.deadband.is_some() || self.meter.is_some();
@@ -270,7 +284,7 @@ impl ChangeLogic {
         last.has_read_zero = false;
         if is_change || self.passes_unchanged(last, reading.at) {
             let difference = difference.map(|amount| last.deduct_excess(amount));
-            reading.emit(Some(last), difference, out);
+            self.emit(reading, Some(last), difference, out);
 
             let step = size.filter(|size| self.meter.is_some() && *size > 0.0).or(last.step);
             *last = LastValue {
@@ -301,6 +315,7 @@ impl KeyedLogic for ChangeLogic {
     }
 
     fn on_item(&self, slot: &mut Option<LastValue>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
+        self.added.check(&event.item.value, event.key)?;
         let Some(value) = self.read(&event.item.value)? else {
             count_gap("value", event.key);
             return Ok(());
@@ -316,7 +331,7 @@ impl KeyedLogic for ChangeLogic {
             }
             (None, _) => {
                 if self.config.first {
-                    reading.emit(None, None, out);
+                    self.emit(reading, None, None, out);
                 }
                 *slot = Some(LastValue::new(value, event.time));
             }

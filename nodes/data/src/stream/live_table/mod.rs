@@ -20,7 +20,7 @@ use serde::Deserialize;
 pub(super) use self::columns::{KeyColumns, Trimming, find_by_key, tidy_rows, unknown_column};
 use super::split::elements_of;
 use crate::{
-    keyed::Seconds,
+    keyed::{Key, Seconds, field_is_taken, with_fields},
     table::edited::{DEFAULT_SETTLE, EditedFile, FileState},
 };
 
@@ -334,8 +334,15 @@ impl<T> LiveTable<T> {
 /// Returns the rows of a list. The entries of a map become rows with the column `key`.
 fn rows_of(table: Value) -> Result<Vec<Value>> {
     let Value::Map(entries) = &table else { return elements_of(table) };
-    Ok(entries
-        .iter()
-        .map(|(key, row)| crate::keyed::with_fields(row.clone(), [("key", key.clone().into())]))
-        .collect())
+
+    let mut rows = Vec::with_capacity(entries.len());
+    for (key, row) in entries.iter() {
+        let key = Value::from(key.clone());
+        if row.get("key").is_some_and(|own| Key::new(own.clone()).ok() != Key::new(key.clone()).ok()) {
+            return Err(field_is_taken("an entry of the table", "key")
+                .with_hint("rename the field, or write the table as a list of rows"));
+        }
+        rows.push(with_fields(row.clone(), [("key", key)]));
+    }
+    Ok(rows)
 }

@@ -11,8 +11,8 @@ use super::{
     table::{Transition, TransitionTable, VALUES},
 };
 use crate::keyed::{
-    self, Emitted, Event, Key, KeyedLogic, Micros, OldItems, check_state_size, eval_unless_absent,
-    seconds_value, with_fields,
+    self, AddedFields, Emitted, Event, Key, KeyedLogic, Micros, OldItems, check_state_size,
+    eval_unless_absent, seconds_value, with_fields,
 };
 
 /// How many states in a row a key passes whose time is long over, before it skips to the present. A circle of timed states
@@ -23,6 +23,7 @@ const MAX_OVERDUE: u32 = 10_000;
 pub(super) struct MachineLogic {
     pub(super) table: Arc<TransitionTable>,
     pub(super) has_keys: bool,
+    pub(super) added: AddedFields,
 }
 
 /// The machine of one key. It is stored with the name of its state, and held with the position of that.
@@ -113,7 +114,7 @@ impl MachineLogic {
         machine.state = next;
         machine.since = time;
         machine.tried = 0;
-        with_fields(machine.item.clone(), fields)
+        self.added.add(machine.item.clone(), fields)
     }
 
     /// Returns the time in its state at which the next row of `machine` is due.
@@ -150,7 +151,9 @@ impl MachineLogic {
 impl KeyedLogic for MachineLogic {
     type State = Machine;
 
-    const OLD_ITEMS: OldItems = OldItems::Ignored;
+    // An item is an event, for which no newer one makes up.
+    const OLD_ITEMS: OldItems = OldItems::Failed;
+    const ORDERS_SOURCES: bool = true;
 
     fn settings(&self) -> Value {
         "machine".into()
@@ -179,6 +182,7 @@ impl KeyedLogic for MachineLogic {
 
     fn on_item(&self, slot: &mut Option<Machine>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         let item = &event.item.value;
+        self.added.check(item, event.key)?;
         let mut machine = match slot {
             Some(machine) => machine.with_state(machine.state),
             None => self.new_machine(event.time),

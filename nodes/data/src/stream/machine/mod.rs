@@ -20,9 +20,9 @@ use kailash_core::{
 
 use self::{
     logic::MachineLogic,
-    table::{TransitionConfig, TransitionTable},
+    table::{TransitionConfig, TransitionTable, VALUES},
 };
-use crate::keyed::{self, Seconds, keyed_config};
+use crate::keyed::{self, AddedFields, Seconds, keyed_config};
 
 keyed_config! {
     /// Holds a state for each key, and emits each transition with its cause.
@@ -46,6 +46,11 @@ keyed_config! {
         /// this long, only its own items end a state by time.
         #[serde(default)]
         idle: Option<Seconds>,
+        /// A text before the name of each field that the node adds, such as `step_`. Without it, an item fails if it has a
+        /// field of such a name.
+        #[serde(default)]
+        #[schemars(transform = Role::Data)]
+        prefix: Option<Text>,
     }
 }
 
@@ -72,7 +77,7 @@ impl NodeType for StateMachine {
         )
         .ports(In)
         .ports(Out)
-        .state(keyed::state_spec(settings))
+        .state(keyed::ordered_state_spec(settings))
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -86,8 +91,19 @@ impl NodeType for StateMachine {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let logic =
-            MachineLogic { table: Arc::new(TransitionTable::new(self)?), has_keys: self.key.is_some() };
+        let mut names = vec!["state", "previous", "cause", "since", "seconds"];
+        if self.key.is_some() {
+            names.push("key");
+        }
+        if !self.values.is_empty() {
+            names.push(VALUES);
+        }
+
+        let logic = MachineLogic {
+            table: Arc::new(TransitionTable::new(self)?),
+            has_keys: self.key.is_some(),
+            added: AddedFields::new(self.prefix.as_ref(), &names),
+        };
         Ok(self.keyed_settings()?.with_idle(self.idle)?.body(logic, Out::LEN))
     }
 }

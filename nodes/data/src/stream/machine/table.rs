@@ -6,7 +6,7 @@ use indexmap::IndexSet;
 use kailash_core::{Error, Map, Result, Text, expr::PartialExpr, nearest, node::Role, validate::Issue};
 use kailash_nodes_kit::field::ITEM;
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use super::StateMachine;
 use crate::{
@@ -31,13 +31,14 @@ pub(super) struct TransitionConfig {
     #[schemars(transform = Role::Data)]
     to: Option<Text>,
     /// A condition over the item's fields and `values`. It does not hold for an item that lacks a field that decides it.
-    #[serde(default)]
-    #[schemars(transform = Role::Expression)]
-    when: Option<String>,
+    #[serde(default, deserialize_with = "written")]
+    #[schemars(with = "Option<String>", transform = Role::Expression)]
+    when: Cell<String>,
     /// The time after which the state ends by itself. With `when`, the row applies from then on: to the last item at that
     /// moment, and to each later one.
-    #[serde(default)]
-    after: Option<Seconds>,
+    #[serde(default, deserialize_with = "written")]
+    #[schemars(with = "Option<Seconds>")]
+    after: Cell<Seconds>,
     /// New `values` by name, each an expression such as `values.batches + 1`.
     #[serde(default)]
     set: BTreeMap<Text, NewValue>,
@@ -45,6 +46,37 @@ pub(super) struct TransitionConfig {
     #[serde(default)]
     #[schemars(transform = Role::Data)]
     cause: Option<Text>,
+}
+
+/// A setting of a row. It is `None` if the row omits it, and `Some(None)` if the row has it without a value.
+type Cell<T> = Option<Option<T>>;
+
+fn written<'de, D: Deserializer<'de>, T: Deserialize<'de>>(cell: D) -> Result<Cell<T>, D::Error> {
+    Option::deserialize(cell).map(Some)
+}
+
+impl TransitionConfig {
+    fn when(&self) -> Option<&str> {
+        self.when.as_ref()?.as_deref().filter(|when| !when.trim().is_empty())
+    }
+
+    fn after(&self) -> Option<Seconds> {
+        self.after.flatten()
+    }
+
+    /// Refuses a row that would apply to every item only because its condition or its time was left empty.
+    fn check_trigger(&self) -> Result<()> {
+        if self.when().is_some() || self.after().is_some() {
+            return Ok(());
+        }
+        for (name, is_written) in [("when", self.when.is_some()), ("after", self.after.is_some())] {
+            if is_written {
+                let error = invalid(format!("`{name}` is empty, so the row would apply to every item"));
+                return Err(error.at(name).with_hint("fill it in, or write `when: 'true'` if that is meant"));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// One state or several.
@@ -130,10 +162,11 @@ impl TransitionTable {
     }
 
     fn add(&mut self, row: &TransitionConfig) -> Result<()> {
-        if row.to.is_none() && (row.set.is_empty() || row.after.is_some()) {
+        if row.to.is_none() && (row.set.is_empty() || row.after().is_some()) {
             return Err(invalid("the row needs `to`".to_owned())
                 .with_hint("only a row that sets values for an item has none"));
         }
+        row.check_trigger()?;
 
         let mut set = Vec::new();
         for (name, value) in &row.set {
@@ -145,9 +178,9 @@ impl TransitionTable {
             let compiled = self.check_value(name).and_then(|()| self.compile(&source, PartialExpr::value));
             set.push((name.clone(), compiled.map_err(|error| error.at(format!("set.{name}")))?));
         }
-        let when = row.when.as_deref().map(|source| self.compile(source, PartialExpr::condition));
+        let when = row.when().map(|source| self.compile(source, PartialExpr::condition));
         let when = when.transpose().map_err(|error| error.at("when"))?;
-        let after = row.after.map(|after| after.positive("after")).transpose()?;
+        let after = row.after().map(|after| after.positive("after")).transpose()?;
         let to = row.to.as_ref().and_then(|name| self.states.get_index_of(name));
 
         let from = row.from.names();
@@ -263,7 +296,8 @@ impl TransitionTable {
 fn states_of(config: &StateMachine) -> Result<IndexSet<Text>> {
     let mut states = IndexSet::new();
     for (index, row) in config.transitions.iter().enumerate() {
-        if row.from.names().is_empty() || row.to.as_ref().is_some_and(|name| name == ANY_STATE) {
+        let has_blank = row.from.names().iter().chain(&row.to).any(|name| name.trim().is_empty());
+        if has_blank || row.from.names().is_empty() || row.to.as_deref() == Some(ANY_STATE) {
             return Err(
                 invalid("`from` and `to` must name states".to_owned()).at(format!("transitions[{index}]"))
             );
@@ -294,12 +328,12 @@ fn has_row_from_all(config: &StateMachine) -> bool {
 }
 
 fn cause_of(row: &TransitionConfig) -> Text {
-    let after = row.after.map(|after| format!("after {:#}", jiff::SignedDuration::from_micros(after.0)));
-    match (&row.cause, after, &row.when) {
+    let after = row.after().map(|after| format!("after {:#}", jiff::SignedDuration::from_micros(after.0)));
+    match (row.cause.as_ref().filter(|cause| !cause.trim().is_empty()), after, row.when()) {
         (Some(cause), ..) => cause.clone(),
         (None, Some(after), Some(when)) => format!("{after}, {when}").into(),
         (None, Some(after), None) => after.into(),
-        (None, None, Some(when)) => when.as_str().into(),
+        (None, None, Some(when)) => when.into(),
         (None, None, None) => "an item".into(),
     }
 }

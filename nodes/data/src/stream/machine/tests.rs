@@ -154,8 +154,25 @@ fn wrong_rows_are_refused_at_their_place() {
         (value!({"from": "a", "to": "b", "when": "values.n > 1"}), "config.transitions[1].when"),
         (value!({"from": "a", "to": "b", "set": {"n": 1}}), "config.transitions[1].set.n"),
         (value!({"from": "a", "to": "b", "after": 0}), "config.transitions[1].after"),
+        (value!({"from": "a", "to": "b", "when": null}), "config.transitions[1].when"),
+        (value!({"from": "a", "to": "b", "when": " "}), "config.transitions[1].when"),
+        (value!({"from": "a", "to": "b", "after": null}), "config.transitions[1].after"),
+        (value!({"from": "Total", "to": "", "when": "x"}), "config.transitions[1]"),
+        (value!({"from": " ", "to": "b", "when": "x"}), "config.transitions[1]"),
     ] {
         let found = issues(&value!({"transitions": [{"from": "a", "to": "b"}, row]}));
         assert_eq!(found[0].place.as_deref(), Some(place), "{found:?}");
     }
+}
+
+#[tokio::test]
+async fn empty_cells_beside_a_condition_or_a_time_count_as_omitted() {
+    let config = value!({"transitions": [
+        {"from": "off", "to": "on", "when": "motion", "after": null, "cause": ""},
+        {"from": "on", "to": "off", "when": "", "after": 60, "cause": null}
+    ]});
+
+    let played = play("StateMachine", config, value!([[5, {}], [10, {"motion": 1}], [20, {}]]), 200).await;
+
+    assert_eq!(played.fields(0, &["cause", "seconds"]), value!([["motion", 10], ["after 1m", 60]]));
 }

@@ -3,12 +3,13 @@
 use kailash_core::{
     Error, Map, Result, Text, Value,
     node::{Context, Role},
+    reading::is_gap,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::{
-    keyed::is_gap,
+    keyed::field_is_taken,
     stream::live_table::unknown_column,
     table::edited::{is_slip, plain_name},
 };
@@ -98,6 +99,8 @@ pub(super) struct RuleLayout {
     pub(super) has_match: bool,
     /// Whether the node has `value`, so that rules name no field.
     pub(super) has_value: bool,
+    /// The fields that an alarm has beside the columns of its row.
+    pub(super) added: Vec<&'static str>,
 }
 
 /// A column that the node reads.
@@ -140,8 +143,17 @@ impl RuleLayout {
     /// Warns of the columns of `rows` that look as if they had an effect, but have none.
     ///
     /// # Errors
-    /// Code `table.column` for a missing column, and for comparisons in a column that is not read.
+    /// Code `table.column` for a missing column, and for comparisons in a column that is not read. Code
+    /// `state.field` for a column that an alarm would lose.
     pub(super) fn check(&self, rows: &[Value], cx: &Context) -> Result<()> {
+        if let Some(name) = self.added.iter().find(|name| rows.iter().any(|row| cell(row, name).is_some())) {
+            let hint = match *name {
+                "severity" => "set `severity: '{{ severity }}'` to use the column",
+                _ => "rename the column",
+            };
+            return Err(field_is_taken("a rule", name).with_hint(hint));
+        }
+
         let mut headers: Vec<&Text> = Vec::new();
         for header in rows.iter().filter_map(Value::as_map).flat_map(Map::keys) {
             if !headers.contains(&header) {

@@ -3,7 +3,10 @@
 use std::collections::HashMap;
 
 use kailash_core::{
-    Error, Result, Text, Value, comparison::display_value, node::Context, reading::as_number,
+    Error, Result, Text, Value,
+    comparison::display_value,
+    node::Context,
+    reading::{as_number, is_gap},
 };
 use kailash_nodes_kit::field::Field;
 use smallvec::SmallVec;
@@ -13,7 +16,7 @@ use super::{
     usage::RuleUsage,
 };
 use crate::{
-    keyed::{Key, Micros, Seconds, is_gap},
+    keyed::{Key, Micros, Seconds},
     stream::live_table::{Trimming, find_by_key, tidy_rows},
 };
 

@@ -25,7 +25,8 @@ use self::{
 };
 use super::live_table::{KeyColumns, LiveTable, TableConfig, TableSource, default_refresh, default_settle};
 use crate::keyed::{
-    self, Emitted, Event, Key, KeyedLogic, Listing, Micros, OldItems, Seconds, Wording, keyed_config,
+    self, AddedFields, Emitted, Event, Key, KeyedLogic, Listing, Micros, OldItems, Seconds, Wording,
+    keyed_config,
 };
 
 /// How often the raised alarms of a key that sends nothing are compared with the table: each minute.
@@ -121,9 +122,11 @@ impl NodeType for Rules {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let mut settings = self.keyed_settings()?.with_idle(self.idle)?;
         settings.keys[0].is_matched = true;
+        let keys = KeyColumns::resolve(self.key_columns.as_ref(), &settings.keys[0])?;
         let layout = RuleLayout {
+            added: self.added_fields(&keys),
             columns: self.columns.clone(),
-            keys: KeyColumns::resolve(self.key_columns.as_ref(), &settings.keys[0])?,
+            keys,
             has_match: self.key_columns.is_some(),
             has_value: self.value.is_some(),
         };
@@ -131,7 +134,9 @@ impl NodeType for Rules {
             table: LiveTable::new(self.source.as_ref(), self.refresh, self.settle, cx)?,
             value: self.value.as_deref().map(PartialExpr::value).transpose()?.map(Arc::new),
             layout,
-            listing: self.wording()?.map(|wording| Listing::new(wording, &settings, cx)),
+            listing: self
+                .wording()?
+                .map(|wording| Listing::new(wording, AddedFields::new(None, &[]), &settings, cx)),
         };
         Ok(settings.body(logic, Out::LEN))
     }
@@ -140,6 +145,19 @@ impl NodeType for Rules {
 impl Rules {
     fn wording(&self) -> Result<Option<Wording>> {
         Wording::new(self.text.as_deref(), self.severity.as_deref())
+    }
+
+    /// Returns the fields that an alarm has beside the columns of its row. `keys` are the columns with the key.
+    fn added_fields(&self, keys: &[Text]) -> Vec<&'static str> {
+        let mut names = vec!["value", "since", "removed"];
+        if !keys.is_empty() && keys != ["key"] {
+            names.push("key");
+        }
+        // The user has named `text`, and `severity` if that is set.
+        if self.text.is_some() && self.severity.is_none() {
+            names.push("severity");
+        }
+        names
     }
 }
 

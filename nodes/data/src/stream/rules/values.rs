@@ -1,12 +1,16 @@
 //! Reads the values of an item that rules compare, and leaves out its gaps.
 
 use kailash_core::{
-    Result, Value, comparison::not_a_number, data_warnings, expr::PartialExpr, reading::as_number,
+    Result, Value,
+    comparison::not_a_number,
+    data_warnings,
+    expr::PartialExpr,
+    reading::{Quality, as_number, is_gap},
 };
 use kailash_nodes_kit::field::Field;
 
 use super::index::RuleGroup;
-use crate::keyed::{eval_unless_gap, is_bad_reading, is_gap};
+use crate::keyed::{eval_unless_gap, reading_around};
 
 /// A rule, by its position in the index, with the value that it compares.
 pub(super) struct Check {
@@ -32,7 +36,7 @@ pub(super) fn find_checks(
                 add_checks(&group.rules, &value, &mut checks)?;
             }
         }
-        None if !is_bad_reading(item) => {
+        None if Quality::of(item) != Quality::Bad => {
             for group in groups {
                 add_field_checks(group, item, &mut checks);
             }
@@ -65,10 +69,10 @@ fn add_field_checks(group: &RuleGroup, item: &Value, checks: &mut Vec<Check>) {
     }
 }
 
-/// Returns whether `path` leads into a reading with the quality `bad`, as `boiler.value` may.
+/// Returns whether `path` is the value of a bad reading, as `boiler.value` may be.
 fn is_within_bad_reading(path: &Field, item: &Value) -> bool {
-    let Some((parent, _)) = path.name().rsplit_once('.') else { return false };
-    Field::new(parent).get(item).is_some_and(|parent| is_bad_reading(&parent))
+    let reading = reading_around(path).and_then(|reading| reading.get(item));
+    reading.is_some_and(|reading| Quality::of(&reading) == Quality::Bad)
 }
 
 /// Adds `rules` with `value`, unless that is a gap.

@@ -7,8 +7,8 @@ use super::{column, rules_node};
 #[tokio::test]
 async fn gap_neither_raises_nor_clears() {
     let gaps = value!([
-        {"c": null}, {"c": ""}, {"c": " "}, {"c": (f64::NAN)}, {"c": 0, "quality": "bad"},
-        {"c": {"value": 0, "quality": "bad"}}
+        {"c": null}, {"c": ""}, {"c": " "}, {"c": (f64::NAN)},
+        {"c": {"value": 0, "quality": "bad"}}, {"c": {"value": 0, "quality": "BadCommunicationError"}}
     ]);
     let by_field = value!({"table": [{"field": "c", "limit": 80}, {"field": "c", "when": "<", "limit": 5}]});
     let table = value!([{"limit": 80}, {"when": "<", "limit": 5}]);

@@ -68,6 +68,8 @@ async fn table_that_would_give_wrong_alarms_is_refused() {
         ("field,limit\nc,2\n", value!({"columns": {"when": "op"}}), "no column `op`"),
         ("ofen,field,limit\na,c,2\n", value!({"key": "oven", "match": "oven"}), "no column `oven`"),
         ("rule,field,limit\nhot,c,2\nhot,d,3\n", value!({}), "row 1 is the same rule"),
+        ("field,limit,since\nc,2,2019\n", value!({}), "a rule has a field `since`"),
+        ("field,limit,severity\nc,2,critical\n", value!({"text": "hot"}), "a rule has a field `severity`"),
     ] {
         let error = check(table, config, value!([])).await.unwrap_err();
 
