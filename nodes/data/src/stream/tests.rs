@@ -80,6 +80,7 @@ async fn a_counter_restarts_or_wraps() {
         (value!({"counter": true}), value!([65_530, 65_530, 4]), value!([0, 4])),
         (value!({"counter": true}), value!([100, 4, 4, 9]), value!([4, 0, 5])),
         (value!({"counter": true}), value!([100, 40, 45]), value!([45])),
+        (value!({"counter": true}), value!([0, 5000, 10_000]), value!([5000, 5000])),
         (value!({"counter": true}), value!([100, 0, 0, 3, 5]), value!([0, 0, 3, 2])),
         (value!({"wraps_at": 65_536}), value!([65_530, 65_530, 4]), value!([0, 10])),
         (value!({"wraps_at": 65_536}), value!([65_535, 0, 1]), value!([1, 1])),
@@ -91,6 +92,37 @@ async fn a_counter_restarts_or_wraps() {
 }
 
 #[tokio::test]
+async fn counters_count_as_the_guide_shows() {
+    for (readings, expected) in [
+        (value!([100, 103, 102.9, 0, 104, 2, 5]), value!([3, 0, 0, 1, 2, 3])),
+        (value!([100, 101, 9000, 102, 65_535, 103, 5000, 5001]), value!([1, 1, 1, 4898])),
+    ] {
+        assert_eq!(counted(value!({"counter": true}), &readings).await, expected, "{readings}");
+    }
+}
+
+#[tokio::test]
+async fn counter_continues_from_the_state_of_release_0_2() {
+    let held = value!({"item": 60, "value": 60, "at": 0});
+    for (stored, next, expected) in [
+        (value!({"value": 104, "at": 0, "step": 1.0, "held": held}), 65, 65),
+        (value!({"value": 104, "at": 0, "step": 1.0, "has_read_zero": true}), 3, 3),
+        (value!({"value": 3, "at": 0, "step": 3.0, "former": 104}), 110, 3),
+    ] {
+        let mut driven = DrivenStage::start("Changes", &value!({"counter": true})).await;
+        driven.process(0, &[value!(1)]).await;
+        driven.checkpoint();
+        let mut entry = driven.saved("key/null").into_list().unwrap();
+        *entry.last_mut().unwrap() = stored;
+        driven.resume_from(&value!({"key/null": (Value::list(entry))})).await;
+
+        driven.process(0, &[next.into()]).await;
+
+        assert_eq!(driven.recording.items[1].1["difference"], value!(expected), "{next}");
+    }
+}
+
+#[tokio::test]
 async fn a_dip_or_a_wrong_reading_does_not_book_the_total() {
     for config in [value!({"counter": true}), value!({"wraps_at": 100_000})] {
         for (readings, expected) in [
@@ -98,6 +130,7 @@ async fn a_dip_or_a_wrong_reading_does_not_book_the_total() {
             (value!([13_423, 0, 13_425]), value!([0, 2])),
             (value!([13_423, 0, 0, 13_425]), value!([0, 0, 2])),
             (value!([13_423, 1342, 13_425]), value!([2])),
+            (value!([13_423, 1342, 1342, 13_425]), value!([2])),
         ] {
             assert_eq!(counted(config.clone(), &readings).await, expected, "{config} {readings}");
         }
@@ -108,8 +141,8 @@ async fn a_dip_or_a_wrong_reading_does_not_book_the_total() {
 async fn the_sum_makes_up_for_a_reading_that_the_next_one_refutes() {
     for (readings, expected) in [
         (value!([100, 101, 3, 102, 103, 106]), value!([1, 3, 0, 0, 2])),
-        (value!([100, 101, 150, 102, 103, 160]), value!([1, 49, 0, 0, 10])),
-        (value!([100, 101, 150, 102, 140, 103, 160]), value!([1, 49, 0, 0, 0, 10])),
+        (value!([100, 101, 120, 102, 103, 130]), value!([1, 19, 0, 0, 10])),
+        (value!([100, 101, 120, 102, 118, 103, 130]), value!([1, 19, 0, 0, 0, 10])),
         (value!([10, 20, 11, 15]), value!([10, 11, 4])),
     ] {
         assert_eq!(counted(value!({"counter": true}), &readings).await, expected, "{readings}");

@@ -4,7 +4,7 @@ use kailash_core::{Error, Value, comparison::display_value, data_warnings};
 
 use super::{
     ChangeLogic, HeldReading, LastValue, Reading,
-    meter::{Meter, Movement, change, difference},
+    meter::{Meter, Movement, change, difference, size},
 };
 use crate::keyed::{Emitted, Key, an_item_of};
 
@@ -17,77 +17,88 @@ impl ChangeLogic {
         (key, reading): (&Key, Reading<'_>),
         out: &mut Emitted,
     ) {
-        last.review_last_reading(meter, key, reading.value);
-
-        let movement = meter.movement(&last.value, reading.value, last.step);
-        let mut is_confirmed = !self.config.confirm_restart
-            || last.has_read_zero && matches!(movement, Movement::Fall | Movement::Restart);
-        if let Some(held) = last.held.take_if(|_| movement != Movement::Failure) {
-            match meter.bears_out(&last.value, &held.value, (reading.value, movement)) {
-                // This reading counts for both. The held one would come too late for the windows behind the node.
-                Some(true) if movement == Movement::Leap => is_confirmed = true,
-                Some(true) => {
-                    warn_of_restart(key, &held.value, &last.value);
-                    is_confirmed = true;
-                }
-                Some(false) => warn_of_wrong_reading(key, &held.value, &last.value),
-                None => {}
-            }
+        let mut movement = meter.movement(&last.value, reading.value, last.step);
+        if matches!(movement, Movement::Plausible | Movement::Doubtful)
+            && let Some(former) =
+                last.former.take_if(|former| meter.is_back(former, &last.value, reading.value))
+        {
+            warn_of_wrong_reading(key, &last.value, &former);
+            last.take_back(meter, *former);
+            movement = meter.movement(&last.value, reading.value, last.step);
+        }
+        if movement == Movement::Failure {
+            warn_of_wrong_reading(key, reading.value, &last.value);
+            return;
         }
 
-        let is_wrap = change(&last.value, reading.value) < 0.0;
+        let held = last.held.take();
+        let is_repeat = held.as_ref().is_some_and(|held| change(&held.value, reading.value) == 0.0);
+        let is_confirmed = held.as_ref().is_some_and(|held| held.is_continued_by(reading.value, &last.value));
+        if let Some(held) = held.filter(|_| !is_repeat && !is_confirmed) {
+            warn_of_wrong_reading(key, &held.value, &last.value);
+        }
+
         match movement {
-            Movement::Forward if !self.config.confirm_restart || is_wrap => self.compare(last, reading, out),
-            Movement::Restart | Movement::Fall | Movement::Leap | Movement::Zero if is_confirmed => {
-                self.compare(last, reading, out);
-            }
-            Movement::Forward | Movement::Restart => self.count_for_now(last, reading, out),
-            Movement::Fall | Movement::Leap => {
+            Movement::Dip => self.count_nothing(last, reading, false, out),
+            _ if !self.config.confirm_restart => self.compare(last, reading, out),
+            Movement::Doubtful if !is_confirmed => {
+                if size(reading.value) == 0.0 {
+                    self.count_nothing(last, reading, !is_repeat && self.config.deadband.is_none(), out);
+                }
                 let item = reading.item.value.clone();
                 last.held =
                     Some(Box::new(HeldReading { item, value: reading.value.clone(), at: reading.at }));
             }
-            Movement::Failure => warn_of_wrong_reading(key, reading.value, &last.value),
-            Movement::Dip | Movement::Zero => {
-                let is_zero = movement == Movement::Zero;
-                let is_change = is_zero && !last.has_read_zero && self.config.deadband.is_none();
-                last.has_read_zero = is_zero;
-                if is_change || self.passes_unchanged(last, reading.at) {
-                    self.emit(reading, Some(last), Some(Value::Int(0)), out);
-                    last.passed_at = Some(reading.at);
+            // It also counts for a held reading, which would come too late for the windows behind the node.
+            _ => {
+                let is_usual_wrap = meter.wraps_at.is_some() && movement == Movement::Plausible;
+                if change(&last.value, reading.value) < 0.0 && !is_usual_wrap {
+                    warn_of_restart(key, reading.value, &last.value);
+                }
+                if is_confirmed {
+                    last.former = None;
+                    self.compare(last, reading, out);
+                } else {
+                    self.count_for_now(meter, last, reading, out);
                 }
             }
         }
     }
 
+    /// Passes a `reading` with the difference 0, if it `is_change` or unchanged ones pass too.
+    fn count_nothing(&self, last: &mut LastValue, reading: Reading<'_>, is_change: bool, out: &mut Emitted) {
+        if is_change || self.passes_unchanged(last, reading.at) {
+            self.emit(reading, Some(last), Some(Value::Int(0)), out);
+            last.passed_at = Some(reading.at);
+        }
+    }
+
     /// Counts a `reading` so that the next one can take it back.
-    fn count_for_now(&self, last: &mut LastValue, reading: Reading<'_>, out: &mut Emitted) {
-        let former = last.value.clone();
+    fn count_for_now(&self, meter: Meter, last: &mut LastValue, reading: Reading<'_>, out: &mut Emitted) {
+        let before = last.value.clone();
+        let former = last.former.take();
         self.compare(last, reading, out);
 
-        // Below the deadband, nothing has been counted yet.
-        if last.value != former {
-            last.former = Some(Box::new(former));
-        }
+        // A faulty device repeats its reading. But so does a counter that rests after a restart, and may then leap past
+        // its former value.
+        let is_restart = |former: &Value| meter.wraps_at.is_none() && change(former, &before) < 0.0;
+        last.former = if last.value == before {
+            former.filter(|former| !is_restart(former))
+        } else {
+            Some(Box::new(before))
+        };
+    }
+}
+
+impl HeldReading {
+    /// Returns whether the `next` reading has risen from this one, and is on the same side of the `trusted` value.
+    fn is_continued_by(&self, next: &Value, trusted: &Value) -> bool {
+        change(&self.value, next) > 0.0
+            && (change(trusted, &self.value) < 0.0) == (change(trusted, next) < 0.0)
     }
 }
 
 impl LastValue {
-    /// Lets the `next` reading refute the last one, which has been counted already.
-    fn review_last_reading(&mut self, meter: Meter, key: &Key, next: &Value) {
-        if meter.movement(&self.value, next, self.step) == Movement::Failure {
-            return;
-        }
-        let Some(former) = self.former.take() else { return };
-
-        if meter.refutes(&former, &self.value, next) {
-            warn_of_wrong_reading(key, &self.value, &former);
-            self.take_back(meter, *former);
-        } else if change(&former, &self.value) < 0.0 {
-            warn_of_restart(key, &self.value, &former);
-        }
-    }
-
     /// Returns to the `former` value, because the last reading was wrong.
     fn take_back(&mut self, meter: Meter, former: Value) {
         let mut counted = meter.counted(&former, &self.value);
@@ -96,7 +107,6 @@ impl LastValue {
         }
         self.excess = counted.map(Box::new);
         self.value = former;
-        self.step = None;
     }
 
     /// Returns the part of an `amount` that has not been counted already.

@@ -1,37 +1,20 @@
-//! How much a counter has counted between two readings, and what an odd reading means.
+//! How much a counter has counted between two readings, and whether that can be believed.
 //!
 //! ```text
-//! 100  103  102.9  104        a dip: nothing is counted until the value has passed 103
-//! 100  103  0      104        a wrong reading: the next one is back, so 1 is counted
-//! 100  103  2      5          a restart: 2 and 3 are counted
-//! 100  103  60     104        a wrong reading: 60 is too much for a restart, and waits for the next one, which is back
-//! 100  103  9000   104        the same for a leap
+//! 100  101  100.9  102        a dip: nothing is counted until the value has passed 101
+//! 100  101  2      5          a restart: 2 and 3 are counted
+//! 100  101  60     65         60 would count too much, and waits. 65 continues from it, and counts for both
+//! 100  101  9000   102        9000 waits too. 102 does not continue from it, so it was wrong
 //! ```
+//! `simulation.rs` scores these rules. Run it before you change one.
 
 use kailash_core::{Value, reading::as_number};
 
 /// The share of its value by which a counter may dip, unless a tolerance is set.
 const DEFAULT_TOLERANCE: f64 = 0.1;
 
-/// The share of its range that a counter may count across its end, for that to be believed at once. A reading of 0 is the
-/// usual wrong one, so it gets less.
-const PLAUSIBLE_WRAP: f64 = 0.1;
-const PLAUSIBLE_WRAP_TO_ZERO: f64 = 0.01;
-
-/// How many times its last step a counter may count at once, for that to be believed without the next reading.
-const PLAUSIBLE_STEPS: f64 = 100.0;
-
-/// How many times its last step a counter may have counted since a restart, for that to be believed at once.
-const PLAUSIBLE_STEPS_SINCE_RESTART: f64 = 10.0;
-
-/// The same limit before the counter has taken a step, as a share of its former value.
-const PLAUSIBLE_SHARE_SINCE_RESTART: f64 = 0.05;
-
-/// How many times its value a counter may count at once before it has taken a step.
-const PLAUSIBLE_GROWTH: f64 = 10.0;
-
-/// The share of a rise, and of the value before it, within which the next reading is back at that value.
-const BACK_SHARE: f64 = 0.1;
+/// How many times its last step a reading may count, for that to be believed without the next one.
+const PLAUSIBLE_STEPS: f64 = 30.0;
 
 /// The highest values of 16 and 32 bits, by which many devices report a failure.
 const FAILURE_CODES: [f64; 4] = [32_767.0, 65_535.0, 2_147_483_647.0, 4_294_967_295.0];
@@ -46,18 +29,12 @@ pub(super) struct Meter {
 /// What a reading is, compared with the last trusted one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Movement {
-    /// It is no smaller, or has just wrapped around.
-    Forward,
+    /// It counts a plausible amount, by a rise, a restart or a wrap.
+    Plausible,
     /// It is smaller within the tolerance.
     Dip,
-    /// It is 0, which counts nothing whether or not the counter has restarted.
-    Zero,
-    /// It is so low that counting it as a restart can do little harm.
-    Restart,
-    /// It is a restart or a wrong reading.
-    Fall,
-    /// It is far higher than its earlier steps suggest, and may be a wrong reading.
-    Leap,
+    /// It would count so much that it may be wrong, or it is 0, the usual wrong reading.
+    Doubtful,
     /// It has fallen below 0 or leapt to the highest value of a register. Many devices report a failure so.
     Failure,
 }
@@ -66,83 +43,53 @@ impl Meter {
     /// Judges a `new` reading. `last_step` is the last amount that was counted, if there is one.
     pub(super) fn movement(self, old: &Value, new: &Value, last_step: Option<f64>) -> Movement {
         let change = change(old, new);
+        let counted = self.counted(old, new).as_ref().map_or(0.0, size);
         let [old, new] = [old, new].map(size);
-        if change >= 0.0 {
-            return self.rise(change, new, last_step);
+        let has_fallen = change < 0.0;
+
+        // If such a rise is wrong, the next readings only dip, and the sum comes out right.
+        if change.abs() <= self.tolerance_at(old.max(new)) {
+            return if has_fallen { Movement::Dip } else { Movement::Plausible };
         }
-        if -change <= self.tolerance_at(old) {
-            return Movement::Dip;
+        if has_fallen && self.wraps_at.is_none() {
+            if new < 0.0 && old >= 0.0 {
+                return Movement::Failure;
+            }
+            if new <= 0.0 {
+                return Movement::Doubtful;
+            }
         }
 
-        let plausible = if new == 0.0 { PLAUSIBLE_WRAP_TO_ZERO } else { PLAUSIBLE_WRAP };
-        if self.wraps_at.is_some_and(|range| change + range <= range * plausible) {
-            Movement::Forward
-        } else if new < 0.0 && old >= 0.0 && self.wraps_at.is_none() {
+        let step = match last_step {
+            Some(step) => step,
+            None if has_fallen => 1.0,
+            // Nothing tells the size of its steps yet.
+            None if old == 0.0 => f64::INFINITY,
+            None => old.abs(),
+        };
+        if counted <= PLAUSIBLE_STEPS * step {
+            Movement::Plausible
+        } else if !has_fallen && FAILURE_CODES.contains(&new) {
             Movement::Failure
-        } else if new == 0.0 {
-            Movement::Zero
-        } else if self.wraps_at.is_none() && new > 0.0 && new <= plausible_since_restart(old, last_step) {
-            Movement::Restart
         } else {
-            Movement::Fall
+            Movement::Doubtful
         }
-    }
-
-    /// Returns whether the `next` reading, with its `movement` from the `trusted` one, shows that a `held` one was right.
-    /// Returns `None` if it only repeats a leap, as a faulty device does.
-    pub(super) fn bears_out(
-        self,
-        trusted: &Value,
-        held: &Value,
-        (next, movement): (&Value, Movement),
-    ) -> Option<bool> {
-        if change(trusted, held) < 0.0 {
-            return Some(matches!(movement, Movement::Fall | Movement::Restart));
-        }
-
-        let further = change(held, next);
-        if further == 0.0 { None } else { Some(further > 0.0) }
     }
 
     /// Returns whether the `next` reading is back at the `former` value, so that the `last` one was wrong.
-    pub(super) fn refutes(self, former: &Value, last: &Value, next: &Value) -> bool {
-        let rise = change(former, last);
-        if rise < 0.0 {
-            return matches!(
-                self.movement(former, next, Some(size(last))),
-                Movement::Forward | Movement::Dip
-            );
+    pub(super) fn is_back(self, former: &Value, last: &Value, next: &Value) -> bool {
+        let rise = change(former, next);
+        if change(former, last) < 0.0 {
+            return rise >= 0.0;
         }
-
-        // A counter that restarts often passes its former values too, but in steps of their size.
-        let real_rise = change(former, next);
-        let is_back = real_rise > 0.0 && real_rise < rise.min(size(former)) * BACK_SHARE;
-        is_back && self.movement(last, next, None) != Movement::Dip
+        // A counter that restarts often passes its former values too, but seldom closely.
+        change(last, next) < 0.0 && (0.0..self.tolerance_at(size(former))).contains(&rise)
     }
 
     /// Returns whether the first reading of a counter is one by which devices report a failure.
     pub(super) fn starts_with_failure(self, first: &Value) -> bool {
         let first = size(first);
         self.wraps_at.is_none() && [-1.0].iter().chain(&FAILURE_CODES).any(|code| (code - first).abs() < 0.5)
-    }
-
-    /// Judges a reading that has risen by `change` to `new`.
-    fn rise(self, change: f64, new: f64, last_step: Option<f64>) -> Movement {
-        // If such a reading is wrong, the next ones only dip, and the sum comes out right.
-        if change <= self.tolerance_at(new) {
-            return Movement::Forward;
-        }
-
-        let is_leap = last_step.map(|step| change > PLAUSIBLE_STEPS * step);
-        if FAILURE_CODES.contains(&new) && is_leap != Some(false) {
-            Movement::Failure
-        } else if is_leap
-            .unwrap_or(new > change && change > PLAUSIBLE_STEPS.max(PLAUSIBLE_GROWTH * (new - change)))
-        {
-            Movement::Leap
-        } else {
-            Movement::Forward
-        }
     }
 
     fn tolerance_at(self, value: f64) -> f64 {
@@ -160,14 +107,7 @@ impl Meter {
     }
 }
 
-fn plausible_since_restart(old: f64, last_step: Option<f64>) -> f64 {
-    match last_step {
-        Some(step) => step * PLAUSIBLE_STEPS_SINCE_RESTART,
-        None => old * PLAUSIBLE_SHARE_SINCE_RESTART,
-    }
-}
-
-fn size(value: &Value) -> f64 {
+pub(super) fn size(value: &Value) -> f64 {
     as_number(value).and_then(|number| number.as_f64()).unwrap_or(0.0)
 }
 

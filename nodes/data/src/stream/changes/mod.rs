@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use self::{
     counting::warn_of_wrong_reading,
-    meter::{Meter, difference},
+    meter::{Meter, difference, size},
 };
 use crate::keyed::{
     self, AddedFields, Emitted, Event, Key, KeyedLogic, Micros, OldItems, Seconds, count_gap,
@@ -61,8 +61,8 @@ keyed_config! {
         /// again. Defaults to a tenth of that value.
         #[serde(default)]
         tolerance: Option<f64>,
-        /// Whether a restart of a counter, or a leap of a hundred times its last step, counts only once the next reading
-        /// bears it out. If that one is back at the former value, the odd one was wrong.
+        /// Whether a restart or a leap of a counter that would count over 30 times its last step waits until the next
+        /// reading continues from it. If that one is back at the former value, the odd one was wrong.
         #[serde(default = "confirms_restart")]
         confirm_restart: bool,
         /// Whether null, an empty text and a reading with the quality `bad` count as values. By default, an item with such
@@ -170,9 +170,6 @@ struct LastValue {
     /// When a later reading was emitted that has counted nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     passed_at: Option<Micros>,
-    /// Whether the counter has since read 0.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    has_read_zero: bool,
     /// The last amount other than 0 that the counter has counted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     step: Option<f64>,
@@ -204,16 +201,7 @@ struct Reading<'r> {
 
 impl LastValue {
     fn new(value: Value, at: Micros) -> Self {
-        Self {
-            value,
-            at,
-            passed_at: None,
-            has_read_zero: false,
-            step: None,
-            former: None,
-            excess: None,
-            held: None,
-        }
+        Self { value, at, passed_at: None, step: None, former: None, excess: None, held: None }
     }
 }
 
@@ -281,7 +269,6 @@ impl ChangeLogic {
             self.config.deadband.zip(size).is_some_and(|(deadband, size)| size.abs() < deadband);
         let is_change = !is_below_deadband && !Comparison::default().equal(&last.value, reading.value);
 
-        last.has_read_zero = false;
         if is_change || self.passes_unchanged(last, reading.at) {
             let difference = difference.map(|amount| last.deduct_excess(amount));
             self.emit(reading, Some(last), difference, out);
@@ -339,9 +326,9 @@ impl KeyedLogic for ChangeLogic {
         Ok(())
     }
 
-    /// No further reading can refute a held one.
+    /// No further reading can refute a held one. One of 0 has passed already.
     fn on_end(&self, mut last: LastValue, _: &Key, out: &mut Emitted) {
-        if let Some(held) = last.held.take() {
+        if let Some(held) = last.held.take().filter(|held| size(&held.value) != 0.0) {
             let item = Item::from(held.item);
             self.compare(&mut last, Reading { item: &item, value: &held.value, at: held.at }, out);
         }

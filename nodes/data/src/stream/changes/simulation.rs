@@ -254,5 +254,5 @@ async fn simulated_meters_keep_their_score() {
         }
     }
 
-    assert_eq!(score, Score { wrong_totals: 251, wrong_differences: 459, left_out: 266 });
+    assert_eq!(score, Score { wrong_totals: 175, wrong_differences: 321, left_out: 260 });
 }
