@@ -6,6 +6,8 @@ mod keys;
 mod live_clocks;
 mod memory;
 mod outages;
+mod plant;
+mod simulation;
 
 use kailash_core::{Value, value};
 
