@@ -65,6 +65,16 @@ pub trait Emit: Send {
         Err(error)
     }
 
+    /// Like [`Emit::leave_out`], for an item that has come too late. One wrong clock makes any number of those, so a
+    /// flow keeps only some of them as dead letters, and never waits for room. Not a stable interface.
+    ///
+    /// # Errors
+    /// As [`Emit::leave_out`].
+    #[doc(hidden)]
+    async fn leave_out_late(&mut self, item: Item, error: Error) -> Result<()> {
+        self.leave_out(item, error).await
+    }
+
     /// Reports that the peer of a source has lost items before the source received them, so that the health of the flow
     /// shows it. The source continues.
     fn report_loss(&mut self, _error: &Error) {}

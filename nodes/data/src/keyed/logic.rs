@@ -227,8 +227,8 @@ pub(crate) struct Emitted {
     pub(crate) abandoned_time: Option<Micros>,
     /// Whether a person has acknowledged or shelved the alarm of the key whose timer fires.
     pub(crate) is_silenced: bool,
-    /// Whether the last item has come too late.
-    pub(super) is_late: bool,
+    /// The output for the last item, if that has come too late.
+    pub(super) late_port: Option<usize>,
     /// The part of the budget that the states of the node take, from its start on.
     pub(super) memory: Option<Reservation>,
     /// The last two times with their texts. The windows of all keys have the same bounds.
@@ -246,7 +246,7 @@ impl Emitted {
             end_of_input: None,
             abandoned_time: None,
             is_silenced: false,
-            is_late: false,
+            late_port: None,
             memory: None,
             recent_times,
         }
@@ -286,10 +286,9 @@ impl Emitted {
         self.ports[port].push(item.into());
     }
 
-    /// Emits an `item` that has come too late, so that the stage can say why.
-    pub(crate) fn push_late(&mut self, port: usize, item: Item) {
-        self.push(port, item);
-        self.is_late = true;
+    /// Lets the present item leave by `port`, because it has come too late. If nothing reads that output, it fails.
+    pub(crate) fn mark_late(&mut self, port: usize) {
+        self.late_port = Some(port);
     }
 
     /// Returns `time` as the text that an item gets.

@@ -40,7 +40,7 @@ pub(crate) use self::{
     },
     settings::KeyedSettings,
     time::{Micros, Seconds, seconds_value, time_value},
-    timeline::{EventTime, TimeBase},
+    timeline::{Clocks, EventTime, TimeBase},
     whole_list::collect_outputs,
 };
 

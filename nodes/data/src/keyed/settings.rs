@@ -12,7 +12,7 @@ use kailash_core::{
 use kailash_nodes_kit::item_time::time_zone;
 
 use super::{
-    EventTime, KeyConfig, KeyReader, KeyedLogic, Micros, Seconds, TimeBase, collect_outputs,
+    Clocks, EventTime, KeyConfig, KeyReader, KeyedLogic, Micros, Seconds, TimeBase, collect_outputs,
     merge::InTimeOrder, stage::KeyedStage,
 };
 
@@ -43,7 +43,8 @@ impl KeyedSettings {
                 expressions: vec![Arc::new(time)],
                 lateness: None,
                 idle: None,
-                is_by_key: true,
+                clocks: Clocks::ByKey,
+                waits_for_end: false,
             }),
             None => TimeBase::Steady,
         };

@@ -14,7 +14,7 @@ use kailash_nodes_kit::field::UnseenFields;
 use super::{
     Emitted, Event, Key, KeyReader, KeyedLogic, KeyedSettings, Listing, Micros, an_item_of,
     table::KeyTable,
-    timeline::{Moment, Placement, Timeline, TimerWait},
+    timeline::{Arrival, Moment, Placement, Timeline, TimerWait},
     wakes::{RESTART_GRACE, Wakes},
 };
 
@@ -45,6 +45,8 @@ struct PendingItems {
     /// The key and the place of the first item, if they were read already.
     placed: Option<(Key, Placement)>,
     failed: Vec<(Item, Error)>,
+    /// The items that have come too late, and that no link takes.
+    late: Vec<(Item, Error)>,
 }
 
 pub(super) struct KeyedStage<L: KeyedLogic> {
@@ -140,12 +142,18 @@ impl<L: KeyedLogic> KeyedStage<L> {
         self.table.inherit(&key, &mut self.state, &mut self.timeline, &self.emitted)?;
 
         let is_first = self.timeline.has_event_time() && self.timeline.reached().is_none();
-        let Some(placement) = self.timeline.place((port, item, &key), now)? else { return Ok(None) };
+        let seen = if self.timeline.asks_for_seen() { self.table.seen(&key) } else { None };
+        let arrival = Arrival { port, item, key: &key, seen };
+        let Some(placement) = self.timeline.place(arrival, now)? else { return Ok(None) };
         if is_first {
             self.add_initial_keys(placement.time);
         }
-        if self.table.is_full() {
-            self.timeline.prove_new_keys(now);
+
+        // A run that waits for its end leaves at least as much memory free as its states take.
+        let lacks_memory =
+            self.timeline.waits_for_end && self.emitted.check_room(self.table.bytes()).is_err();
+        if lacks_memory || self.table.is_full() {
+            self.timeline.release(now);
         }
         self.retime_keys();
         Ok(Some((key, placement)))
@@ -170,7 +178,7 @@ impl<L: KeyedLogic> KeyedStage<L> {
 
     /// Adds the items of `batch`, each after the timers that it makes due. Returns false if it has stopped after many
     /// timers, whose items must leave first: the windows of all keys may close at once. It also stops after much work.
-    fn add_items(&mut self, batch: &mut PendingItems, now: &Moment<'_>) -> bool {
+    fn add_items(&mut self, batch: &mut PendingItems, now: &Moment<'_>, cx: &Context) -> bool {
         let fires_timers = self.timeline.has_event_time() || now.steady >= self.quiet_until;
         for _ in 0..self.table.logic.items_per_turn() {
             let Some(item) = batch.items.peek() else { break };
@@ -183,7 +191,13 @@ impl<L: KeyedLogic> KeyedStage<L> {
                     batch.placed = Some(placed);
                     return false;
                 }
-                Ok(Some((key, placement))) => self.add_item((batch.port, item, &key), placement),
+                Ok(Some((key, placement))) => {
+                    let added = self.add_item((batch.port, item, &key), placement);
+                    if let Some(port) = self.emitted.late_port.take() {
+                        batch.late.extend(self.emit_late(port, (item, &key), placement, cx));
+                    }
+                    added
+                }
                 Ok(None) => Ok(()),
                 Err(error) => Err(error),
             };
@@ -204,11 +218,28 @@ impl<L: KeyedLogic> KeyedStage<L> {
         // Timers may have freed memory since the last item.
         self.update_budget();
         let added = self.table.add(Event { item, port, key, time, watermark }, offset, &mut self.emitted);
-        if std::mem::take(&mut self.emitted.is_late) && self.late_cause.is_none() {
-            self.late_cause = Some(self.timeline.explain_lateness(key, time));
-        }
         self.timeline.trim(self.table.len(), |key| self.table.contains(key));
         added
+    }
+
+    /// Emits a late `item` by `port`. If nothing reads that output, it returns the item with its error instead.
+    #[cold]
+    fn emit_late(
+        &mut self,
+        port: usize,
+        (item, key): (&Item, &Key),
+        placement: Placement,
+        cx: &Context,
+    ) -> Option<(Item, Error)> {
+        let explain = || self.timeline.explain_lateness(key, placement);
+        if let Some(output) = self.table.logic.leftover_output(port).filter(|output| cx.is_unread(output)) {
+            let hint = format!("raise `lateness` or `idle`, or link `{output}` to keep such items");
+            return Some((item.clone(), Error::invalid("state.late", explain()).with_hint(hint)));
+        }
+
+        self.late_cause.get_or_insert_with(explain);
+        self.emitted.push(port, item.clone());
+        None
     }
 
     async fn emit(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
@@ -276,11 +307,16 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
         let now = self.read_clock(cx);
         reporting(cx, || self.timeline.start_batch(&now));
 
-        let mut batch =
-            PendingItems { port, items: items.into_iter().peekable(), placed: None, failed: Vec::new() };
+        let mut batch = PendingItems {
+            port,
+            items: items.into_iter().peekable(),
+            placed: None,
+            failed: Vec::new(),
+            late: Vec::new(),
+        };
         while !reporting(cx, || {
             let _now = EvaluationTime::set(cx.logical_time());
-            self.add_items(&mut batch, &now)
+            self.add_items(&mut batch, &now, cx)
         }) {
             self.emit(cx, out).await?;
             tokio::task::yield_now().await;
@@ -292,6 +328,9 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
 
         for (item, error) in batch.failed {
             out.leave_out(item, error).await?;
+        }
+        for (item, error) in batch.late {
+            out.leave_out_late(item, error).await?;
         }
         self.save(cx)?;
         self.emit(cx, out).await

@@ -4,7 +4,7 @@ use std::{
     collections::HashMap,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -37,6 +37,7 @@ struct ManualFlow {
     current_lane: AtomicUsize,
     /// For each lane on which items wait, since when, and how far a stage must look to see them.
     held_up: Mutex<HashMap<usize, (Monotonic, Reach)>>,
+    lacks_late_link: AtomicBool,
     warnings: Mutex<Vec<Error>>,
     memory: Mutex<Option<MemoryBudget>>,
 }
@@ -88,6 +89,10 @@ impl RunScope for ManualFlow {
 
     fn is_behind_durable_link(&self, _: UnitKey) -> bool {
         true
+    }
+
+    fn is_unread(&self, _: UnitKey, output: &str) -> bool {
+        output == "late" && self.lacks_late_link.load(Relaxed)
     }
 
     fn emit(&self, _: UnitKey, _: u32, _: EventKind) {}
@@ -295,6 +300,10 @@ impl DrivenStage {
 
     pub(crate) fn release(&self, lane: usize) {
         self.flow.held_up.locked().remove(&lane);
+    }
+
+    pub(crate) fn unlink_late(&self) {
+        self.flow.lacks_late_link.store(true, Relaxed);
     }
 
     pub(crate) fn set_clock_by(&self, seconds: i64) {

@@ -7,22 +7,15 @@ use kailash_core::{Error, node::Context};
 use super::{
     Micros,
     time::{SECOND, to_duration},
-    timeline::{Moment, TimerWait},
+    timeline::{MIN_SILENCE, Moment, PATIENCE, TimerWait},
 };
 
-/// The shortest and the longest pause between two looks upstream. In between, it is a quarter of the wait so far.
+/// The shortest pause between two looks upstream. It grows with the wait, up to that which counts as silence.
 const MIN_POLL: Micros = 2000;
-const MAX_POLL: Micros = SECOND;
 
 /// How long timers wait after a restart or a pause, so that items which have waited in links and brokers can still
 /// cancel them.
 pub(super) const RESTART_GRACE: Micros = 2 * SECOND;
-
-/// A stage that wakes this much too late takes it that the whole process was paused, as in a suspended virtual machine.
-const MAX_OVERSLEEP: Micros = SECOND;
-
-/// How long a timer waits for items that are out of reach before each warning of it.
-const LONG_WAIT: Micros = 30 * SECOND;
 
 /// The wakes of one stage. All times are steady ones.
 #[derive(Default)]
@@ -40,9 +33,9 @@ impl Wakes {
         self.polling_since = None;
     }
 
-    /// Returns whether the process has been paused since the stage went to sleep.
+    /// Returns whether the process has been paused since the stage went to sleep, as in a suspended virtual machine.
     pub(super) fn has_overslept(&mut self, now: &Moment<'_>) -> bool {
-        self.wakes_at.take().is_some_and(|wakes_at| now.steady - wakes_at >= MAX_OVERSLEEP)
+        self.wakes_at.take().is_some_and(|wakes_at| now.steady - wakes_at >= MIN_SILENCE)
     }
 
     /// Returns how long the stage sleeps while its first timer has this `wait`.
@@ -58,7 +51,7 @@ impl Wakes {
             TimerWait::Until(time) => time - now.steady,
             TimerWait::ForUpstream => {
                 self.polling_since = Some(polling_since);
-                ((now.steady - polling_since) / 4).clamp(MIN_POLL, MAX_POLL)
+                ((now.steady - polling_since) / 4).clamp(MIN_POLL, MIN_SILENCE)
             }
             TimerWait::ForItems => return None,
         };
@@ -66,7 +59,7 @@ impl Wakes {
         if has_event_time {
             // Without a wake ahead of the timer, a pause that ends just after the timer would not be noticed.
             if sleep > RESTART_GRACE {
-                sleep -= MAX_OVERSLEEP;
+                sleep -= MIN_SILENCE;
             }
             self.wakes_at = Some(now.steady + sleep);
         }
@@ -80,7 +73,7 @@ impl Wakes {
             return;
         }
         let held_since = *self.held_since.get_or_insert(now.steady);
-        if now.steady - held_since < LONG_WAIT {
+        if now.steady - held_since < PATIENCE {
             return;
         }
 

@@ -28,7 +28,7 @@ use kailash_core::{
     },
     ports, value,
 };
-use kailash_nodes_kit::field::CANCEL_CHECK_ITEMS;
+use kailash_nodes_kit::{field::CANCEL_CHECK_ITEMS, seconds::SECOND};
 
 use self::{
     by_count::CountWindows,
@@ -40,7 +40,7 @@ use self::{
     spans::{CalendarConfig, Spans},
 };
 use super::metric::{MetricConfig, MetricOp, Metrics};
-use crate::keyed::{KeyedSettings, Seconds, TimeBase, keyed_config, value_bytes};
+use crate::keyed::{Clocks, EventTime, KeyedSettings, Micros, Seconds, TimeBase, keyed_config, value_bytes};
 
 keyed_config! {
     /// Splits items into windows. Set one of `size`, `length`, `calendar` and `gap`.
@@ -70,16 +70,18 @@ keyed_config! {
         /// For sessions: the longest pause between two items of one window.
         #[serde(default)]
         gap: Option<Seconds>,
-        /// With `time`, how far the newest item must be past the end of a window before that closes.
+        /// With `time`, how far the newest item must be past the end of a window before that closes. Defaults to 15 s,
+        /// and in a run to the end of the input.
         #[serde(default)]
         lateness: Option<Seconds>,
-        /// With `time`, the silence after which time passes without items. Defaults to `lateness`, and at least 1 s.
+        /// With `time`, the silence after which time passes without items. Defaults to 30 s, or to `lateness` if
+        /// that is set, and at least 1 s.
         #[serde(default)]
         idle: Option<Seconds>,
-        /// With `time`, whose items close the windows of a key. By default, those of all keys do. Set `key` for devices
-        /// whose clocks differ.
+        /// With `time`, whose items close the windows of a key. Defaults to `key`, and to `all` without a key or
+        /// behind merged sources.
         #[serde(default)]
-        close_by: CloseBy,
+        close_by: Option<CloseBy>,
         /// The metrics of a window, as for `Aggregate`. Windows by time default to `count`, and those of `size` to their
         /// items.
         #[serde(default)]
@@ -97,11 +99,10 @@ keyed_config! {
 
 /// Whose items close the windows of a key.
 #[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+    Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 enum CloseBy {
-    #[default]
     All,
     Key,
 }
@@ -109,6 +110,10 @@ enum CloseBy {
 fn default_partial() -> bool {
     true
 }
+
+/// The default of `lateness`, which covers inexact clocks and uploads in batches. That of `idle` is twice as long.
+/// With shorter ones the simulated plant loses readings, and longer ones delay each result for a small gain.
+const DEFAULT_LATENESS: Micros = 15 * SECOND;
 
 const MAX_WINDOW_SIZE: usize = 1_000_000;
 /// The maximum number of sliding windows that one item is added to.
@@ -198,11 +203,7 @@ impl NodeType for WindowNode {
         }
         let shape = self.shape(&settings)?;
         match (&mut settings.time, &shape) {
-            (TimeBase::Event(event), _) => {
-                event.lateness = Some(self.lateness.unwrap_or_default().0);
-                event.idle = self.idle.map(|idle| idle.positive("idle")).transpose()?;
-                event.is_by_key = self.close_by == CloseBy::Key;
-            }
+            (TimeBase::Event(event), _) => self.shape_time(event)?,
             (base, WindowShape::Spans(_)) => *base = TimeBase::ForwardWall,
             (_, WindowShape::Session(_)) => {}
         }
@@ -225,6 +226,21 @@ impl NodeType for WindowNode {
 impl WindowNode {
     fn has_spans(&self) -> bool {
         self.length.is_some() || self.calendar.is_some()
+    }
+
+    fn shape_time(&self, time: &mut EventTime) -> Result<()> {
+        time.lateness = Some(self.lateness.map_or(DEFAULT_LATENESS, |lateness| lateness.0));
+        time.waits_for_end = self.lateness.is_none();
+        time.idle = match self.idle {
+            Some(idle) => Some(idle.positive("idle")?),
+            None => self.lateness.is_none().then_some(2 * DEFAULT_LATENESS),
+        };
+        time.clocks = match self.close_by {
+            Some(CloseBy::Key) => Clocks::ByKey,
+            None if self.key.is_some() => Clocks::Fitting,
+            Some(CloseBy::All) | None => Clocks::Shared,
+        };
+        Ok(())
     }
 
     fn has_weighted_metric(&self) -> bool {
@@ -274,7 +290,7 @@ impl WindowNode {
             ),
             ("lateness", self.lateness.is_some(), self.time.is_some(), "`time`"),
             ("idle", self.idle.is_some(), self.time.is_some(), "`time`"),
-            ("close_by", self.close_by == CloseBy::Key, self.time.is_some(), "`time`"),
+            ("close_by", self.close_by == Some(CloseBy::Key), self.time.is_some(), "`time`"),
         ];
         match dependent.into_iter().find(|(_, is_set, is_allowed, _)| *is_set && !is_allowed) {
             Some((name, .., needs)) => {

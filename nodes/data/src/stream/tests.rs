@@ -332,7 +332,7 @@ async fn a_full_join_remembers_its_matches_in_a_crash() {
 async fn a_run_warns_of_late_items() {
     let mut registry = Registry::new();
     crate::register(&mut registry).unwrap();
-    let config = value!({"time": "t", "length": 10, "metrics": {"n": {"op": "count"}}});
+    let config = value!({"time": "t", "length": 10, "lateness": 0, "metrics": {"n": {"op": "count"}}});
     let node = NodeTest::from_registry(&registry, "Window", config, &Services::default(), &[]).unwrap();
 
     let outputs = node.run(value!({"data": [{"t": 50}, {"t": 1}]})).await.unwrap();

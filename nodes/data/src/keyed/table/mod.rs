@@ -119,6 +119,12 @@ impl<L: KeyedLogic> KeyTable<L> {
         self.entries.values().filter_map(|entry| entry.state.as_ref())
     }
 
+    /// Returns the time of the newest item in the state of `key`, which is that of the next item.
+    pub(super) fn seen(&mut self, key: &Key) -> Option<Micros> {
+        self.next_index = find(&self.entries, key, self.next_index)?;
+        Some(self.entries[self.next_index].seen)
+    }
+
     /// Returns the state of `key`, and when it is next due or expires.
     pub(super) fn get(&self, key: &Key) -> Option<(&L::State, Option<Micros>)> {
         let entry = self.entries.get(key)?;
@@ -191,7 +197,7 @@ impl<L: KeyedLogic> KeyTable<L> {
                 entry.is_changed = true;
                 changed.push((index, key.clone()));
             }
-            self.schedule(index, offset);
+            self.schedule(index, offset.without_idle());
             return;
         }
 
@@ -209,7 +215,7 @@ impl<L: KeyedLogic> KeyTable<L> {
         let Some((key, entry)) = self.entries.get_index_mut(index) else { return };
         let own = entry.state.as_ref().and_then(|state| self.logic.due(state)).unwrap_or(NEVER);
         let due = own.min(self.expire.map_or(NEVER, |expire| entry.seen + expire));
-        let position = offset.position_of(due);
+        let position = offset.position_of(due, entry.seen);
         if due == NEVER || position >= entry.timer {
             return;
         }
@@ -234,14 +240,15 @@ impl<L: KeyedLogic> KeyTable<L> {
         let Some((position, key)) = self.timers.pop_due(limit) else { return false };
         let Some((index, _, entry)) = self.entries.get_full_mut(&key) else { return true };
         entry.timer = NEVER;
+        let seen = entry.seen;
 
         let offset = timeline.offset_of(&key);
         out.shift = offset.shift;
         out.abandoned_time = timeline.abandoned_time();
-        let is_due = |time: Micros| offset.position_of(time) <= position;
+        let is_due = |time: Micros| offset.position_of(time, seen) <= position;
         match self.fire(index, is_due, offset.time_at(limit), out) {
             Some(due) => {
-                timeline.record_fired(&key, due);
+                timeline.record_fired(&key, seen, due);
                 self.settle(index, offset);
             }
             None => self.schedule(index, offset),
@@ -252,9 +259,9 @@ impl<L: KeyedLogic> KeyTable<L> {
     /// Fires all timers of `key` that are due at its own time `now`.
     pub(super) fn fire_own(&mut self, key: &Key, (now, offset): (Micros, KeyOffset), out: &mut Emitted) {
         out.shift = offset.shift;
-        while let Some(index) = self.entries.get_index_of(key) {
+        while let Some(index) = find(&self.entries, key, self.next_index) {
             if self.fire(index, |time| time <= now, now, out).is_none() {
-                return self.schedule(index, offset);
+                return self.schedule(index, offset.without_idle());
             }
             self.settle(index, offset);
         }

@@ -3,7 +3,9 @@
 use kailash_core::{Value, value};
 use proptest::prelude::*;
 
-use super::{block_on, cases, from_file, item, keyed, of_key, types_with_event_time, types_with_key_clocks};
+use super::{
+    block_on, by_all, cases, from_file, item, keyed, of_key, types_with_event_time, types_with_key_clocks,
+};
 use crate::keyed::testing::{DrivenStage, NOW};
 
 /// Returns the items of the keys `a` and `b`, one of each every ten seconds except in the `pauses` of `b`. `skewed` has
@@ -73,8 +75,10 @@ async fn an_item_ahead_of_the_clock_changes_nothing_for_other_keys() {
 
 #[tokio::test]
 async fn windows_close_by_their_items_if_all_keys_are_ahead_of_the_clock() {
-    let mut driven = DrivenStage::start("Window", &keyed(value!({"length": 600}))).await;
-    driven.process(0, &[item("a", NOW + 3600, 1), item("b", NOW + 3600, 1), item("a", NOW + 4200, 1)]).await;
+    let mut driven = DrivenStage::start("Window", &by_all(value!({"length": 600}))).await;
+    driven.process(0, &[item("a", NOW + 3600, 1), item("b", NOW + 3600, 1)]).await;
+    driven.wait_until(60).await;
+    driven.process(0, &[item("a", NOW + 4200, 1), item("b", NOW + 4200, 1)]).await;
     assert_eq!(driven.recording.fields(0, &["k"]), value!([["a"], ["b"]]));
 }
 
@@ -137,7 +141,7 @@ async fn keys_expire_in_a_stream_in_which_each_is_new() {
 
 #[tokio::test]
 async fn the_warning_about_late_items_names_the_item_that_moved_the_time() {
-    let mut driven = DrivenStage::start("Window", &keyed(value!({"length": 60}))).await;
+    let mut driven = DrivenStage::start("Window", &by_all(value!({"length": 60}))).await;
     driven.process(0, &[item("a", 0, 1), item("b", 7200, 1)]).await;
     driven.checkpoint();
     driven.crash().await;
@@ -152,7 +156,7 @@ async fn the_warning_about_late_items_names_the_item_that_moved_the_time() {
 async fn a_window_that_closes_by_key_is_emitted_once() {
     let mut driven = DrivenStage::start("Window", &keyed(value!({"length": 60, "close_by": "key"}))).await;
     driven.process(0, &[item("a", 0, 1)]).await;
-    driven.wait_until(70).await;
+    driven.wait_until(80).await;
     driven.crash().await;
     driven.process(0, &[item("a", 10, 1)]).await;
 
@@ -184,19 +188,28 @@ async fn an_old_item_changes_nothing_and_is_counted() {
 }
 
 #[tokio::test]
-async fn one_reading_from_the_future_fails_alone_and_a_clock_that_stays_there_is_followed() {
-    let config = keyed(value!({"value": "v"}));
-    for (times, passed) in
-        [([0, 7210, 20, 30], value!([[0], [2], [3]])), ([0, 7210, 7220, 7230], value!([[0], [2], [3]]))]
-    {
+async fn one_reading_from_the_future_moves_no_time_and_a_clock_that_stays_there_is_followed() {
+    for times in [[0, 7210, 20, 30], [0, 7210, 7220, 7230]] {
         let items: Vec<Value> =
             (0..).zip(times).map(|(value, time)| item("a", NOW - 100 + time, value)).collect();
-        let mut driven = DrivenStage::start("Changes", &config).await;
+        let mut driven = DrivenStage::start("Changes", &keyed(value!({"value": "v"}))).await;
         driven.process(0, &items).await;
 
-        assert_eq!(driven.recording.fields(0, &["v"]), passed);
-        assert_eq!(driven.recording.errors, ["state.time"]);
+        assert_eq!(driven.recording.fields(0, &["v"]), value!([[0], [1], [2], [3]]));
+        assert_eq!(driven.recording.items[1].1.get("seconds"), Some(&value!(0)));
+        assert_eq!(driven.recording.items[3].1.get("seconds"), Some(&value!(10)));
     }
+}
+
+#[tokio::test]
+async fn a_key_follows_a_clock_that_was_set_back_and_no_items_that_are_delivered_again() {
+    let mut driven = DrivenStage::start("Changes", &keyed(value!({"value": "v"}))).await;
+    driven.process(0, &[item("a", NOW, 0), item("a", NOW - 600, 1), item("a", NOW - 599, 2)]).await;
+    for second in [5_u8, 10, 15] {
+        driven.wait_until(second.into()).await;
+        driven.process(0, &[item("a", NOW - 3600 + i64::from(second), i64::from(second))]).await;
+    }
+    assert_eq!(driven.recording.fields(0, &["v", "seconds"]), value!([[0, null], [10, 10], [15, 5]]));
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use kailash_core::{Value, value};
 
-use super::{item, keyed, of_key, types_with_event_time};
+use super::{by_all, item, keyed, of_key, types_with_event_time};
 use crate::keyed::testing::{DrivenStage, NOW, Recording};
 
 const DAY: i64 = 86_400;
@@ -82,8 +82,8 @@ async fn items_that_run_faster_than_the_clock_close_their_windows() {
     let key_names: [fn(i64) -> String; 3] =
         [|_| "a".into(), |step| format!("line{}", step % 3), |step| format!("order{step}")];
     for key_name in key_names {
-        let items: Vec<Value> = (0..=60).map(|step| item(&key_name(step), NOW + 10 * step, 1)).collect();
-        let mut driven = DrivenStage::start("Window", &keyed(value!({"length": 600}))).await;
+        let items: Vec<Value> = (0..=65).map(|step| item(&key_name(step), NOW + 10 * step, 1)).collect();
+        let mut driven = DrivenStage::start("Window", &by_all(value!({"length": 600}))).await;
         driven.process(0, &items).await;
 
         let counts = driven.recording.items.iter().map(|(_, window)| window.get("count").unwrap().as_i64());
@@ -93,13 +93,13 @@ async fn items_that_run_faster_than_the_clock_close_their_windows() {
 
 #[tokio::test]
 async fn windows_close_on_time_if_the_machine_is_a_little_behind_all_keys() {
-    let mut driven = DrivenStage::start("Window", &keyed(value!({"length": 30}))).await;
+    let mut driven = DrivenStage::start("Window", &by_all(value!({"length": 90}))).await;
     driven.set_clock_by(-90);
-    for second in 0..=30_i64 {
+    for second in 0..=90_i64 {
         driven.wait_until(second.cast_unsigned()).await;
         driven.process(0, &[item("ahead", NOW + second + 20, 1), item("a", NOW + second, 1)]).await;
     }
-    assert_eq!(driven.recording.fields(0, &["k", "count"]), value!([["a", 30], ["ahead", 10]]));
+    assert_eq!(driven.recording.fields(0, &["k", "count"]), value!([["a", 90], ["ahead", 70]]));
 }
 
 #[tokio::test]
@@ -207,7 +207,7 @@ async fn results_that_wait_for_an_unreachable_broker_are_reported() {
         driven.cut_off(1);
         driven.wait_until(1).await;
         driven.process(0, &[item("dead", NOW, 90), item("dead", NOW + 1, 91)]).await;
-        for second in 1..100 {
+        for second in 1..130 {
             driven.wait_until(second).await;
             driven.process(0, &[item("alive", NOW + second.cast_signed(), 20)]).await;
         }

@@ -72,7 +72,8 @@ async fn stored_state_opens_beyond_the_budget_and_its_windows_stay_right() {
 #[tokio::test]
 async fn closed_windows_return_their_memory() {
     let metrics = value!({"all": {"op": "list"}});
-    let mut stage = start("Window", value!({"length": "1m", "time": "t", "metrics": metrics})).await;
+    let mut stage =
+        start("Window", value!({"length": "1m", "time": "t", "lateness": 0, "metrics": metrics})).await;
     stage.restart_with_memory(BUDGET_BYTES).await;
 
     for minute in 0..20 {

@@ -1,6 +1,7 @@
 //! Tests of the rules that hold for all keyed node types.
 
 mod clocks;
+mod defaults;
 mod gaps;
 mod keys;
 mod live_clocks;
@@ -32,7 +33,8 @@ fn types_with_key_clocks() -> Vec<(&'static str, Value)> {
         ("State", value!({"update": "state + v", "initial": 0, "expire": 45})),
         ("State", value!({"update": "v", "set_timer": "45 if v > 80 else none", "cancel_timer": "v < 20"})),
         ("StateMachine", value!({"transitions": transitions})),
-        ("Window", value!({"length": 30, "close_by": "key"})),
+        ("Window", value!({"length": 30})),
+        ("Window", value!({"length": 30, "close_by": "key", "lateness": 0})),
         ("Window", value!({"gap": 25, "close_by": "key"})),
     ];
     types.into_iter().map(|(name, config)| (name, keyed(config))).collect()
@@ -41,8 +43,13 @@ fn types_with_key_clocks() -> Vec<(&'static str, Value)> {
 /// Returns those types, and the ones whose keys share a watermark.
 fn types_with_event_time() -> Vec<(&'static str, Value)> {
     let mut types = types_with_key_clocks();
-    types.extend([value!({"length": 30}), value!({"gap": 25})].map(|config| ("Window", keyed(config))));
+    types.extend([value!({"length": 30}), value!({"gap": 25})].map(|config| ("Window", by_all(config))));
     types
+}
+
+/// Returns the settings of windows that the newest item of any key closes at once.
+fn by_all(config: Value) -> Value {
+    super::with_fields(keyed(config), [("close_by", "all".into()), ("lateness", 0.into())])
 }
 
 fn keyed(config: Value) -> Value {

@@ -141,7 +141,7 @@ async fn timers_without_event_time_run_again_if_the_input_never_catches_up() {
 
 #[tokio::test]
 async fn merged_sources_wait_for_the_slowest_until_it_is_idle() {
-    let config = keyed(value!({"length": 10, "idle": 30}));
+    let config = keyed(value!({"length": 10, "lateness": 0, "idle": 30}));
     let mut driven = DrivenStage::merging("Window", &config, &[("fast", true), ("slow", true)]).await;
     driven.hold_up(1);
     driven.process(0, &[item("a", 0, 1), item("a", 10, 1), item("a", 20, 1)]).await;
@@ -163,7 +163,7 @@ async fn merged_sources_wait_for_the_slowest_until_it_is_idle() {
 
 #[tokio::test]
 async fn an_item_is_late_by_its_own_source_however_far_the_others_are() {
-    let config = keyed(value!({"length": 10}));
+    let config = keyed(value!({"length": 10, "lateness": 0}));
     let mut driven = DrivenStage::merging("Window", &config, &[("one", true), ("other", true)]).await;
     driven.process(0, &[item("a", 20, 1), item("a", 5, 1)]).await;
     assert_eq!(driven.recording.fields(1, &["t"]), value!([[5]]));

@@ -198,9 +198,9 @@ async fn windows_keep_their_score() {
     let stated = total(Job::SumByKey, value!({"close_by": "key"})).await;
     let without_key = total(Job::SumOfAll, value!({})).await;
 
-    assert_eq!(by_key, 4452);
-    assert_eq!(stated, 552);
-    assert_eq!(without_key, 4805);
+    assert_eq!(by_key, 164);
+    assert_eq!(stated, 164);
+    assert_eq!(without_key, 2845);
 }
 
 #[tokio::test]
@@ -208,6 +208,6 @@ async fn alarms_keep_their_score() {
     let heat = total(Job::Heat, value!({})).await;
     let silence = total(Job::Silence, value!({})).await;
 
-    assert_eq!(heat, 13);
-    assert_eq!(silence, 34);
+    assert_eq!(heat, 12);
+    assert_eq!(silence, 27);
 }

@@ -6,12 +6,8 @@ use kailash_core::{
     node::{Item, Reach},
 };
 
-use super::moment::{Moment, TimerWait};
+use super::moment::{Moment, PATIENCE, TimerWait};
 use crate::keyed::{Micros, time::SECOND};
-
-/// How long a stage works through a backlog before its timers run again. An input that never catches up would otherwise
-/// stop them for ever.
-const PATIENCE: Micros = 60 * SECOND;
 
 /// How long after each other items that have entered the flow together still count together.
 const TOGETHER: Micros = SECOND / 20;
@@ -53,6 +49,7 @@ impl ArrivalTime {
         self.last_batch_at = now.steady;
         if let Some(busy_for) = &mut self.busy_for {
             *busy_for += step;
+            // An input that never catches up would otherwise stop the timers for ever.
             if *busy_for > PATIENCE {
                 self.limit = now.steady.min(self.limit + step);
             }

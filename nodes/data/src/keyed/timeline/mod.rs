@@ -3,19 +3,21 @@
 //! | time of the items | nodes | file |
 //! |---|---|---|
 //! | their arrival | all without `time` | `arrival.rs` |
-//! | their own, with one watermark | `Window`, `Fuse` | `watermark.rs` |
-//! | their own, with a clock for each key | all others | `by_key/` |
+//! | their own, with one watermark | `Fuse`, and `Window` that closes by all keys | `watermark.rs` |
+//! | their own, with a clock for each key | all others | `by_key.rs` |
 //!
 //! In each of them, time passes without items only as far as none waits before the stage (`moment.rs`).
 
 mod arrival;
 mod by_key;
+mod clock_table;
 mod guard;
 mod key_clock;
-mod lead_limit;
 mod moment;
 mod placement;
 mod saved;
+mod stamp;
+mod stream;
 mod watermark;
 
 use std::sync::Arc;
@@ -26,13 +28,11 @@ use kailash_core::expr::Expr;
 use self::{
     arrival::{ArrivalTime, WallTime},
     by_key::{ClockRules, KeyClocks},
-    lead_limit::LeadLimit,
-    moment::MIN_SILENCE,
     watermark::Watermark,
 };
 pub(super) use self::{
-    moment::{Moment, TimerWait},
-    placement::Placement,
+    moment::{MIN_SILENCE, Moment, PATIENCE, TimerWait},
+    placement::{Arrival, Placement},
 };
 use super::{Key, KeyedLogic, KeyedSettings, Micros};
 
@@ -58,30 +58,47 @@ pub(crate) struct EventTime {
     pub(crate) lateness: Option<Micros>,
     /// The pause after which time passes without items.
     pub(crate) idle: Option<Micros>,
-    /// Whether each key follows its own clock.
-    pub(crate) is_by_key: bool,
+    pub(crate) clocks: Clocks,
+    /// Whether a run fires no timer before its input ends, for as long as the states have room.
+    pub(crate) waits_for_end: bool,
+}
+
+/// Whose items fire the timers of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Clocks {
+    Shared,
+    ByKey,
+    /// By key, unless sources are merged, or the saved time is a shared one.
+    Fitting,
 }
 
 /// Where the times of one key lie on the timeline.
 #[derive(Clone, Copy)]
 pub(super) struct KeyOffset {
     lag: Micros,
-    earliest: Micros,
+    lateness: Micros,
+    idle: Micros,
     /// How far the times in its state are ahead of those that its items state.
     pub(super) shift: Micros,
 }
 
 impl KeyOffset {
-    pub(super) const NONE: Self = Self { lag: 0, earliest: Micros::MIN, shift: 0 };
+    pub(super) const NONE: Self = Self { lag: 0, lateness: 0, idle: 0, shift: 0 };
 
-    /// Returns the point of the timeline at which the key reaches its own `time`.
-    pub(super) fn position_of(self, time: Micros) -> Micros {
-        time.saturating_add(self.lag).max(self.earliest)
+    /// Returns the point of the timeline at which a key with items up to `seen` reaches its own `time`.
+    pub(super) fn position_of(self, time: Micros, seen: Micros) -> Micros {
+        let idle_until = if time > seen { seen + self.idle } else { Micros::MIN };
+        time.saturating_add(self.lateness).max(idle_until).saturating_add(self.lag)
     }
 
     /// Returns the key's own time at a `position` on the timeline.
     pub(super) fn time_at(self, position: Micros) -> Micros {
-        position.saturating_sub(self.lag)
+        position.saturating_sub(self.lag + self.lateness)
+    }
+
+    /// Returns the offset for a timer that may be early. The key's next items then need not move it.
+    pub(super) fn without_idle(self) -> Self {
+        Self { idle: 0, ..self }
     }
 }
 
@@ -100,12 +117,19 @@ pub(super) struct Timeline {
     zone: TimeZone,
     /// Whether the restored state has come with the clocks of its keys.
     has_saved_clocks: bool,
-    lead_limit: LeadLimit,
+    /// Whether the last item was not ahead of the machine's clock.
+    is_clock_right: bool,
+    /// Whether the node has left it to the timeline to choose its [`Clocks`].
+    is_fitting: bool,
+    /// See [`EventTime::waits_for_end`].
+    pub(super) waits_for_end: bool,
 }
 
 impl Timeline {
     pub(super) fn new<L: KeyedLogic>(settings: &KeyedSettings, logic: &L) -> Self {
         let mut expressions = Vec::new();
+        let mut is_fitting = false;
+        let mut waits_for_end = false;
         let time = match &settings.time {
             TimeBase::Steady => StageTime::Arrival(ArrivalTime::new()),
             #[cfg(feature = "series")]
@@ -115,16 +139,18 @@ impl Timeline {
                 expressions.clone_from(&event.expressions);
                 let lateness = event.lateness.unwrap_or(0);
                 let idle = event.idle.unwrap_or(lateness.max(MIN_SILENCE));
-                if event.is_by_key {
+                is_fitting = event.clocks == Clocks::Fitting;
+                waits_for_end = event.waits_for_end;
+                if event.clocks == Clocks::Shared {
+                    StageTime::Shared(Watermark::new(expressions.len(), lateness, idle))
+                } else {
                     StageTime::ByKey(Box::new(KeyClocks::new(ClockRules {
                         old_items: L::OLD_ITEMS,
                         waits_for_own_key: logic.waits_for_own_key(),
                         lateness: event.lateness,
-                        idle: if event.lateness.is_some() { Some(idle) } else { event.idle },
+                        idle: if event.lateness.is_some() { idle } else { event.idle.unwrap_or(0) },
                         expire: settings.expire,
                     })))
-                } else {
-                    StageTime::Shared(Watermark::new(expressions.len(), lateness, idle))
                 }
             }
         };
@@ -133,8 +159,26 @@ impl Timeline {
             expressions,
             zone: settings.zone.clone(),
             has_saved_clocks: false,
-            lead_limit: LeadLimit::default(),
+            is_clock_right: false,
+            is_fitting,
+            waits_for_end,
         }
+    }
+
+    /// Lets all keys share one watermark, if the timeline has the choice.
+    fn share_time(&mut self) {
+        if let StageTime::ByKey(clocks) = &self.time
+            && self.is_fitting
+        {
+            let ClockRules { lateness, idle, .. } = clocks.rules;
+            self.time =
+                StageTime::Shared(Watermark::new(self.expressions.len(), lateness.unwrap_or(0), idle));
+        }
+    }
+
+    /// Returns whether the newest item in the state of a key may stand for its clock.
+    pub(super) fn asks_for_seen(&self) -> bool {
+        matches!(&self.time, StageTime::ByKey(clocks) if clocks.rules.lateness.is_some())
     }
 
     pub(super) fn has_event_time(&self) -> bool {
@@ -147,8 +191,10 @@ impl Timeline {
 
     /// Starts, or continues after a pause in which no item could come.
     pub(super) fn start(&mut self, now: &Moment<'_>) {
-        if self.reached().is_some() {
-            self.lead_limit.restart(now.wall);
+        self.waits_for_end &= !now.is_in_flow();
+        // One key may come from several sources, so its windows must wait for the slowest.
+        if now.can_overtake() && self.reached().is_none() {
+            self.share_time();
         }
 
         match &mut self.time {
@@ -171,7 +217,7 @@ impl Timeline {
         match &self.time {
             StageTime::Arrival(_) | StageTime::Wall(_) => None,
             StageTime::Shared(watermark) => watermark.front,
-            StageTime::ByKey(clocks) => clocks.stream.map(|stream| stream.present),
+            StageTime::ByKey(clocks) => clocks.stream.as_ref().map(|stream| stream.time.present),
         }
     }
 
@@ -180,6 +226,7 @@ impl Timeline {
         match &self.time {
             StageTime::Wall(wall) => Some(wall.present.max(now.wall)),
             StageTime::Shared(watermark) => watermark.front,
+            StageTime::ByKey(clocks) if self.is_fitting => clocks.newest(now),
             StageTime::Arrival(_) | StageTime::ByKey(_) => None,
         }
     }
@@ -187,10 +234,11 @@ impl Timeline {
     /// Returns the point up to which timers may fire.
     pub(super) fn limit(&self) -> Micros {
         match &self.time {
+            _ if self.waits_for_end => Micros::MIN,
             StageTime::Arrival(arrival) => arrival.limit,
             StageTime::Wall(wall) => wall.limit(),
             StageTime::Shared(watermark) => watermark.time,
-            StageTime::ByKey(clocks) => clocks.limit,
+            StageTime::ByKey(clocks) => clocks.stream.as_ref().map_or(Micros::MIN, |stream| stream.limit),
         }
     }
 
@@ -230,6 +278,7 @@ impl Timeline {
 
     /// Advances the limit to where the items have taken the time, because none follows.
     pub(super) fn finish(&mut self, now: &Moment<'_>) {
+        self.waits_for_end = false;
         if let StageTime::ByKey(clocks) = &mut self.time {
             clocks.finish(now);
         }
@@ -243,10 +292,11 @@ impl Timeline {
         }
     }
 
-    /// Lets the times of new keys count at once, so that keys expire and make room for them.
-    pub(super) fn prove_new_keys(&mut self, now: &Moment<'_>) {
+    /// Stops waiting for further items, so that keys end and make room for new ones.
+    pub(super) fn release(&mut self, now: &Moment<'_>) {
+        self.waits_for_end = false;
         if let StageTime::ByKey(clocks) = &mut self.time {
-            clocks.prove_new_keys(now);
+            clocks.release(now);
         }
     }
 
@@ -256,10 +306,10 @@ impl Timeline {
         clocks.retimed.pop()
     }
 
-    /// Records that the timers of `key` have fired up to its own time `due`.
-    pub(super) fn record_fired(&mut self, key: &Key, due: Micros) {
+    /// Records that the timers of `key`, which has items up to `seen`, have fired up to its own time `due`.
+    pub(super) fn record_fired(&mut self, key: &Key, seen: Micros, due: Micros) {
         if let StageTime::ByKey(clocks) = &mut self.time {
-            clocks.record_fired(key, due);
+            clocks.record_fired(key, seen, due);
         }
     }
 

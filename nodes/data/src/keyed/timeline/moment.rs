@@ -8,7 +8,10 @@ use kailash_core::{
 use crate::keyed::{Micros, time::SECOND};
 
 /// The shortest pause that counts as silence.
-pub(super) const MIN_SILENCE: Micros = SECOND;
+pub(in crate::keyed) const MIN_SILENCE: Micros = SECOND;
+
+/// How long a stage waits for something that may never come, such as the end of a backlog.
+pub(in crate::keyed) const PATIENCE: Micros = 60 * SECOND;
 
 /// One reading of the clocks, with the view of what waits before the stage.
 #[derive(Clone, Copy)]
@@ -49,6 +52,12 @@ impl<'c> Moment<'c> {
 
     pub(super) fn is_in_flow(&self) -> bool {
         self.upstream.is_some()
+    }
+
+    /// Returns whether the items of one source or replica can overtake those of another.
+    pub(super) fn can_overtake(&self) -> bool {
+        let lanes = self.upstream.map(Upstream::lanes).unwrap_or_default();
+        lanes.len() > 1 || lanes.iter().any(|lane| !lane.is_ordered)
     }
 
     /// In a run, the rest of the input always counts as waiting.

@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     StageTime, Timeline,
-    by_key::StreamTime,
-    guard::{ClockGuard, SavedGuard},
-    key_clock::ClockTable,
+    clock_table::ClockTable,
+    guard::MachineClock,
+    stream::{Stream, StreamTime},
     watermark::SavedWatermark,
 };
 use crate::keyed::{Key, Micros, decode, encode};
@@ -30,7 +30,7 @@ struct SavedTimeline {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     by_key: Option<StreamTime>,
     #[serde(default)]
-    guard: SavedGuard,
+    guard: MachineClock,
 }
 
 impl Timeline {
@@ -74,15 +74,17 @@ impl Timeline {
             StageTime::Wall(wall) => vec![Some(wall.present)],
             StageTime::Shared(watermark) => {
                 saved.shared = Some(watermark.save());
-                saved.guard = watermark.guard.save();
+                saved.guard = watermark.guard.machine.clone();
                 [Some(watermark.time)].into_iter().chain(watermark.newest_by_input(inputs)).collect()
             }
             StageTime::ByKey(clocks) => {
                 clocks.clocks.save(state)?;
-                saved.by_key = clocks.stream;
-                saved.guard = clocks.guard.save();
+                let stream = clocks.stream.as_ref();
+                saved.by_key = stream.map(|stream| stream.time);
+                saved.guard.is_live = stream.is_some_and(|stream| stream.is_live);
+                let front = stream.map(Stream::front);
                 let lateness = clocks.rules.lateness.unwrap_or(0);
-                vec![Some(clocks.front().map_or(Micros::MIN, |front| front - lateness)), clocks.front()]
+                vec![Some(front.map_or(Micros::MIN, |front| front - lateness)), front]
             }
         };
 
@@ -99,13 +101,19 @@ impl Timeline {
         let has_same_meaning = self.settle_meaning(state, keys)?;
         let progress = state.get(PROGRESS_KEY).cloned().unwrap_or_default();
         let saved = state.get(TIMELINE_KEY).and_then(decode::<SavedTimeline>);
-        let saved = saved.filter(|saved| has_same_meaning && saved.progress == progress).unwrap_or_default();
+        let saved = saved.filter(|saved| saved.progress == progress).unwrap_or_default();
 
         let times: Vec<Option<Micros>> =
             progress.as_list().unwrap_or_default().iter().map(Value::as_i64).collect();
         let (watermark, newest) = times.split_first().unwrap_or((&None, &[]));
         let watermark = watermark.filter(|watermark| *watermark != Micros::MIN);
 
+        // Windows that have closed by all keys continue so: the clocks of their keys are unknown.
+        if saved.by_key.is_none() && newest.iter().any(Option::is_some) {
+            self.share_time();
+        }
+
+        let saved = if has_same_meaning { saved } else { SavedTimeline::default() };
         self.has_saved_clocks = saved.by_key.is_some() && matches!(self.time, StageTime::ByKey(_));
         if !self.has_saved_clocks {
             ClockTable::erase(state);
@@ -117,11 +125,13 @@ impl Timeline {
             StageTime::Shared(shared) => {
                 shared.time = watermark.unwrap_or(Micros::MIN);
                 shared.restore(newest, saved.shared);
-                shared.guard = ClockGuard::restore(saved.guard);
+                shared.guard.machine = saved.guard;
             }
             StageTime::ByKey(clocks) => {
-                clocks.stream = saved.by_key.or(watermark.map(StreamTime::starting_at));
-                clocks.guard = ClockGuard::restore(saved.guard);
+                clocks.stream = saved.by_key.or(watermark.map(StreamTime::starting_at)).map(Stream::new);
+                if let Some(stream) = &mut clocks.stream {
+                    stream.is_live = saved.guard.is_live;
+                }
                 clocks.clocks.restore(state)?;
             }
         }

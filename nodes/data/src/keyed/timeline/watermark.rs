@@ -7,13 +7,15 @@
 
 use kailash_core::{
     Text, Value,
-    node::{Item, Lane, Reach},
+    node::{Lane, Reach},
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
     guard::ClockGuard,
     moment::{Moment, TimerWait},
+    placement::Arrival,
+    stamp::Stamp,
 };
 use crate::keyed::{Key, Micros};
 
@@ -98,15 +100,15 @@ impl Watermark {
         }
     }
 
-    /// Takes the `time` of an item. Returns the watermark by which that item is late or not, and whether it is too far
+    /// Takes the time of an item. Returns the watermark by which that item is late or not, and whether it is too far
     /// ahead to move the time.
     pub(super) fn observe(
         &mut self,
-        (port, item, key): (usize, &Item, &Key),
-        (time, entered_at): (Micros, Micros),
+        Arrival { port, item, key, .. }: Arrival<'_>,
+        stamp: Stamp,
         now: &Moment<'_>,
     ) -> (Micros, bool) {
-        let judged = self.guard.judge(key, (time, entered_at), self.front);
+        let judged = self.guard.judge(stamp, self.front);
         if judged > self.front {
             self.front = judged;
             self.front_key = key.clone();
@@ -136,7 +138,7 @@ impl Watermark {
             Some(settled) if !own_lanes.is_empty() => settled - self.lateness,
             _ => Micros::MIN,
         };
-        let is_ahead_of_others = self.guard.has_suspect() && self.front.is_some();
+        let is_ahead_of_others = judged.is_none() && self.front.is_some();
         (self.time.max(own_watermark), is_ahead_of_others)
     }
 
@@ -185,6 +187,11 @@ impl Watermark {
             present = Some(if silence >= self.idle { front + silence } else { front });
         }
         self.raise_to(present);
+
+        // `idle` holds back only the times that the items have not reached.
+        if now.all_drained(Reach::Peers) >= self.heard_at() + self.lateness {
+            self.time = self.time.max(present.min(self.front).unwrap_or(Micros::MIN));
+        }
         if is_pending {
             self.snapshot = Some(snapshot);
         }
@@ -205,7 +212,8 @@ impl Watermark {
             // A slower lane holds the timer back.
             return now.wait_for_silence(now.steady);
         }
-        now.wait_for_silence(self.heard_at() + missing.max(self.idle))
+        let silence = if due <= front { self.idle.min(self.lateness) } else { self.idle };
+        now.wait_for_silence(self.heard_at() + missing.max(silence))
     }
 
     /// Returns the newest time of each input.

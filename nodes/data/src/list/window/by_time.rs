@@ -146,9 +146,9 @@ impl TimeWindows {
     }
 
     fn open(&self, windows: &mut OpenWindows, position: usize, (start, end): Bounds, edge_bytes: u64) {
-        // Most keys have one window, for which the usual growth would reserve four.
+        // Most keys have one window or two, for which the usual growth would reserve four.
         let queue = &mut windows.queue;
-        queue.reserve_exact(usize::from(queue.is_empty()));
+        queue.reserve_exact(usize::from(queue.len() < 2));
         queue.insert(position, OpenWindow { start, end, accumulators: self.metrics.empty(), edge_bytes });
         windows.edge_bytes += edge_bytes;
     }
@@ -371,7 +371,7 @@ impl KeyedLogic for TimeWindows {
         };
         slot.take_if(|windows| self.due(windows).is_none());
         if (is_late? || is_too_old) && self.has_event_time {
-            out.push_late(LATE, event.item.clone());
+            out.mark_late(LATE);
         }
         Ok(())
     }

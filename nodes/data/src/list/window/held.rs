@@ -69,7 +69,9 @@ impl HeldValues {
     pub(super) fn bytes(&self, windows: &VecDeque<OpenWindow>) -> u64 {
         let per_item = size_of::<(Micros, Vec<Value>)>() + self.values.len() * size_of::<Value>();
         let mut bytes = (size_of::<Self>() + (self.waiting.len() + 1) * per_item) as u64;
-        for accumulator in windows.iter().flat_map(|window| &window.accumulators) {
+        // In a run, very many windows wait for their turn.
+        let counted = windows.iter().take_while(|window| window.start < self.counted);
+        for accumulator in counted.flat_map(|window| &window.accumulators) {
             if let Accumulator::Weighted(weighted) = accumulator {
                 bytes += weighted.bytes();
             }

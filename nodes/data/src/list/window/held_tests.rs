@@ -91,7 +91,7 @@ async fn value_holds_only_up_to_its_limit() {
 async fn late_value_holds_from_the_time_that_is_not_counted_yet() {
     let items = [power(0, 6), without_power(70), power(50, 0), power(120, 0)];
 
-    let windows = from_file(&energy(value!({})), &items).await;
+    let windows = from_file(&energy(value!({"lateness": 0})), &items).await;
 
     assert_eq!(windows.fields(0, &["kwh"]), value!([[6.0], [1.0]]));
     assert_eq!(windows.fields(1, &["kw"]), value!([[0]]));

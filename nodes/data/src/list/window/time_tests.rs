@@ -42,7 +42,7 @@ async fn calendar_windows_follow_the_clocks() {
         ["2026-03-28T14:00:00+01:00", "2026-03-28T22:00:00+01:00", 1],
         ["2026-03-28T22:00:00+01:00", "2026-03-29T06:00:00+02:00", 2]
     ]);
-    assert_eq!(play("Window", config, script, 0).await.fields(0, &["start", "end", "count"]), expected);
+    assert_eq!(play("Window", config, script, 20).await.fields(0, &["start", "end", "count"]), expected);
 }
 
 /// Returns the number of items in each window of `config` for the `times`.
@@ -133,7 +133,9 @@ fn windows_of(shape: &Value, items: &[(i64, i64)]) -> (Vec<Vec<i64>>, Recording)
     let metric = |op: &str| value!({"op": op, "field": "t"});
     let metrics = value!({"count": {"op": "count"}, "sum": (metric("sum")), "first": (metric("first")), "last": (metric("last"))});
     let mut config =
-        value!({"key": "k", "time": "t", "lateness": LATENESS, "metrics": metrics}).into_map().unwrap();
+        value!({"key": "k", "time": "t", "lateness": LATENESS, "close_by": "all", "metrics": metrics})
+            .into_map()
+            .unwrap();
     config.extend(shape.as_map().unwrap().clone());
     let recording = tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
         let mut driven = DrivenStage::start("Window", &config.into()).await;

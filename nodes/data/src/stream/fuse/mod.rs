@@ -19,7 +19,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use self::{by_key::KeyedFuse, by_timestamp::FuseStage};
-use crate::keyed::{self, EventTime, KeyConfig, KeyReader, KeyedSettings, Seconds, TimeBase};
+use crate::keyed::{self, Clocks, EventTime, KeyConfig, KeyReader, KeyedSettings, Seconds, TimeBase};
 
 /// Joins items of several streams that were created at about the same time.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -144,7 +144,8 @@ impl Fuse {
                 expressions,
                 lateness: Some(self.lateness.0),
                 idle: None,
-                is_by_key: false,
+                clocks: Clocks::Shared,
+                waits_for_end: false,
             });
         }
         Ok(Some((
