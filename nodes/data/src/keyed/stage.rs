@@ -14,7 +14,7 @@ use kailash_nodes_kit::field::UnseenFields;
 use super::{
     Emitted, Event, Key, KeyReader, KeyedLogic, KeyedSettings, Listing, Micros, an_item_of,
     table::KeyTable,
-    timeline::{Arrival, Moment, Placement, Timeline, TimerWait},
+    timeline::{Arrival, KeyOffset, Moment, Placement, Timeline, TimerWait},
     wakes::{RESTART_GRACE, Wakes},
 };
 
@@ -192,7 +192,17 @@ impl<L: KeyedLogic> KeyedStage<L> {
                     return false;
                 }
                 Ok(Some((key, placement))) => {
-                    let added = self.add_item((batch.port, item, &key), placement);
+                    let offset = self.timeline.offset_of(&key);
+                    if let Some(own_limit) = placement.own_limit
+                        && self.table.fire_own(&key, (own_limit, offset), &mut self.emitted)
+                    {
+                        batch.placed = Some((key, placement));
+                        return false;
+                    }
+
+                    let Placement { time, watermark, .. } = placement;
+                    let added =
+                        self.add_item(Event { item, port: batch.port, key: &key, time, watermark }, offset);
                     if let Some(port) = self.emitted.late_port.take() {
                         batch.late.extend(self.emit_late(port, (item, &key), placement, cx));
                     }
@@ -208,16 +218,10 @@ impl<L: KeyedLogic> KeyedStage<L> {
         batch.items.peek().is_none()
     }
 
-    fn add_item(&mut self, (port, item, key): (usize, &Item, &Key), placement: Placement) -> Result<()> {
-        let Placement { time, watermark, own_limit } = placement;
-        let offset = self.timeline.offset_of(key);
-        if let Some(own_limit) = own_limit {
-            self.table.fire_own(key, (own_limit, offset), &mut self.emitted);
-        }
-
+    fn add_item(&mut self, event: Event<'_>, offset: KeyOffset) -> Result<()> {
         // Timers may have freed memory since the last item.
         self.update_budget();
-        let added = self.table.add(Event { item, port, key, time, watermark }, offset, &mut self.emitted);
+        let added = self.table.add(event, offset, &mut self.emitted);
         self.timeline.trim(self.table.len(), |key| self.table.contains(key));
         added
     }

@@ -256,15 +256,25 @@ impl<L: KeyedLogic> KeyTable<L> {
         true
     }
 
-    /// Fires all timers of `key` that are due at its own time `now`.
-    pub(super) fn fire_own(&mut self, key: &Key, (now, offset): (Micros, KeyOffset), out: &mut Emitted) {
+    /// Fires the timers of `key` that are due at its own time `now`. Returns whether it has stopped after many items.
+    pub(super) fn fire_own(
+        &mut self,
+        key: &Key,
+        (now, offset): (Micros, KeyOffset),
+        out: &mut Emitted,
+    ) -> bool {
         out.shift = offset.shift;
         while let Some(index) = find(&self.entries, key, self.next_index) {
             if self.fire(index, |time| time <= now, now, out).is_none() {
-                return self.schedule(index, offset.without_idle());
+                self.schedule(index, offset.without_idle());
+                break;
             }
             self.settle(index, offset);
+            if out.ports.iter().any(|items| items.len() >= L::TIMER_BATCH) {
+                return true;
+            }
         }
+        false
     }
 
     /// Does the first thing that is due for the key at `index`, and returns its time. `now` is the key's present.

@@ -80,14 +80,26 @@ async fn a_run_takes_its_items_in_any_order() {
 
 #[tokio::test]
 async fn keys_that_share_the_time_of_the_stream_store_no_clock() {
-    let mut driven = DrivenStage::start("Window", &keyed(value!({"length": 60, "idle": "1h"}))).await;
-    let items: Vec<Value> = (0..3000).map(|n| item(&(n % 100).to_string(), n / 10, 1)).collect();
-    driven.process(0, &items).await;
-    driven.process(0, &[item("behind", 0, 1)]).await;
-    driven.checkpoint();
+    for lateness in [Value::Null, 0.into()] {
+        let mut driven =
+            DrivenStage::start("Window", &keyed(value!({"length": 60, "idle": "1h", "lateness": lateness})))
+                .await;
+        let items: Vec<Value> = (0..3000).map(|n| item(&(n % 100).to_string(), n / 10, 1)).collect();
+        driven.process(0, &items).await;
+        driven.process(0, &[item("behind", 0, 1)]).await;
+        driven.checkpoint();
 
-    assert_eq!(driven.recording.items.len(), 400);
-    assert_eq!(driven.saved_names("clock/"), [r#"clock/"behind""#]);
+        assert_eq!(driven.recording.items.len(), 400);
+        assert_eq!(driven.saved_names("clock/"), [r#"clock/"behind""#]);
+    }
+}
+
+#[tokio::test]
+async fn a_key_that_returns_after_long_gets_all_its_windows() {
+    let mut driven =
+        DrivenStage::start("Window", &keyed(value!({"length": 1, "emit_empty": true, "idle": "1d"}))).await;
+    driven.process(0, &[item("a", 0, 1), item("a", 5015, 1)]).await;
+    assert_eq!(driven.recording.items.len(), 5000);
 }
 
 #[tokio::test]

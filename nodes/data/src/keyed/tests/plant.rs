@@ -27,7 +27,7 @@ impl Dice {
 
 /// All times are seconds since the start of the plant.
 #[derive(Clone)]
-pub(super) struct Reading {
+pub(super) struct PlantReading {
     pub(super) sensor: usize,
     pub(super) taken: i64,
     pub(super) stated: i64,
@@ -38,7 +38,7 @@ pub(super) struct Reading {
     pub(super) is_stray: bool,
 }
 
-impl Reading {
+impl PlantReading {
     pub(super) fn item(&self) -> Value {
         value!({
             "k": (self.sensor), "t": (NOW + self.stated), "hot": (self.is_hot), "cycle": (self.taken / CYCLE),
@@ -58,7 +58,7 @@ pub(super) enum Delivery {
 
 pub(super) struct Plant {
     /// In the order of their arrival.
-    pub(super) readings: Vec<Reading>,
+    pub(super) readings: Vec<PlantReading>,
     /// The sensor and the cycle of each long heat.
     pub(super) long_heats: Vec<(usize, i64)>,
     pub(super) delivery: Delivery,
@@ -92,7 +92,7 @@ impl Plant {
                 for second in (phase..CYCLE).step_by(PERIOD) {
                     let taken = cycle * CYCLE + second;
                     let is_hot = (start..start + length).contains(&second);
-                    readings.push(Reading {
+                    readings.push(PlantReading {
                         sensor,
                         taken,
                         stated: taken,
@@ -114,7 +114,7 @@ impl Plant {
         }
     }
 
-    fn of_sensor(&mut self, sensor: usize) -> impl Iterator<Item = &mut Reading> {
+    fn of_sensor(&mut self, sensor: usize) -> impl Iterator<Item = &mut PlantReading> {
         self.readings.iter_mut().filter(move |reading| reading.sensor == sensor)
     }
 

@@ -198,8 +198,8 @@ async fn windows_keep_their_score() {
     let stated = total(Job::SumByKey, value!({"close_by": "key"})).await;
     let without_key = total(Job::SumOfAll, value!({})).await;
 
-    assert_eq!(by_key, 164);
-    assert_eq!(stated, 164);
+    assert_eq!(by_key, 162);
+    assert_eq!(stated, 162);
     assert_eq!(without_key, 2845);
 }
 

@@ -32,9 +32,19 @@ pub(super) struct ClockRules {
 }
 
 impl ClockRules {
-    /// Returns how far a key may be from the stream's time and still share it. `lateness` makes up for the difference.
+    /// Returns how far the key of a window may be from the stream's time and still share it. The window's wait makes up
+    /// for the difference.
     fn slack(&self) -> Micros {
-        self.lateness.unwrap_or(0) / 2
+        match self.lateness {
+            None => 0,
+            Some(0) => TOLERANCE.min(self.idle / 2),
+            Some(lateness) => lateness / 2,
+        }
+    }
+
+    /// Returns whether an item that waits may cancel a timer. The keys of a source that is overtaken look silent.
+    fn is_cautious(&self, now: &Moment<'_>) -> bool {
+        self.waits_for_own_key || now.can_overtake()
     }
 
     /// Returns whether the present of a key is the time of its latest item, even if that is an old one.
@@ -75,8 +85,7 @@ impl KeyClocks {
 
     pub(super) fn start(&mut self, now: &Moment<'_>) {
         let Some(stream) = &mut self.stream else { return };
-        // The keys of a source that is overtaken would look silent.
-        stream.start(self.rules.waits_for_own_key || now.can_overtake(), now);
+        stream.start(self.rules.is_cautious(now), now);
 
         self.unproven.clear();
         for (key, clock) in self.clocks.iter().filter(|(_, clock)| clock.position > stream.time.present) {
@@ -128,11 +137,11 @@ impl KeyClocks {
         stamp: Stamp,
         now: &Moment<'_>,
     ) -> (Verdict, KeyClock) {
-        if self.stream.is_none() {
-            self.stream = Some(Stream::new(StreamTime::starting_at(stamp.time)));
-            self.start(now);
-        }
-        let Some(stream) = &mut self.stream else { return (Verdict::First, KeyClock::new(stamp.time, 0)) };
+        let stream = self.stream.get_or_insert_with(|| {
+            let mut stream = Stream::new(StreamTime::starting_at(stamp.time));
+            stream.start(self.rules.is_cautious(now), now);
+            stream
+        });
         stream.is_live |= now.is_in_flow() && stamp.is_fresh();
 
         // An item without a key is a tick, which states the time for all windows.
@@ -192,17 +201,19 @@ impl KeyClocks {
     /// Moves the stream and the position of a `clock` for which this time has `passed`.
     fn move_stream(&mut self, clock: &mut KeyClock, passed: Micros, stamp: Stamp, now: &Moment<'_>) {
         let Some(stream) = &mut self.stream else { return };
-        if std::mem::take(&mut clock.is_unproven) {
-            clock.position = clock.position.min(stream.running(now).max(stream.time.latest));
+        if clock.is_unproven {
+            clock.settle_at(stream.running(now).max(stream.time.latest));
         }
         clock.position += passed;
+        clock.floor += passed;
 
-        let has_moved = stream.move_to(clock.position.min(clock.stated() - stream.time.lead), stamp, now);
+        let has_moved = stream.move_to(clock.floor.min(clock.stated() - stream.time.lead), stamp, now);
         stream.time.lead = stream.time.lead.max(clock.stated() - stream.time.present);
         let running = stream.running(now);
         if running - clock.position > self.rules.slack() {
             clock.position = running;
         }
+        clock.floor = clock.floor.max(stream.time.present).min(clock.position);
         stream.time.latest = clock.position;
 
         if !has_moved {
@@ -211,9 +222,10 @@ impl KeyClocks {
         self.suspects = None;
         while let Some(key) = self.unproven.pop_front() {
             // What a new key has claimed beyond this item is the lead of its clock, unless items may be out of order.
-            if self.rules.lateness.is_none() {
-                self.pull_back(&key, clock.position);
+            if self.rules.lateness.is_some() {
+                self.follow_lead(&key, clock.position, now);
             }
+            self.pull_back(&key, clock.position);
         }
     }
 
@@ -228,6 +240,7 @@ impl KeyClocks {
         if claimed <= borne_out + self.rules.slack() {
             stream.move_to(claimed, stamp, now);
             clock.position = if borne_out - claimed > self.rules.slack() { borne_out } else { claimed };
+            clock.floor = stream.time.present.min(clock.position);
             return clock;
         }
 
@@ -240,6 +253,7 @@ impl KeyClocks {
         while self.unproven.pop_front_if(is_passed).is_some() {}
         self.unproven.push_back(key.clone());
         clock.position = claimed;
+        clock.floor = present;
         clock.is_unproven = true;
         clock
     }
@@ -259,14 +273,24 @@ impl KeyClocks {
         }
     }
 
+    /// Makes the clock of `key` the leading one at `position`, if its time may be right. An item that takes the same
+    /// leap later then does not count as time that has passed for this key.
+    fn follow_lead(&mut self, key: &Key, position: Micros, now: &Moment<'_>) {
+        if let (Some(stream), Some(clock)) = (&mut self.stream, self.clocks.get(key))
+            && clock.position > position
+            && clock.stated() <= now.wall
+        {
+            stream.time.lead = stream.time.lead.max(clock.stated() - position);
+        }
+    }
+
     /// Settles the position of `key` at `position`, or before.
     fn pull_back(&mut self, key: &Key, position: Micros) {
         let Some(mut clock) = self.clocks.get(key) else { return };
         if clock.position > position {
-            clock.position = position;
             self.retimed.push(key.clone());
         }
-        clock.is_unproven = false;
+        clock.settle_at(position);
         self.clocks.set(key, clock);
     }
 
@@ -280,17 +304,11 @@ impl KeyClocks {
         // No item waits, so the last item of each key has come by now, whatever its clock says.
         let present = stream.running(now);
         stream.time.latest = stream.time.latest.min(present);
-        for clock in self.leading.iter().filter_map(|key| self.clocks.get(key)) {
-            // An item that takes the same leap later must not count it as time that has passed for this key.
-            if clock.position > present && clock.stated() <= now.wall {
-                stream.time.lead = stream.time.lead.max(clock.stated() - present);
-            }
-        }
-
         self.check_at = Micros::MAX;
         self.suspects = None;
         self.unproven.clear();
         for key in std::mem::take(&mut self.leading) {
+            self.follow_lead(&key, present, now);
             self.pull_back(&key, present);
         }
     }

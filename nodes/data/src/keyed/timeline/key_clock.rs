@@ -34,6 +34,8 @@ pub(super) struct KeyClock {
     pub(super) shift: Micros,
     /// The stream's time at `time`, as late as it may have been, so that no timer is early.
     pub(super) position: Micros,
+    /// The same, as early as it may have been, so that its next item makes no timer of another key early.
+    pub(super) floor: Micros,
     /// Whether its only item is ahead of the stream, and no other has borne that out or refuted it.
     pub(super) is_unproven: bool,
     /// The time up to which the stream has fired its timers.
@@ -55,6 +57,7 @@ impl KeyClock {
             time,
             shift: 0,
             position,
+            floor: position,
             is_unproven: false,
             fired: Micros::MIN,
             step: 0,
@@ -116,6 +119,15 @@ impl KeyClock {
         }
     }
 
+    /// Records that its last item has come by this `position` of the stream.
+    pub(super) fn settle_at(&mut self, position: Micros) {
+        if std::mem::take(&mut self.is_unproven) && self.position <= position {
+            self.floor = self.position;
+        }
+        self.position = self.position.min(position);
+        self.floor = self.floor.min(position);
+    }
+
     /// Moves the clock to a trusted item.
     pub(super) fn follow(&mut self, stamp: Stamp) {
         if stamp.time > self.stated() {
@@ -133,13 +145,12 @@ impl KeyClock {
         self.suspect = None;
     }
 
-    /// Most clocks need only their first numbers, and a checkpoint writes one for each key that had an item. The third
-    /// number is unused.
+    /// Most clocks need only their first numbers, and a checkpoint writes one for each key that had an item.
     pub(super) fn encode(&self) -> Value {
         let mut numbers = vec![
             Some(self.time),
             Some(self.position - self.time),
-            Some(0),
+            Some(self.position - self.floor),
             Some(self.step),
             (!self.is_ahead).then_some(self.shift),
             Some(self.fired).filter(|fired| *fired != Micros::MIN),
@@ -161,6 +172,7 @@ impl KeyClock {
             time,
             shift,
             position: time + number(1)?,
+            floor: time + number(1)? - number(2)?,
             is_unproven: number(8).is_some(),
             fired: number(5).unwrap_or(Micros::MIN),
             step: number(3)?,
