@@ -213,6 +213,13 @@ impl Emit for ObservedEmitter<'_> {
         result
     }
 
+    async fn leave_out_late(&mut self, item: Item, error: Error) -> Result<()> {
+        self.call.is_blocked.store(true, Ordering::Relaxed);
+        let result = self.out.leave_out_late(item, error).await;
+        self.call.is_blocked.store(false, Ordering::Relaxed);
+        result
+    }
+
     fn retries_items(&self) -> bool {
         self.out.retries_items()
     }

@@ -41,6 +41,8 @@ pub struct NodeHealth {
     pub dead_letters: u64,
     /// Whether it waits, because its dead letters are at their limit.
     pub is_blocked: bool,
+    /// Whether it has dropped late items, because its dead letters are at half their limit.
+    pub drops_late_items: bool,
     /// Whether its saved state may hold items, such as those of an open window.
     pub holds_state: bool,
     /// Whether it has yet to restore its state and become ready for items.

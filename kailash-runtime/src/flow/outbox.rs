@@ -10,8 +10,11 @@ use kailash_core::{
 };
 
 use super::{
-    dead_letters::DeadLetterWriter, error_handling::ErrorHandler, memory_link::LinkProducer,
-    replica_order::OrderTicket, scope::FlowScope,
+    dead_letters::{DeadLetterWriter, LetterRoom},
+    error_handling::ErrorHandler,
+    memory_link::LinkProducer,
+    replica_order::OrderTicket,
+    scope::FlowScope,
 };
 use crate::run::jitter;
 
@@ -167,9 +170,20 @@ impl Outbox {
         if let Some(flow) = &self.holding_flow {
             flow.wait_to_drop(&self.errors.counters, &error).await?;
         }
+        self.drop_failed(item, joined, error, LetterRoom::All).await
+    }
+
+    /// Counts a failed `item`, and sends it by the output `error` or stores it as a dead letter.
+    async fn drop_failed(
+        &mut self,
+        item: Item,
+        joined: Option<&[(usize, Value)]>,
+        error: Error,
+        room: LetterRoom,
+    ) -> Result<()> {
         let is_handled = self.error_port.is_some_and(|port| self.is_linked(port));
         if let Some(letters) = self.dead_letters.as_mut().filter(|_| !is_handled && !self.errors.fail_fast) {
-            letters.store(&item, joined, &error).await?;
+            letters.store(&item, joined, &error, room).await?;
         }
         self.errors.record_failure(1, &error).map_err(|error| error.with_item(&item.value))?;
         if is_handled {
@@ -230,6 +244,10 @@ impl Outbox {
 impl Emit for Outbox {
     async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
         self.fail(item, None, error).await
+    }
+
+    async fn leave_out_late(&mut self, item: Item, error: Error) -> Result<()> {
+        self.drop_failed(item, None, error, LetterRoom::Half).await
     }
 
     fn retries_items(&self) -> bool {

@@ -151,6 +151,32 @@ async fn a_node_waits_for_room_for_its_dead_letter_and_takes_an_edited_one_again
     assert_eq!(letters.get(id).unwrap().item, value!({"m": 0}));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn late_items_fill_half_the_room_for_dead_letters_and_never_wait() {
+    let folder = tempfile::tempdir().unwrap();
+    let rows = format!("{{\"at\": 600}}\n{}{{\"at\": \"soon\"}}\n", "{\"at\": 1}\n".repeat(9));
+    fs::write(folder.path().join("in.jsonl"), rows).unwrap();
+    let body = format!(
+        "nodes:
+  read: {{ type: JSONLinesReader, config: {{ file_path: in.jsonl, follow: true }} }}
+  sums: {{ type: Window, from: read, config: {{ time: at, length: 60 }}, flow: {{ dead_letters: {{ max: 6 }} }} }}
+  out: {{ from: sums.windows, {OUT} }}"
+    );
+    let workflow = build(folder.path(), &body).unwrap();
+    let flow = runtime(folder.path()).start(&workflow, &Params::new()).unwrap();
+    let control = flow.control();
+
+    wait_until("all items have failed", || control.stats()[1].failed == 10).await;
+    assert!(control.health()[1].drops_late_items);
+    control.stop();
+    flow.wait().await.unwrap();
+
+    let letters = DeadLetters::in_folder(&folder.path().join("links"));
+    let items: Vec<Value> = letters.ids().unwrap().iter().map(|id| letters.get(id).unwrap().item).collect();
+    assert!(items.contains(&value!({"at": "soon"})));
+    assert!((3..=4).contains(&items.len()), "{items:?}");
+}
+
 /// The server answers only once both requests have arrived.
 #[tokio::test]
 async fn run_calls_a_node_for_as_many_elements_at_a_time_as_it_has_replicas() {

@@ -40,11 +40,12 @@ pub fn accumulate(mut nodes: Vec<NodeStats>, previous: &[NodeStats]) -> Vec<Node
     nodes
 }
 
-/// Returns the nodes that have lost their peer, have stalled, or wait for room for a dead letter.
+/// Returns the nodes that have lost their peer, have stalled, or lack room for a dead letter.
 #[doc(hidden)]
 pub fn unwell_nodes(health: &BTreeMap<Text, NodeHealth>) -> impl Iterator<Item = Text> {
-    let is_unwell =
-        |health: &NodeHealth| health.is_blocked || health.is_disconnected() || health.is_stalled();
+    let is_unwell = |health: &NodeHealth| {
+        health.is_blocked || health.drops_late_items || health.is_disconnected() || health.is_stalled()
+    };
     health.iter().filter(move |(_, health)| is_unwell(health)).map(|(node, _)| node.clone())
 }
 

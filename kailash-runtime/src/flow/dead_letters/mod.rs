@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use self::{
     moving::{LetterBatch, stage_renamings},
-    writer::{DeadLetterWriter, is_dead_letter_key},
+    writer::{DeadLetterWriter, LetterRoom, is_dead_letter_key},
 };
 use super::{codec, durable::hash_of};
 use crate::journal::StoredError;

@@ -47,6 +47,14 @@ pub(in crate::flow) fn is_dead_letter_key(key: &str) -> bool {
     [COUNT_KEY, TAKEN_KEY].contains(&key)
 }
 
+/// How much of the room for a node's letters an item may fill.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::flow) enum LetterRoom {
+    All,
+    /// For late items, which one wrong clock makes in any number. They leave room for the others, and never wait.
+    Half,
+}
+
 /// Stores and takes the dead letters of one replica.
 pub(in crate::flow) struct DeadLetterWriter {
     flow: Arc<FlowScope>,
@@ -101,7 +109,7 @@ impl DeadLetterWriter {
         })
     }
 
-    /// Stores an item of a durable link on which the node has failed. Waits while there is no room for it.
+    /// Stores an item of a durable link on which the node has failed. Waits while its `room` is full, if that is all.
     ///
     /// # Errors
     /// Code `flow.left` if the flow stops meanwhile: the item stays in its link.
@@ -110,6 +118,7 @@ impl DeadLetterWriter {
         item: &Item,
         joined: Option<&[(usize, Value)]>,
         error: &Error,
+        room: LetterRoom,
     ) -> Result<()> {
         let plan = Arc::clone(&self.flow.plan.members[self.node_index]);
         let is_source = plan.ports.is_empty();
@@ -138,8 +147,12 @@ impl DeadLetterWriter {
             failed_at: self.flow.clock.now(),
         });
         let stored = loop {
-            match self.try_store(&letter).await {
+            match self.try_store(&letter, room).await {
                 Ok(()) => break Ok(()),
+                Err(_) if room == LetterRoom::Half => {
+                    self.counters.drops_late_items.store(true, Relaxed);
+                    break Ok(());
+                }
                 // A source that waited would stop the good messages too.
                 Err(_) if is_source || plan.flow.dead_letters.when_full == WhenFull::Drop => {
                     self.counters.record_dropped(u64::from(is_source));
@@ -192,17 +205,28 @@ impl DeadLetterWriter {
         self.taking.is_some()
     }
 
-    async fn try_store(&mut self, letter: &Arc<StoredLetter>) -> Result<()> {
-        let max = u64::from(self.flow.plan.members[self.node_index].flow.dead_letters.max);
+    fn max_letters(&self) -> u64 {
+        u64::from(self.flow.plan.members[self.node_index].flow.dead_letters.max)
+    }
+
+    fn is_full(&self, room: LetterRoom) -> bool {
+        let parts = match room {
+            LetterRoom::All => 1,
+            LetterRoom::Half => 2,
+        };
+        self.counters.dead_letters.load(Relaxed) >= self.max_letters() / parts
+            || self.bytes >= MAX_BYTES / parts
+    }
+
+    async fn try_store(&mut self, letter: &Arc<StoredLetter>, room: LetterRoom) -> Result<()> {
         let number = self.state.get(COUNT_KEY).and_then(Value::as_u64).unwrap_or(0);
         let path = self.folder.join(self.id(number));
-        let is_full =
-            |this: &Self| this.counters.dead_letters.load(Relaxed) >= max || this.bytes >= MAX_BYTES;
-        if is_full(self) {
+        if self.is_full(room) {
             self.count().await?;
         }
         let is_new = !path.exists();
-        if is_new && is_full(self) {
+        if is_new && self.is_full(room) {
+            let max = self.max_letters();
             let message =
                 format!("its dead letters are at their limit of {max}, or of {} MiB", MAX_BYTES >> 20);
             return Err(Error::new(ErrorKind::Limit, "flow.dead_letters", message));
@@ -241,6 +265,9 @@ impl DeadLetterWriter {
         self.counters.dead_letters.store(sizes.len() as u64, Relaxed);
         self.bytes = sizes.iter().sum();
         self.counted_at = changed_at;
+        if !self.is_full(LetterRoom::Half) {
+            self.counters.drops_late_items.store(false, Relaxed);
+        }
         Ok(())
     }
 
