@@ -11,6 +11,7 @@ nodes:
       key: { level: "item.split()[1]" }
       time: item.split()[0]
       length: 1m
+      close_by: all
       lateness: 5s
       idle: 1m
       metrics: { errors: { op: count } }

@@ -14,6 +14,7 @@ nodes:
       key: body.badge
       time: body.at
       gap: 10m
+      close_by: all
       lateness: 1m
       metrics: { readings: { op: count } }
   log:

@@ -75,7 +75,7 @@ def make_items(rng, disorder):
 
 def make_document(sizes, disorder):
     def window(**config):
-        shared = {"key": "k", "time": "at", "lateness": disorder + 1, "metrics": METRICS}
+        shared = {"key": "k", "time": "at", "lateness": disorder + 1, "close_by": "all", "metrics": METRICS}
         return {"type": "Window", "from": "read", "config": shared | config}
 
     fuse = {"streams": ["a", "b"], "key": "pair", "time": "at", "within": sizes["gap"], "lateness": disorder + 1}

@@ -26,14 +26,14 @@ BY_KEY = {
     "debounce": ("Throttle", {"quiet": 5}, "passed"),
     "changes": ("Changes", {"value": "v", "deadband": 30, "expire": 15}, "changes"),
     "state": ("State", {"update": "state + v", "initial": 0, "expire": 15}, "states"),
-    "own": ("Window", {"length": 5, "close_by": "key", "metrics": SUM}, "windows late"),
+    "own": ("Window", {"length": 5, "close_by": "key", "lateness": 0, "metrics": SUM}, "windows late"),
     "detect": ("Detect", {"value": "v", "grade": "fast"}, "scored"),
     "forecast": ("Forecast", {"value": "v", "step": 30, "horizon": 60, "every": 400}, "forecasts skipped"),
 }
 # The keys of these share a watermark.
 SHARED = {
-    "tumbling": ("Window", {"length": 2, "metrics": SUM}, "windows late"),
-    "sessions": ("Window", {"gap": 3, "metrics": SUM}, "windows late"),
+    "tumbling": ("Window", {"length": 2, "close_by": "all", "lateness": 0, "metrics": SUM}, "windows late"),
+    "sessions": ("Window", {"gap": 3, "close_by": "all", "lateness": 0, "metrics": SUM}, "windows late"),
 }
 
 
@@ -131,7 +131,7 @@ def make_document(url, capacity):
             nodes[name] = node(kind, source, key="k", time="at", **config)
             outputs += [f"{name}.{output}" for output in names.split()]
 
-    nodes["merged"] = node("Window", ["shared", "direct"], key="k", time="at", length=2, metrics=SUM)
+    nodes["merged"] = node("Window", ["shared", "direct"], key="k", time="at", length=2, lateness=0, metrics=SUM)
     fuse = {"streams": ["a", "b"], "key": "seq", "time": "at", "within": 1, "lateness": 400}
     nodes["pairs"] = node("Fuse", {"a": "shared", "b": "direct"}, **fuse)
     outputs += ["merged.windows", "merged.late", "pairs.groups", "pairs.unmatched"]

@@ -242,7 +242,7 @@ fn clock_stays_if_no_node_reads_the_times_of_the_items() {
 
 #[test]
 fn item_ahead_of_the_clock_fails_with_a_hint_at_start() {
-    let stated = test_times(SUMS, &["'2026-03-02'"], "start: '2025-01-01'");
+    let stated = test_times(SUMS, &["'2024-03-02'", "'2026-03-02'"], "start: '2025-01-01'");
     let outlier = test_times(SUMS, &["'2024-03-02'", "'2099-03-02'"], "expect: {}");
 
     assert!(stated["cases"][0]["problems"].to_string().contains("`start`"), "{stated}");
