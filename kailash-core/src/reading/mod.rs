@@ -20,7 +20,7 @@ pub use self::{
     key::{coarse_form, key_number, key_text, matching_form, push_key_text},
     number::{as_number, is_code, parse_number, plain_number, stored_number},
     quality::Quality,
-    time::{StatedTime, TimeOrder, read_stated_time, read_time, time_zone, warn_of_repeated_time},
+    time::{StatedTime, TimeOrder, read_stated_time, read_time, time_zone},
     time_key::canonical_time,
     truth::{parse_boolean, text_truth, truth},
     typed::typed_number,

@@ -119,7 +119,7 @@ pub fn read_stated_time(value: &Value, zone: &TimeZone) -> Result<StatedTime> {
 }
 
 /// Warns that the local time `value` occurs twice, and says what the node `does` about it.
-pub fn warn_of_repeated_time(value: &Value, does: &str) {
+fn warn_of_repeated_time(value: &Value, does: &str) {
     data_warnings::record("state.ambiguous", || {
         let time = display_value(value);
         let message = format!("the local time {time} occurs twice, because the clocks go back, and {does}");

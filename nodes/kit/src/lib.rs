@@ -20,7 +20,6 @@ pub mod files;
 pub mod fingerprint;
 pub mod frames;
 pub mod glob;
-pub mod item_time;
 pub mod key;
 pub mod media_type;
 pub mod metrics;

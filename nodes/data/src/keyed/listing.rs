@@ -9,13 +9,13 @@ use kailash_core::{
     exec::Timestamp,
     expr::Template,
     node::{BuildContext, Context, Item, Setup, StageState},
+    reading::read_time,
     secrets::{MASK, is_sensitive_name, mask_data},
     validate::Issue,
 };
 use kailash_nodes_kit::{
     alarm_list::{AlarmList, AlarmReporter, RaisedAlarm, ReplicaNames, SEVERITIES},
     field::ITEM,
-    item_time::read_time,
 };
 use serde::{Deserialize, Serialize};
 

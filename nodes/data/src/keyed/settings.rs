@@ -7,9 +7,9 @@ use kailash_core::{
     Error, Result,
     expr::Expr,
     node::{Body, Context, Inputs, MAIN_PORT, Setup, Stage, StageFactory},
+    reading::time_zone,
     validate::Issue,
 };
-use kailash_nodes_kit::item_time::time_zone;
 
 use super::{
     Clocks, EventTime, KeyConfig, KeyReader, KeyedLogic, Micros, Seconds, TimeBase, collect_outputs,

@@ -35,10 +35,7 @@ pub(crate) fn time_value(micros: Micros, zone: &TimeZone) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use kailash_core::{data_warnings::DataWarnings, value};
-    use kailash_nodes_kit::item_time::read_time;
-
-    use kailash_core::time_text::parse_zone;
+    use kailash_core::{data_warnings::DataWarnings, reading::read_time, time_text::parse_zone, value};
 
     use super::*;
 

@@ -7,9 +7,9 @@ use kailash_core::{
     expr::PartialExpr,
     node::{Body, BuildContext, NodeType, Role, Setup, Spec, StateSetting},
     ports,
+    reading::{is_gap, read_time},
 };
 use kailash_insights::anomaly::{Detector, DetectorQuality, DetectorSettings};
-use kailash_nodes_kit::item_time::read_time;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -178,7 +178,7 @@ impl KeyedLogic for DetectLogic {
     }
 
     fn on_item(&self, slot: &mut Option<Self::State>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
-        let is_set = |flag: &Value| flag.is_truthy() && !kailash_core::reading::is_gap(flag);
+        let is_set = |flag: &Value| flag.is_truthy() && !is_gap(flag);
         if event.item.value.get(NO_PROBLEM).is_some_and(is_set) {
             return self.dismiss(slot.as_mut(), event, out);
         }

@@ -20,8 +20,9 @@ use kailash_core::{
         Context, Emit, Item, KeyedState, Lane, LaneLag, MAIN_PORT, Outputs, Reach, Stage, StageState,
         Upstream,
     },
+    reading::read_stated_time,
 };
-use kailash_nodes_kit::{field::ITEM, item_time::read_stated_time};
+use kailash_nodes_kit::field::ITEM;
 
 use self::queue::TimeQueue;
 pub(super) use self::queue::WAITING_PREFIX;

@@ -1,16 +1,13 @@
 //! Gives an item its place on the timeline, and says what is wrong with a time that has none.
 
-use kailash_core::{Error, Result, Value, data_warnings, node::Item};
-use kailash_nodes_kit::{
-    field::ITEM,
-    item_time::{StatedTime, read_stated_time, warn_of_repeated_time},
+use kailash_core::{
+    Error, Result, data_warnings,
+    node::Item,
+    reading::{TimeOrder, read_stated_time},
 };
+use kailash_nodes_kit::field::ITEM;
 
-use super::{
-    Moment, StageTime, Timeline,
-    key_clock::Verdict,
-    stamp::{LEAP, Stamp},
-};
+use super::{Moment, StageTime, Timeline, key_clock::Verdict, stamp::Stamp};
 use crate::keyed::{
     Key, Micros,
     logic::{OldItems, an_item_of},
@@ -76,7 +73,8 @@ impl Timeline {
         let entered_at = arrival.item.origin.map_or(now.wall, |origin| origin.at.unix_micros());
         let value = self.expressions[arrival.port].eval_item(ITEM, &arrival.item.value)?;
         let stated = read_stated_time(&value, &self.zone)?;
-        let stamp = Stamp { time: self.choose_occurrence(stated, &value, arrival, entered_at), entered_at };
+        let order = || self.newest(arrival).map(|newest| TimeOrder::new(newest, 0));
+        let stamp = Stamp { time: stated.place(&value, entered_at, order), entered_at };
 
         // A machine without a hardware clock starts with an old time, so the item before must have borne its clock out.
         let is_clock_right = std::mem::replace(&mut self.is_clock_right, !stamp.is_ahead());
@@ -101,25 +99,6 @@ impl Timeline {
             Some(clock) => Some(clock.stated()),
             None => clocks.stream.as_ref().map(|stream| stream.front()),
         }
-    }
-
-    /// Chooses between the two occurrences of a local time: by the machine's clock if the item is fresh, or by order.
-    fn choose_occurrence(
-        &self,
-        stated: StatedTime,
-        value: &Value,
-        arrival: Arrival<'_>,
-        entered_at: Micros,
-    ) -> Micros {
-        let StatedTime { first, second: Some(second) } = stated else { return stated.first };
-        warn_of_repeated_time(value, "is placed by the order of the items");
-
-        for time in [first, second] {
-            if (entered_at - time).abs() < LEAP {
-                return time;
-            }
-        }
-        if self.newest(arrival).is_some_and(|newest| newest - first > LEAP) { second } else { first }
     }
 
     fn place_stamped(
