@@ -39,6 +39,9 @@ pub(crate) enum OldItems {
     /// It is counted in a warning.
     Ignored,
     Failed,
+    /// As `Failed`, except behind merged sources, whose clocks and uploads may differ by some seconds. An item that is
+    /// only so much older counts at the present time of its key.
+    TakenIfClose,
 }
 
 /// Converts the encoded state of one key to other settings.

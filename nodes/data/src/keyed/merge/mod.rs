@@ -5,6 +5,7 @@
 //! sensors      8:01   8:02   8:03 ...                 or have nothing on its way
 //! ```
 //! A silent source holds nothing back, unlike in the watermark of a window: a press must not wait for the next one.
+//! One whose broker cannot be reached does, because that broker may keep older items.
 
 mod queue;
 #[cfg(test)]
@@ -84,7 +85,7 @@ impl InTimeOrder {
 
         let mut limit = Micros::MAX;
         for lane in 0..upstream.lanes().len() {
-            let LaneLag { lag, has_ended } = upstream.lag(lane, Reach::Sources);
+            let LaneLag { lag, has_ended } = upstream.lag(lane, Reach::Peers);
             if !has_ended {
                 let passed = lag.and_then(|lag| self.queue.latest_after_wait(lag + MAX_OVERTAKING, now));
                 limit = limit.min(passed.max(self.reached.get(lane).copied()).unwrap_or(Micros::MIN));

@@ -90,12 +90,39 @@ async fn press_counts_although_a_newer_reading_has_overtaken_it() {
 }
 
 #[tokio::test]
-async fn item_that_comes_after_its_turn_fails() {
+async fn sensor_that_is_some_seconds_behind_loses_nothing() {
+    let mut driven = merged_oven().await;
+    driven.process(BUTTONS, &[press(0, "start")]).await;
+    driven.wait_until(1).await;
+
+    driven.process(SENSORS, &[temperature(-3, 220)]).await;
+    driven.wait_until(2).await;
+
+    assert_eq!(driven.recording.fields(0, &["state"]), value!([["heat"], ["bake"]]));
+}
+
+#[tokio::test]
+async fn items_wait_for_a_source_that_has_yet_to_reconnect() {
+    let mut driven = merged_oven().await;
+    driven.cut_off(SENSORS);
+    driven.wait_until(60).await;
+    driven.process(BUTTONS, &[press(10, "start"), press(50, "stop")]).await;
+    driven.wait_until(63).await;
+
+    driven.release(SENSORS);
+    driven.process(SENSORS, &[temperature(30, 220)]).await;
+    driven.wait_until(64).await;
+
+    assert_eq!(driven.recording.fields(0, &["state"]), value!([["heat"], ["bake"], ["idle"]]));
+}
+
+#[tokio::test]
+async fn item_that_comes_long_after_its_turn_fails() {
     let mut driven = merged_oven().await;
     driven.process(SENSORS, &[temperature(0, 20)]).await;
     driven.wait_until(1).await;
 
-    driven.process(BUTTONS, &[press(-1, "start")]).await;
+    driven.process(BUTTONS, &[press(-60, "start")]).await;
     driven.wait_until(2).await;
 
     assert_eq!(driven.recording.errors, ["state.time"]);

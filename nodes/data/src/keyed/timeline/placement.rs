@@ -7,7 +7,11 @@ use kailash_core::{
 };
 use kailash_nodes_kit::field::ITEM;
 
-use super::{Moment, StageTime, Timeline, key_clock::Verdict, stamp::Stamp};
+use super::{
+    Moment, StageTime, Timeline,
+    key_clock::Verdict,
+    stamp::{Stamp, TOLERANCE},
+};
 use crate::keyed::{
     Key, Micros,
     logic::{OldItems, an_item_of},
@@ -129,17 +133,27 @@ impl Timeline {
         let rules = clocks.rules;
         let mut time = stamp.time + clock.shift;
         match verdict {
-            Verdict::Old if rules.old_items == OldItems::Failed => {
+            Verdict::Old
+                if rules.old_items == OldItems::TakenIfClose
+                    && now.can_overtake()
+                    && clock.stated() - stamp.time <= TOLERANCE =>
+            {
+                warn_of_age(|| format!("{} counts after a newer one at {}", subject(), text(clock.stated())));
+                time = clock.time;
+            }
+            Verdict::Old if matches!(rules.old_items, OldItems::Failed | OldItems::TakenIfClose) => {
                 let message =
                     format!("{} is older than the previous one, at {}", subject(), text(clock.stated()));
                 return Err(Error::invalid("state.time", message)
                     .with_hint("sort the items by time, or handle such items with `on_error`"));
             }
             Verdict::Old if rules.old_items == OldItems::Ignored => {
-                data_warnings::record("state.old", || {
-                    let newest = text(clock.stated());
-                    let message = format!("{} is ignored, because the key is already at {newest}", subject());
-                    Error::invalid("state.old", message).with_hint("sort the items by time")
+                warn_of_age(|| {
+                    format!(
+                        "{} is ignored, because the key is already at {}",
+                        subject(),
+                        text(clock.stated())
+                    )
                 });
                 return Ok(None);
             }
@@ -177,6 +191,12 @@ impl Timeline {
         };
         format!("{} at {} came after {cause}", an_item_of(key), text(placement.time))
     }
+}
+
+fn warn_of_age(message: impl FnOnce() -> String) {
+    data_warnings::record("state.old", || {
+        Error::invalid("state.old", message()).with_hint("sort the items by time")
+    });
 }
 
 fn warn_of_clock(message: impl FnOnce() -> String) {

@@ -152,7 +152,7 @@ impl KeyedLogic for MachineLogic {
     type State = Machine;
 
     // An item is an event, for which no newer one makes up.
-    const OLD_ITEMS: OldItems = OldItems::Failed;
+    const OLD_ITEMS: OldItems = OldItems::TakenIfClose;
     const ORDERS_SOURCES: bool = true;
 
     fn settings(&self) -> Value {
