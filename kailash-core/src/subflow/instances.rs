@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use super::Subflow;
 use crate::{
     Map, Text, Value,
+    comparison::display_value,
     computed::{escape_data, mentions},
     nearest,
     reading::{parse_number, text_truth},
@@ -95,7 +96,7 @@ fn key_of(row: &Map, column: &str) -> Result<String, Issue> {
     };
     if text.is_empty() {
         let issue = Issue::error("subflow.rows", format!("it has no text or whole number in `{column}`"));
-        return Err(issue.hint("set `key` to the column that names each instance"));
+        return Err(issue.hint("name or remove the row, or set `key` to the column that names each instance"));
     }
     Ok(text.replace(|symbol: char| !symbol.is_alphanumeric() && symbol != '-', "_"))
 }
@@ -110,7 +111,10 @@ fn vars_of(row: &Map, key: &Text, mut vars: Vec<VarDraft>) -> Result<Vec<VarDraf
 
         let var = find_var(&mut vars, column)?;
         let value = typed_cell(cell, var);
-        check(var, &value)?;
+        check(var, &value).map_err(|mut issue| {
+            issue.message = format!("{}: {}", issue.message, display_value(cell));
+            issue
+        })?;
         var.value = Some(escape_data(&value));
     }
     Ok(vars)
