@@ -33,7 +33,7 @@ fn every_kind_of_repetition_runs_out_of_fuel() {
         format!("{{% for j in [] %}}{{% else %}}{{% set a = [{names}] %}}{{% endfor %}}"),
         format!("{{% set a = true and [{}] %}}", names.repeat(4)),
         format!("{{% macro unused() %}}{{{{ [{}] }}}}{{% endmacro %}}", names.repeat(4)),
-        "{% macro m(n) %}{{ n and m(n - 1) and m(n - 1) }}{% endmacro %}{{ m(6) }}".to_owned(),
+        "{% macro m(n) %}{{ n and [m(n - 1), m(n - 1)]|length }}{% endmacro %}{{ m(6) }}".to_owned(),
     ] {
         let error = repeat(&body).unwrap_err();
 
