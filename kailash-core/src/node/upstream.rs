@@ -14,6 +14,8 @@ pub struct Lane {
     pub source: Text,
     /// Whether they keep their order. They do not if they pass replicas, or several branches.
     pub is_ordered: bool,
+    /// Whether the source reads them from files, so that they may be much older than their arrival.
+    pub is_from_files: bool,
 }
 
 /// How far upstream a stage looks for waiting items. Each reach includes the ones before it.

@@ -99,7 +99,8 @@ impl LaneMap {
                 self.of_origin.entry((input, sender, slot)).or_default().push(number);
             }
         }
-        self.lanes.push(Lane { input, source: members[head].id.clone(), is_ordered });
+        let is_from_files = members[head].works_on_files;
+        self.lanes.push(Lane { input, source: members[head].id.clone(), is_ordered, is_from_files });
         self.routes.push(route);
     }
 

@@ -45,6 +45,8 @@ pub(crate) struct FlowMember {
     pub(crate) has_effects: bool,
     /// Whether those effects may reach beyond its host.
     pub(crate) acts_outside: bool,
+    /// Whether it works on files of its host, and not with a peer, for which a file would be a certificate.
+    pub(crate) works_on_files: bool,
     /// Whether its type writes to files.
     pub(crate) writes_files: bool,
     /// Whether it does, and what it writes may depend on `now()`.
@@ -231,6 +233,7 @@ impl FlowGraph<'_> {
             flow,
             has_effects,
             acts_outside: has_effects && node.registered.reaches_outside(),
+            works_on_files: !spec.has_peer && workflow.uses_files(index),
             writes_files,
             writes_time: writes_files && node.config.reads_time,
             file: written_file(node, values),

@@ -172,6 +172,7 @@ impl DrivenStage {
             input: 0,
             source: (*source).into(),
             is_ordered: *is_ordered,
+            is_from_files: false,
         };
         Self::start_with_lanes(type_name, config, Some(sources.iter().map(lane).collect())).await
     }
@@ -179,7 +180,7 @@ impl DrivenStage {
     async fn start_with_lanes(type_name: &str, config: &Value, lanes: Option<Vec<Lane>>) -> Self {
         let wall_offset = if config.get("time").is_some() { NOW } else { 0 };
         let streams = config.get("streams").and_then(Value::as_list).map_or(1, <[Value]>::len);
-        let lane_of = |input| Lane { input, source: "source".into(), is_ordered: true };
+        let lane_of = |input| Lane { input, source: "source".into(), is_ordered: true, is_from_files: false };
         let lanes = lanes.unwrap_or_else(|| (0..streams).map(lane_of).collect());
 
         let mut registry = Registry::new();

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, Kind, Result,
-    expr::Expr,
+    Error, Kind, Result, Text,
+    expr::{Expr, PartialExpr},
     node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Role, Setup, Spec, Stage, StateSpec},
     ports,
     reading::time_zone,
@@ -20,7 +20,7 @@ use serde::Deserialize;
 use super::{
     HISTORY_TYPE,
     history_stage::HistoryStage,
-    samples::{SampleReader, TimeSetting, series_of},
+    samples::{SampleReader, TimeSetting, reading_at, series_of},
 };
 
 const DEFAULT_HOLD: Micros = 300 * SECOND;
@@ -101,7 +101,7 @@ impl NodeType for HistorySink {
 }
 
 impl HistorySink {
-    fn reader(&self) -> Result<SampleReader> {
+    pub(super) fn reader(&self) -> Result<SampleReader> {
         if self.value.is_some() && !self.fields.is_empty() {
             return Err(Error::invalid("config.invalid", "set either `value` or `fields`").at("fields"));
         }
@@ -124,7 +124,16 @@ impl HistorySink {
             Some("none") => TimeSetting::None,
             Some(source) => TimeSetting::Expression(Arc::new(Expr::compile(source)?)),
         };
+
+        let mut readings: Vec<Field> =
+            self.fields.iter().filter_map(|path| reading_at(path.split('.'))).collect();
+        if let Some(source) = &self.value {
+            let value = PartialExpr::value(source)?;
+            readings.extend(value.needs().filter_map(|lookup| reading_at(lookup.iter().map(Text::as_str))));
+        }
+
         Ok(SampleReader {
+            readings,
             name: compile(&self.name)?.map(Arc::new),
             value: compile(&self.value)?.map(Arc::new),
             time,

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Result, Text, Value,
     data_warnings::reporting,
-    node::{Context, Emit, Item, Outputs, Stage, StageState},
+    node::{Context, Emit, Item, Outputs, Stage, StageState, Upstream},
 };
 use kailash_edge::plant::history::{History, Micros, Recorder, Sample};
 use kailash_nodes_kit::{field::UnseenFields, seconds::SECOND};
@@ -106,7 +106,9 @@ impl HistoryStage {
     fn read(&mut self, items: &[Item], cx: &Context) -> Result<ReadBatch> {
         let stored_arrival = self.state.get(ARRIVAL_KEY).and_then(Value::as_i64).unwrap_or(0);
         let mut last_arrival = stored_arrival;
-        let is_import = cx.flow_start().is_none();
+        let is_run = cx.flow_start().is_none();
+        let has_file = |upstream: &dyn Upstream| upstream.lanes().iter().any(|lane| lane.is_from_files);
+        let is_import = is_run || cx.upstream().is_some_and(has_file);
         let mut batch = ReadBatch::default();
         self.orders.begin_batch();
 
@@ -135,7 +137,7 @@ impl HistoryStage {
                         break;
                     }
                 }
-                if is_import && is_stamped {
+                if is_run && is_stamped {
                     self.check_snapshot(&batch.samples[first].0)?;
                 }
             }

@@ -33,7 +33,8 @@ impl Fixture {
 
     fn stage(&self, time: TimeSetting) -> HistoryStage {
         let zone = TimeZone::get("Europe/Vienna").unwrap();
-        let reader = SampleReader { name: None, value: None, fields: Vec::new(), time, zone };
+        let reader =
+            SampleReader { name: None, value: None, fields: Vec::new(), readings: Vec::new(), time, zone };
         HistoryStage::new(self.history.clone(), reader, 1)
     }
 

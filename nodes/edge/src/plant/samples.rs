@@ -37,6 +37,8 @@ pub(super) struct SampleReader {
     pub(super) name: Option<Arc<Expr>>,
     pub(super) value: Option<Arc<Expr>>,
     pub(super) fields: Vec<Field>,
+    /// The parts of an item that may be readings, and that `value` or `fields` use.
+    pub(super) readings: Vec<Field>,
     pub(super) time: TimeSetting,
     pub(super) zone: TimeZone,
 }
@@ -55,7 +57,7 @@ pub(super) enum TimeSetting {
 pub(super) struct Timing<'t> {
     /// When the source created the item.
     pub(super) created: Micros,
-    /// Whether the item belongs to a run, and not to a flow.
+    /// Whether the item belongs to a run or comes from a file, and so is not live.
     pub(super) is_import: bool,
     /// Returns the time for an item without one.
     pub(super) arrival: &'t mut dyn FnMut() -> Micros,
@@ -126,7 +128,8 @@ impl SampleReader {
 
     fn read_quality(&self, item: &Value) -> Quality {
         if !self.expects_readings() {
-            return Quality::of(item);
+            let inner = self.readings.iter().filter_map(|reading| reading.get(item));
+            return inner.map(|reading| Quality::of(&reading)).fold(Quality::of(item), Quality::max);
         }
         field_in_any_case(item, QUALITY).map_or(Quality::Good, Quality::read)
     }
@@ -227,6 +230,14 @@ impl SampleReader {
     }
 }
 
+/// Returns the part of an item whose quality decides about the field at `path`: `payload` for `payload.value`, and for
+/// `payload` itself. Returns `None` if that is the whole item.
+pub(super) fn reading_at<'s>(path: impl IntoIterator<Item = &'s str>) -> Option<Field> {
+    let steps: Vec<&str> =
+        path.into_iter().skip_while(|step| *step == ITEM).take_while(|step| *step != VALUE).collect();
+    (!steps.is_empty()).then(|| Field::new(&steps.join(".")))
+}
+
 /// Returns the name under which a field is stored.
 pub(super) fn series_of(field: &Field) -> &str {
     field.name().rsplit('.').next().unwrap_or_default()
@@ -275,8 +286,13 @@ fn add_entries(
 }
 
 fn check_name(name: &str) -> Result<()> {
+    if name.is_empty() {
+        return Err(Error::invalid("history.name", "the name of the item is empty")
+            .with_hint("remove such rows, as a total or a row of units, with a `Filter`"));
+    }
+
     let has_forbidden = name.bytes().any(|byte| byte == b'*' || byte.is_ascii_control());
-    if name.is_empty() || name.len() > MAX_TEXT_BYTES || has_forbidden {
+    if name.len() > MAX_TEXT_BYTES || has_forbidden {
         let message = format!(
             "the name of a series has 1 to {MAX_TEXT_BYTES} bytes without `*` or a control character, unlike {}",
             display_value(&name.into())

@@ -1,39 +1,28 @@
 //! Tests of how items become samples, of the range of a query, and of the checks of a panel's widgets.
 
-use std::sync::Arc;
-
 use jiff::tz::TimeZone;
-use kailash_core::{Result, Value, expr::Expr, from_value, reading::read_time, value};
-use kailash_nodes_kit::field::Field;
+use kailash_core::{Result, Value, from_value, reading::read_time, value};
 
 use super::{
-    QueryRange,
-    samples::{SampleReader, TimeSetting, Timing},
-    series_order::SeriesOrders,
-    widgets::WidgetConfig,
+    QueryRange, history::HistorySink, samples::Timing, series_order::SeriesOrders, widgets::WidgetConfig,
 };
 
 const ARRIVAL: i64 = 77;
 const HOUR: i64 = 3_600_000_000;
 
-/// Returns the name, the time, the value and the quality of each sample that a flow makes of `item`.
+/// Returns the name, the time, the value and the quality of each sample that an import makes of `item`.
 fn read(config: &Value, item: &Value) -> Result<Value> {
-    let expression =
-        |name: &str| config[name].as_str().map(|source| Arc::new(Expr::compile(source).unwrap()));
-    let fields = config["fields"].as_list().unwrap_or_default().iter();
-    let reader = SampleReader {
-        name: expression("name"),
-        value: expression("value"),
-        time: expression("time").map_or(TimeSetting::Detected, TimeSetting::Expression),
-        fields: fields.map(|field| Field::new(field.as_str().unwrap())).collect(),
-        zone: TimeZone::UTC,
-    };
+    read_from(config, item, true)
+}
+
+fn read_from(config: &Value, item: &Value, is_import: bool) -> Result<Value> {
+    let reader = from_value::<HistorySink>(config)?.reader()?;
 
     let mut samples = Vec::new();
     let orders = &mut SeriesOrders::new(TimeZone::UTC);
     reader.read(
         item,
-        &mut Timing { created: 0, is_import: false, arrival: &mut || ARRIVAL, orders },
+        &mut Timing { created: 0, is_import, arrival: &mut || ARRIVAL, orders },
         &mut samples,
     )?;
     let rows = samples.into_iter().map(|(name, sample)| {
@@ -107,6 +96,33 @@ fn time_is_found_under_other_names_and_becomes_no_series() {
 }
 
 #[test]
+fn live_item_has_its_arrival_unless_a_field_is_named_as_its_time() {
+    let config = value!({"fields": ["bar"]});
+    for (item, time) in [
+        (value!({"bar": 1, "received_at": "2026-03-13T08:00:00Z"}), ARRIVAL),
+        (value!({"serviced": "2026-03-13", "bar": 1}), ARRIVAL),
+        (value!({"bar": 1, "start": "2026-03-13T08:00:00Z", "end": "2026-03-13T09:00:00Z"}), ARRIVAL),
+        (value!({"date": "2026-03-13", "bar": 1}), ARRIVAL),
+        (value!({"bar": 1, "timestamp": "2026-03-13T08:00:00Z"}), at("2026-03-13T08:00:00Z")),
+    ] {
+        assert_eq!(read_from(&config, &item, false).unwrap(), value!([["bar", time, 1, "good"]]), "{item}");
+    }
+}
+
+#[test]
+fn reading_inside_a_message_has_its_quality() {
+    let message = value!({"topic": "hall", "payload": {"value": 0, "quality": "BadCommunicationError"}});
+    for config in [
+        value!({"name": "topic", "value": "payload.value"}),
+        value!({"name": "topic", "value": "item.payload.value * 10"}),
+        value!({"name": "topic", "value": "payload"}),
+        value!({"fields": ["payload.value"]}),
+    ] {
+        assert_eq!(read(&config, &message).unwrap()[0][3], value!("bad"), "{config}");
+    }
+}
+
+#[test]
 fn duration_is_no_time_of_the_item() {
     let stored = read(&value!({"value": "item"}), &value!({"cycle_time": 12})).unwrap();
 
@@ -139,7 +155,7 @@ fn item_that_cannot_be_stored_fails_with_its_cause() {
         (value!({"name": "a", "value": 1, "Date": "01/02/2026"}), "state.time"),
         (value!({"name": "a", "value": 1, "timestamp": 46_094.5}), "history.time"),
         (value!({"name": "a", "value": 1, "Uhrzeit": "08:00"}), "history.time"),
-        (value!({"name": "a", "value": 1, "serviced": "2026-03-13"}), "history.time"),
+        (value!({"name": "a", "value": 1, "made": "2026-03-12", "sold": "2026-03-13"}), "history.time"),
     ] {
         assert_eq!(read(&value!({}), &item).unwrap_err().code(), code, "{item}");
     }

@@ -24,9 +24,9 @@ pub(super) struct TimeField {
 
 /// Returns the time of `item`, or `None` if it has nothing that may be one. A field that `is_data` does not count.
 ///
-/// The choice is that of `kailash detect`. In a flow, items may be live and have a time that is not their own, such as that
-/// of the last service, which would let all their samples replace each other. So unless it `is_import`, an item fails if
-/// neither the name nor the position of the field confirms that choice.
+/// If it `is_import`, the choice is that of `kailash detect`. A live item is as old as its arrival, and may have a time
+/// that is not its own, such as that of the last service, which would let all its samples replace each other. There only
+/// a field counts that is named as the time, and has a time of day.
 pub(super) fn find_time(
     item: &Map,
     is_data: impl Fn(&str, &Value) -> bool,
@@ -39,7 +39,7 @@ pub(super) fn find_time(
             if clock.is_none() && !has_word(name, DURATION_WORDS) && !is_data(name, value) {
                 clock = Some((name, value));
             }
-        } else if (names_a_time(name) || holds_a_time(name, value)) && !is_data(name, value) {
+        } else if (names_a_time(name) || is_import && holds_a_time(name, value)) && !is_data(name, value) {
             times.push(position);
         }
     }
@@ -57,12 +57,17 @@ pub(super) fn find_time(
 
     let Some((name, value)) = chosen.and_then(|position| item.entry_at(position)) else {
         return match clock {
-            Some((name, _)) if names_a_time(name) => Err(refusal(format!("`{name}` has no date"))),
+            Some((name, _)) if is_import && names_a_time(name) => {
+                Err(refusal(format!("`{name}` has no date")))
+            }
             _ => Ok(None),
         };
     };
-    if !is_import && !names_a_time(name) && chosen != Some(0) {
-        return Err(refusal(format!("`{name}` may be the time of the item, or another time")));
+    let has_time_of_day = clock.is_some()
+        || is_count_since_1970(value)
+        || value.as_str().is_some_and(|text| text.contains(':'));
+    if !is_import && !has_time_of_day {
+        return Ok(None);
     }
     if as_number(value).is_some() && !is_count_since_1970(value) || value.is_null() {
         return Err(refusal(format!("{} in `{name}` is not a time", display_value(value))));
