@@ -34,6 +34,18 @@ async fn idle_does_not_hold_back_a_window_whose_end_its_items_have_reached() {
 }
 
 #[tokio::test]
+async fn a_longer_lateness_opens_no_window_again() {
+    let mut before = DrivenStage::start("Window", &keyed(value!({"length": 60, "lateness": 0}))).await;
+    before.process(0, &[item("a", 0, 1), item("b", 600, 1), item("a", 70, 1), item("b", 670, 1)]).await;
+    before.checkpoint();
+
+    let mut after = before.changed_to("Window", &keyed(value!({"length": 60}))).await.unwrap();
+    after.process(0, &[item("a", 10, 1), item("b", 610, 1)]).await;
+
+    assert_eq!(after.finish().await.fields(0, &["count"]), value!([[1], [1]]));
+}
+
+#[tokio::test]
 async fn a_tick_closes_the_windows_of_all_keys() {
     let mut driven = DrivenStage::start("Window", &keyed(value!({"length": 60}))).await;
     driven.process(0, &[item("a", 0, 1), item("b", 5, 1), value!({"k": null, "t": 7200})]).await;

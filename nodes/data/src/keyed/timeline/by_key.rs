@@ -67,6 +67,8 @@ pub(super) struct KeyClocks {
     check_at: Micros,
     /// The keys whose timers have become earlier without an item of their own.
     pub(super) retimed: Vec<Key>,
+    /// The `lateness` with which the restored state was saved, if that was shorter.
+    former_lateness: Option<Micros>,
 }
 
 impl KeyClocks {
@@ -80,6 +82,7 @@ impl KeyClocks {
             leading: IndexSet::new(),
             check_at: Micros::MAX,
             retimed: Vec::new(),
+            former_lateness: None,
         }
     }
 
@@ -342,8 +345,27 @@ impl KeyClocks {
         }
     }
 
+    /// Keeps the windows closed that were emitted with the restored `lateness`, although the present one is longer.
+    pub(super) fn restore_lateness(&mut self, lateness: Micros) {
+        if self.rules.lateness.is_none_or(|present| present <= lateness) {
+            return;
+        }
+
+        self.former_lateness = Some(lateness);
+        let times: Vec<_> = self.clocks.iter().map(|(key, clock)| (key.clone(), clock.time)).collect();
+        for (key, time) in times {
+            self.record_fired(&key, time, time - lateness);
+        }
+    }
+
     /// Gives a restored key a clock that shows `seen`, unless it has one that is at least as new.
     pub(super) fn adopt(&mut self, key: &Key, seen: Micros, has_saved_clocks: bool) {
+        if let Some(lateness) = self.former_lateness
+            && self.clocks.get(key).is_none()
+        {
+            self.record_fired(key, seen, seen - lateness);
+        }
+
         let is_outdated = match self.clocks.get(key) {
             Some(clock) => clock.time < seen && !self.rules.follows_old_items(),
             // Among saved clocks, a key has none if it is only expected.

@@ -133,6 +133,9 @@ impl Timeline {
                     stream.is_live = saved.guard.is_live;
                 }
                 clocks.clocks.restore(state)?;
+                if let (Some(watermark), [Some(front)]) = (watermark, newest) {
+                    clocks.restore_lateness(front - watermark);
+                }
             }
         }
         Ok(())
