@@ -261,11 +261,15 @@ impl Run {
     async fn flush_journal(self: &Arc<Self>) -> Result<()> {
         let task = self.lock().journal_task.take();
         match task {
-            Some(task) => task
-                .await
-                .unwrap_or_else(|error| Err(Error::internal(format!("the journal task failed: {error}")))),
-            None => Arc::clone(self).write_journal().await,
+            Some(task) => {
+                task.await
+                    .map_err(|error| Error::internal(format!("the journal task failed: {error}")))??;
+            }
+            None => Arc::clone(self).write_journal().await?,
         }
+
+        // A run that was given up after the driver's last step has dropped its records, and so has none left to write.
+        self.lock().journal_error.take().map_or(Ok(()), Err)
     }
 
     /// Closes the writer, so that the journal task ends after it has written the buffered records.

@@ -1,14 +1,15 @@
-//! Power losses and full disks during runs.
+//! Power losses, full disks and lost journals during runs.
 
-use std::cell::Cell;
+use std::{cell::Cell, pin::pin};
 
+use futures_util::FutureExt;
 use kailash_core::{
-    ErrorKind, RunStatus, Value, Workflow, WorkflowBuilder,
-    exec::FailurePolicy,
+    Error, ErrorKind, RunStatus, Value, Workflow, WorkflowBuilder,
+    exec::{FailurePolicy, TAKEN_OVER},
     testing::SimulatedDisk,
     workflow::{CycleDraft, Params},
 };
-use kailash_runtime::{RunError, Unfinished};
+use kailash_runtime::{RunError, StartOptions, Unfinished};
 
 use super::fixtures::{EffectLog, MIN_POWER_LOSSES, journal, registry, runtimes};
 
@@ -46,6 +47,26 @@ async fn completed_run_is_recorded_in_the_journal() {
         let rejected = runtime.resume(&workflow("Send"), journaled).err().expect("it has ended");
         assert_eq!(rejected.kind(), ErrorKind::Conflict);
     }
+}
+
+#[tokio::test]
+async fn run_that_is_given_up_before_its_end_is_stored_does_not_complete() {
+    let [runtime, _] = runtimes(&EffectLog::default(), &journal(&SimulatedDisk::default()), false);
+    let mut builder = WorkflowBuilder::new("lost");
+    builder.add_node("Count", "count", Value::Null);
+    let workflow = builder.build(&registry()).expect("the workflow is valid");
+    let prepared = runtime.prepare(&workflow, Params::new(), StartOptions::default()).expect("it starts");
+    let control = prepared.control();
+
+    // On this one thread, the task that writes the journal has not got the end when the loop is over.
+    let mut outcome = pin!(prepared.drive());
+    while control.ended().is_none() {
+        tokio::task::yield_now().await;
+        assert!(outcome.as_mut().now_or_never().is_none());
+    }
+    control.give_up(Error::new(ErrorKind::Conflict, TAKEN_OVER, "another host has the run"));
+
+    assert!(matches!(outcome.await, Err(RunError::Lost { .. })));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -161,7 +161,8 @@ impl TakeoverScenario {
             match body["status"].as_str() {
                 Some("completed") => assert_eq!(counts, [1, 1], "each step ran once: {body}"),
                 _ => {
-                    assert_eq!(body["errors"][0]["code"], "node.in_doubt", "{body}");
+                    let code = &body["errors"][0]["code"];
+                    assert_eq!(code, "node.in_doubt", "{body}\n{}", self.cluster.logs());
                     assert!(counts.iter().all(|count| *count <= 1), "no step ran twice: {counts:?}");
                     in_doubt += 1;
                 }

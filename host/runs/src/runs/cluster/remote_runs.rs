@@ -280,8 +280,9 @@ impl ClusterStorage {
     /// Refreshes the local state of a run from the cluster. With `only_new`, runs that are already in the table stay
     /// unchanged.
     pub(super) async fn refresh(&self, store: &RunStore, run: RunId, only_new: bool) -> Result<()> {
-        let ownership = self.journals.status(run)?;
+        // In the other order, a run that resumes here in between would seem to be active under its former owner.
         let active = store.state.locked().active.get(&run).map(|active| active.control.clone());
+        let ownership = self.journals.status(run)?;
         let (owner, active) = match (ownership, active) {
             // The run is about to start, on this host or another.
             (Some(ownership), _) if ownership.records == 0 => {
