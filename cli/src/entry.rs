@@ -16,7 +16,7 @@ use crate::{
     documents::{convert, eval, graph, nodes, probe, resume, schema, test, validate},
     everyday::{alarm, alert, apply, flow, new, run, runs, schedule, serve, status, workflow},
     host::{artifact, audit, backup, container, data, deploy, doctor, function, keys, mcp, monitor, upgrade},
-    local::custom_tool::CustomTool,
+    local::{custom_tool::CustomTool, file_limit},
     shell::{completions, man},
     terminal::{
         exit::{EXIT_REFUSED, report_error},
@@ -81,6 +81,8 @@ fn run_command(arguments: Vec<OsString>) -> ExitCode {
     if !cli.command.is_server() {
         logs::init(cli.verbose);
     }
+    file_limit::raise();
+
     let result = match &cli.command {
         Command::Run(args) => run::main(args),
         Command::Resume(args) => resume::main(args),

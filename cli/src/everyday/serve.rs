@@ -24,7 +24,6 @@ use kailash_host_base::{
     tls::Tls,
 };
 use kailash_runtime::task;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -128,7 +127,6 @@ fn run_trial(host: &Host, workflow: &Workflow, request: &TrialRequest) -> Result
 /// Runs a host with its HTTP API until a stop signal arrives.
 pub(crate) fn run_host(config: Config, verbose: u8) -> Result<ExitCode> {
     logs::check_filter(&config.telemetry).map_err(Refusal::from)?;
-    raise_file_limit();
     let telemetry = TelemetryGuard::init(&config.telemetry, verbose).map_err(Refusal::from)?;
     let executor = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let executor = executor.context("cannot start the async runtime")?;
@@ -137,18 +135,6 @@ pub(crate) fn run_host(config: Config, verbose: u8) -> Result<ExitCode> {
     executor.shutdown_timeout(Duration::from_secs(1));
     telemetry.shutdown();
     served
-}
-
-/// Raises the soft limit on open files: the usual 1,024 are fewer than the connections that a host accepts.
-fn raise_file_limit() {
-    // Not the hard limit itself: it may be a billion, and some child processes close every descriptor up to the limit.
-    const TARGET_LIMIT: u64 = 65_536;
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Some(limit.maximum.map_or(TARGET_LIMIT, |maximum| maximum.min(TARGET_LIMIT)));
-    if limit.current.is_some() && limit.current < raised {
-        // With the lower limit, the listener closes idle connections earlier.
-        setrlimit(Resource::Nofile, Rlimit { current: raised, ..limit }).unwrap_or_default();
-    }
 }
 
 /// Writes a status message in the configured log format.

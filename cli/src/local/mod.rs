@@ -3,6 +3,7 @@
 pub(crate) mod custom_tool;
 pub(crate) mod data_folder;
 pub(crate) mod executor;
+pub(crate) mod file_limit;
 pub(crate) mod host_config;
 pub(crate) mod journal;
 pub(crate) mod load;
