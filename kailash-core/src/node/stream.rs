@@ -269,6 +269,13 @@ pub trait Stage: Send {
         true
     }
 
+    /// Returns whether the stage only makes the calls of a pure body in groups. It then retries or leaves out each failed
+    /// item by itself, and a flow treats it as it would treat those calls. Not a stable interface.
+    #[doc(hidden)]
+    fn groups_calls(&self) -> bool {
+        false
+    }
+
     /// Returns the store that holds all of the stage's state. A flow with durable links checkpoints its changes after
     /// each batch and restores it before the first batch.
     fn state(&mut self) -> Option<&mut StageState> {

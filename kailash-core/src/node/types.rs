@@ -5,7 +5,7 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
-use super::{Body, Claim, Effect, Ports, Role, Scope, Spec, TextSyntax};
+use super::{Body, Claim, Effect, Inputs, Ports, Role, Scope, Spec, TextSyntax};
 use crate::{
     Map, Registry, Result, Services, Text,
     expr::{Expr, Variable},
@@ -69,6 +69,13 @@ pub trait NodeType: DeserializeOwned + JsonSchema + Send + Sync + 'static {
 
     /// Returns whether the config makes the node a source without a limit, which only a flow can keep running.
     fn is_endless(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the node changes nothing outside, although it is not [pure](Effect::Pure). `constants` has the
+    /// inputs that are the same for every item, and the others may have any value. A flow gives such a node batches and
+    /// lets it run ahead of the disk, so a crash may repeat many of its calls. Runs go by its [`Effect`] alone.
+    fn only_reads(&self, _constants: &Inputs) -> bool {
         false
     }
 
@@ -211,6 +218,11 @@ pub trait Configured: Send + Sync {
         false
     }
 
+    /// See [`NodeType::only_reads`].
+    fn only_reads(&self, _constants: &Inputs) -> bool {
+        false
+    }
+
     /// See [`NodeType::claim`].
     fn claim(&self) -> Option<Claim> {
         None
@@ -251,6 +263,10 @@ impl<T: NodeType> Configured for T {
 
     fn is_endless(&self) -> bool {
         NodeType::is_endless(self)
+    }
+
+    fn only_reads(&self, constants: &Inputs) -> bool {
+        NodeType::only_reads(self, constants)
     }
 
     fn claim(&self) -> Option<Claim> {

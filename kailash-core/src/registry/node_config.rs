@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::{
     Error, Map, Value,
     computed::{ComputedInputs, GuardedInputs},
-    node::{Body, BuildContext, Effect, FailureReport, Ports, Scope, SharedNode, Spec},
+    node::{Body, BuildContext, Effect, FailureReport, Inputs, Ports, Scope, SharedNode, Spec},
     validate::Issue,
 };
 
@@ -102,6 +102,19 @@ impl NodeConfig {
     #[must_use]
     pub fn is_endless(&self) -> bool {
         self.node.is_endless()
+    }
+
+    /// Returns whether the node is pure or [only reads](crate::node::NodeType::only_reads), given its `constants`.
+    #[must_use]
+    pub fn only_reads(&self, constants: &Inputs) -> bool {
+        if self.effect == Effect::Pure {
+            return true;
+        }
+        match self.scope() {
+            // The enclosing node may set any input of a nested one.
+            Some(scope) => scope.workflow.nodes().iter().all(|node| node.config.only_reads(&Inputs::new())),
+            None => self.node.only_reads(constants),
+        }
     }
 
     /// Returns the nested workflow, if the node contains one.
