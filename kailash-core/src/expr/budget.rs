@@ -1,7 +1,9 @@
 //! The per-evaluation budget of fuel, steps, memory and template output.
 //!
 //! Fuel counts the instructions of a template, regardless of their operands. Every operation whose cost depends on its
-//! operands also spends steps. The budget is thread-local, because the engine passes no state to the objects that it
+//! operands also spends steps. Fuel, steps and memory grow with the input, so that a pass over a large table fits.
+//! The budget is thread-local, because the engine passes no state to the objects that it reads. The first exceeded limit
+//! is sticky, so an operation that cannot return an error only has to stop early.
 //! reads. The first exceeded limit is sticky, so an operation that cannot return an error only has to stop early.
 
 use std::{
@@ -13,17 +15,19 @@ use std::{
 use super::{MAX_MEMORY, MAX_STEPS, MAX_TEXT, SPLIT_REMEDY, pace};
 use crate::{Error, ErrorKind, MAX_DEPTH, Retry, SizeCache, Value};
 
-/// The budget increase for large inputs: steps and bytes per input value, and bytes per input byte.
+/// The budget increase for large inputs: fuel, steps and bytes per input value, and bytes per input byte.
+const FUEL_PER_INPUT_VALUE: u64 = 32;
 const STEPS_PER_INPUT_VALUE: u64 = 64;
 const BYTES_PER_INPUT_VALUE: u64 = 96;
 const BYTES_PER_INPUT_BYTE: u64 = 4;
-/// The maximum number of steps that large inputs can add.
+/// The most fuel and steps that large inputs can add.
+const MAX_ADDED_FUEL: u64 = 100_000_000;
 const MAX_ADDED_STEPS: u64 = 4_000_000_000;
 /// The maximum memory budget for large inputs if no [`MemoryCeiling`] is set.
 const DEFAULT_MEMORY_CEILING: u64 = 2 << 30;
 /// The maximum output of a template, including its `set` and `filter` blocks.
 const MAX_WRITTEN_BYTES: u64 = 4 * MAX_TEXT as u64;
-/// The maximum number of instructions in the loops and macros of a template.
+/// The number of instructions that the loops and macros of a template may run on a small input.
 const FUEL: u64 = 1_000_000;
 /// The maximum depth of nested filter calls, as in `map('map', 'map', ..)`.
 const MAX_CALL_DEPTH: u64 = 16;
@@ -39,7 +43,7 @@ const STEPS_BETWEEN_LOOKS: u64 = 1 << 16;
 /// A limit of an evaluation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BudgetLimit {
-    Fuel,
+    Fuel(u64),
     Steps(u64),
     Memory(u64),
     Text(u64),
@@ -56,8 +60,8 @@ impl BudgetLimit {
             Self::Memory(max) => ("memory", format!("{subject} needs more than {} MiB of memory", max >> 20)),
             Self::Text(max) => ("text", format!("{subject}: the text would have more than {max} bytes")),
             Self::Depth => ("depth", format!("{subject} is nested more than {MAX_DEPTH} levels deep")),
-            Self::Fuel => {
-                let message = format!("{subject} takes more than {FUEL} steps");
+            Self::Fuel(max) => {
+                let message = format!("{subject} takes more than {max} steps");
                 let error = Error::new(ErrorKind::Limit, "template.fuel", message).with_retry(Retry::Never);
                 return error.with_fixed_limit(SPLIT_REMEDY);
             }
@@ -78,6 +82,7 @@ struct EvalBudget {
     /// Whether an evaluation is running. Outside of one, charges do not accumulate and are checked individually.
     active: Cell<bool>,
     instructions: Cell<u64>,
+    max_instructions: Cell<u64>,
     steps: Cell<u64>,
     max_steps: Cell<u64>,
     /// The steps of all earlier evaluations of the thread, and the value of `steps` at which it looks up next.
@@ -107,6 +112,7 @@ thread_local! {
         EvalBudget {
             active: Cell::new(false),
             instructions: Cell::new(0),
+            max_instructions: Cell::new(FUEL),
             steps: Cell::new(0),
             max_steps: Cell::new(MAX_STEPS),
             earlier_steps: Cell::new(0),
@@ -167,18 +173,29 @@ impl EvalBudget {
         }
 
         self.sweep();
-        if self.overrun().is_some()
-            && let Some(inputs) = INPUTS.take()
-        {
-            let (size, _) = SizeCache::default().measure(&inputs, crate::DEFAULT_MAX_VALUE_BYTES);
-            let steps = size.values.saturating_mul(STEPS_PER_INPUT_VALUE).saturating_add(size.bytes);
-            self.max_steps.set(self.max_steps.get() + steps.min(MAX_ADDED_STEPS));
-            let bytes = size.values.saturating_mul(BYTES_PER_INPUT_VALUE);
-            let bytes = bytes.saturating_add(size.bytes.saturating_mul(BYTES_PER_INPUT_BYTE));
-            let base = self.max_bytes.get();
-            self.max_bytes.set(base.saturating_add(bytes).min(self.ceiling.get()).max(base));
+        if self.overrun().is_some() {
+            self.grow_with_inputs();
         }
         self.overrun().map_or(Ok(()), |limit| Err(exceed(limit)))
+    }
+
+    /// Raises all limits by the size of the inputs, unless this evaluation has done that already.
+    #[cold]
+    fn grow_with_inputs(&self) {
+        let Some(inputs) = INPUTS.take() else { return };
+        let (size, _) = SizeCache::default().measure(&inputs, crate::DEFAULT_MAX_VALUE_BYTES);
+
+        // The map of the variables is there even without any input.
+        let fuel = size.values.saturating_sub(1).saturating_mul(FUEL_PER_INPUT_VALUE);
+        add(&self.max_instructions, fuel.min(MAX_ADDED_FUEL));
+
+        let steps = size.values.saturating_mul(STEPS_PER_INPUT_VALUE).saturating_add(size.bytes);
+        add(&self.max_steps, steps.min(MAX_ADDED_STEPS));
+
+        let bytes = size.values.saturating_mul(BYTES_PER_INPUT_VALUE);
+        let bytes = bytes.saturating_add(size.bytes.saturating_mul(BYTES_PER_INPUT_BYTE));
+        let base = self.max_bytes.get();
+        self.max_bytes.set(base.saturating_add(bytes).min(self.ceiling.get()).max(base));
     }
 
     /// After a timeout the next look stays due, so that the further evaluations of the call end at once.
@@ -219,6 +236,7 @@ impl EvalBudget {
             counter.set(0);
         }
         let (steps, bytes) = self.base.get();
+        self.max_instructions.set(FUEL);
         self.max_steps.set(steps);
         self.max_bytes.set(bytes);
     }
@@ -304,14 +322,20 @@ pub(super) fn is_exceeded() -> bool {
     BUDGET.with(|budget| budget.exceeded.get().is_some())
 }
 
-/// Charges the fuel for `instructions`.
+/// Charges the fuel for `instructions`. Each is a step too, so that a long loop looks up and ends at its timeout.
 pub(super) fn burn(instructions: u64) -> ChargeResult {
     BUDGET.with(|budget| {
         add(&budget.instructions, instructions);
-        if budget.instructions.get() > FUEL {
-            return Err(exceed(BudgetLimit::Fuel));
+        let is_empty = || budget.instructions.get() > budget.max_instructions.get();
+        if is_empty() {
+            budget.grow_with_inputs();
         }
-        Ok(())
+        if is_empty() {
+            return Err(exceed(BudgetLimit::Fuel(budget.max_instructions.get())));
+        }
+
+        add(&budget.steps, instructions);
+        budget.check()
     })
 }
 

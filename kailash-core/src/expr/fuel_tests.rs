@@ -1,4 +1,4 @@
-//! Tests that the fuel of a template counts its instructions, and not the size of its data.
+//! Tests that the fuel of a template counts its instructions, and suffices for a pass over its data.
 
 use super::{Expr, Template};
 use crate::{Map, Result, Value, value};
@@ -19,6 +19,33 @@ fn large_data_needs_no_fuel() {
 
     let letters = Template::compile("{% for i in range(20) %}{{ text|first }}{% endfor %}").unwrap();
     assert_eq!(letters.render(inputs).unwrap(), "x".repeat(20));
+}
+
+fn table(rows: i64) -> Map {
+    let rows: Value = (0..rows).map(|number| value!({"name": "oven", "celsius": number})).collect();
+    Map::from_iter([("rows".into(), rows)])
+}
+
+#[test]
+fn loop_over_a_large_table_has_enough_fuel() {
+    let source =
+        "{% for row in rows %}<tr><td>{{ row.name }}</td><td>{{ row.celsius }}</td></tr>\n{% endfor %}";
+
+    let text = Template::compile(source).unwrap().render(table(100_000)).unwrap();
+
+    assert_eq!(text.lines().count(), 100_000);
+    assert_eq!(text.lines().last(), Some("<tr><td>oven</td><td>99999</td></tr>"));
+}
+
+#[test]
+fn loop_over_all_pairs_of_rows_runs_out_of_fuel() {
+    let source = "{{ ''|_ran(900000) }}{% for a in rows %}{% for b in rows %}{% endfor %}{% endfor %}";
+
+    let error = Template::compile(source).unwrap().render(table(1000)).unwrap_err();
+
+    assert_eq!(error.code(), "template.fuel");
+    // The input has three values for each row, and their list.
+    assert_eq!(error.message(), format!("the template takes more than {} steps", 1_000_000 + 32 * 3001));
 }
 
 #[test]
