@@ -60,6 +60,7 @@ pub(crate) fn validate(
         inferred: Vec::new(),
     };
     let mut nodes = validator.configure_nodes(registry, nesting, external_inputs);
+    validator.check_former_ids();
     for (id, input) in external_inputs {
         let node = validator.positions.get(id.as_str()).and_then(|index| nodes.get_mut(*index)?.as_mut());
         if let Some(node) = node.filter(|node| node.config.ports.open_inputs && !node.inputs.contains(input))
@@ -227,10 +228,6 @@ impl<'d> Validator<'d> {
         if let Err(error) = draft.options.validate() {
             self.issues.push(Issue::from_error(&error).in_node(&draft.id, &location()));
         }
-        if let Some(former) = draft.options.flow.as_ref().and_then(|flow| flow.former_id.as_deref()) {
-            let issue = former_id_issue(self.document, index, former);
-            self.issues.extend(issue.map(|issue| issue.at("flow.former_id").in_node(&draft.id, &location())));
-        }
         let configured = match self.document.short_form {
             true => configure_short(
                 draft,
@@ -267,6 +264,31 @@ impl<'d> Validator<'d> {
                 self.issues.extend(issues);
                 None
             }
+        }
+    }
+
+    /// Refuses a former id that another node has or claims, because both would continue with one state.
+    fn check_former_ids(&mut self) {
+        let mut claimants = HashMap::new();
+        for (index, node) in self.document.nodes.iter().enumerate() {
+            let Some(former) = node.options.flow.as_ref().and_then(|flow| flow.former_id.as_deref()) else {
+                continue;
+            };
+
+            let issue = if self.positions.contains_key(former) {
+                Issue::error("node.former_id", format!("the node `{former}` still exists"))
+                    .hint("rename a node in one version, and use its former id again in a later one")
+            } else if let Some(first) = claimants.get(former) {
+                Issue::error(
+                    "node.former_id",
+                    format!("the node `{first}` has the same former id, `{former}`"),
+                )
+                .hint("only one node can continue with its state")
+            } else {
+                claimants.insert(former, &node.id);
+                continue;
+            };
+            self.issues.push(issue.at("flow.former_id").in_node(&node.id, &self.document.node_place(index)));
         }
     }
 
@@ -313,25 +335,4 @@ impl<'d> Validator<'d> {
             }
         }
     }
-}
-
-/// Refuses a former id that another node has or claims, because both would continue with one state.
-fn former_id_issue(document: &Document, index: usize, former: &str) -> Option<Issue> {
-    for (position, node) in document.nodes.iter().enumerate() {
-        if node.id == former {
-            let issue = Issue::error("node.former_id", format!("the node `{former}` still exists"));
-            return Some(
-                issue.hint("rename a node in one version, and use its former id again in a later one"),
-            );
-        }
-
-        let claim = node.options.flow.as_ref().and_then(|flow| flow.former_id.as_deref());
-        if position < index && claim == Some(former) {
-            let message = format!("the node `{}` has the same former id, `{former}`", node.id);
-            return Some(
-                Issue::error("node.former_id", message).hint("only one node can continue with its state"),
-            );
-        }
-    }
-    None
 }

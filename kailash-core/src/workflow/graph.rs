@@ -2,6 +2,7 @@
 
 use std::{
     borrow::Cow,
+    collections::HashMap,
     fmt,
     sync::{
         Arc, OnceLock,
@@ -9,7 +10,7 @@ use std::{
     },
 };
 
-use super::{DeclaredInput, DeclaredOutput, Dialect, Document, DocumentFiles, Link, Vars};
+use super::{ConnectionField, DeclaredInput, DeclaredOutput, Dialect, Document, DocumentFiles, Link, Vars};
 use crate::{
     Map, NodeConfig, Path, RegisteredType, Text, exec::NodeOptions, expr::Expr, format::write,
     validate::Issue,
@@ -41,6 +42,10 @@ struct WorkflowInner {
     vars: OnceLock<Vars>,
     files: OnceLock<DocumentFiles>,
     fingerprint: OnceLock<u128>,
+    positions: OnceLock<HashMap<Text, usize>>,
+    /// For each node, the indices of the edges that end there, and of those that start there.
+    incoming: OnceLock<Vec<Vec<usize>>>,
+    outgoing: OnceLock<Vec<Vec<usize>>>,
 }
 
 /// A node of a validated workflow.
@@ -117,6 +122,9 @@ impl Workflow {
             vars: OnceLock::new(),
             files: OnceLock::new(),
             fingerprint: OnceLock::new(),
+            positions: OnceLock::new(),
+            incoming: OnceLock::new(),
+            outgoing: OnceLock::new(),
         }))
     }
 
@@ -221,8 +229,8 @@ impl Workflow {
         }
 
         for (index, node) in self.nodes().iter().enumerate() {
-            let is_streamed_to = |edge: &Edge| edge.to == index && edge.stream.is_some();
-            if node.registered.spec().streams_lists && !self.edges().iter().any(is_streamed_to) {
+            let is_streamed_to = || self.edges_to(index).any(|(edge, _)| edge.stream.is_some());
+            if node.registered.spec().streams_lists && !is_streamed_to() {
                 return Some(&node.id);
             }
         }
@@ -238,13 +246,44 @@ impl Workflow {
     /// Returns the index of the node with this `id`.
     #[must_use]
     pub fn position(&self, id: &str) -> Option<usize> {
-        self.0.nodes.iter().position(|node| node.id == id)
+        let ids = self.nodes().iter().map(|node| node.id.clone());
+        self.0.positions.get_or_init(|| ids.zip(0..).collect()).get(id).copied()
     }
 
     /// Returns the connections, in document order.
     #[must_use]
     pub fn edges(&self) -> &[Edge] {
         &self.0.edges
+    }
+
+    /// Returns the connections that end at the node at `index`, in document order, with the field that names each.
+    #[doc(hidden)]
+    pub fn edges_to(&self, index: usize) -> impl Iterator<Item = (&Edge, ConnectionField)> {
+        let incoming = self.0.incoming.get_or_init(|| self.edges_by_node(|edge| edge.to));
+        incoming[index].iter().map(|number| self.edge_with_field(*number))
+    }
+
+    /// Like [`Self::edges_to`], for the connections that start at the node.
+    #[doc(hidden)]
+    pub fn edges_from(&self, index: usize) -> impl Iterator<Item = (&Edge, ConnectionField)> {
+        let outgoing = self.0.outgoing.get_or_init(|| self.edges_by_node(|edge| edge.from));
+        outgoing[index].iter().map(|number| self.edge_with_field(*number))
+    }
+
+    fn edges_by_node(&self, end: fn(&Edge) -> usize) -> Vec<Vec<usize>> {
+        let mut by_node = vec![Vec::new(); self.nodes().len()];
+        for (number, edge) in self.edges().iter().enumerate() {
+            by_node[end(edge)].push(number);
+        }
+        by_node
+    }
+
+    pub(super) fn edge_with_field(&self, number: usize) -> (&Edge, ConnectionField) {
+        let connection = self.document().connections.get(number);
+        (
+            &self.edges()[number],
+            connection.map_or(ConnectionField::Connections, |connection| connection.field),
+        )
     }
 
     /// Returns the cycles.

@@ -57,7 +57,7 @@ impl Workflow {
             let mut required = Vec::<Json>::new();
             let ports = node.config.ports.inputs.iter().enumerate();
             for (input, port) in ports.filter(|(_, port)| is_shown(node_index, &port.name)) {
-                let connected = self.edges().iter().any(|edge| edge.to == node_index && edge.input == input);
+                let connected = self.edges_to(node_index).any(|(edge, _)| edge.input == input);
                 let fallback = node.config.inputs[input].clone().or_else(|| port.default.clone());
                 let mut property = port.kind.schema();
                 property["description"] = port.doc.as_str().into();

@@ -67,8 +67,7 @@ impl Node {
 impl Workflow {
     /// Returns the connections with the field of the document that names each.
     pub fn edges_with_fields(&self) -> impl Iterator<Item = (&Edge, ConnectionField)> + Clone {
-        let fields = self.document().connections.iter().map(|connection| connection.field);
-        self.edges().iter().zip(fields.chain(std::iter::repeat(ConnectionField::Connections)))
+        (0..self.edges().len()).map(|number| self.edge_with_field(number))
     }
 
     /// Returns whether, in a flow, `output` of the node at `index` emits its items one by one. Otherwise it emits whole
@@ -76,9 +75,7 @@ impl Workflow {
     #[must_use]
     pub fn emits_items(&self, index: usize, output: usize) -> bool {
         let node = &self.nodes()[index];
-        let mut incoming = self
-            .edges_with_fields()
-            .filter(|(edge, field)| edge.to == index && *field != ConnectionField::After);
+        let mut incoming = self.edges_to(index).filter(|(_, field)| *field != ConnectionField::After);
         let is_streamed = |(edge, field): (&Edge, ConnectionField)| {
             (edge.stream.is_some() || field == ConnectionField::From)
                 && node.config.ports.inputs.get(edge.input).is_some_and(|input| input.streams)
