@@ -35,25 +35,25 @@
 //! # Life of a flow
 //!
 //! 1. `plan/flow` turns each connection into a link, and classifies each node as a source, a stage, or a body that is
-//!    called for each item. `flow/wiring.rs` creates the links.
-//! 2. Each node is a task with a loop (`flow/node_task.rs`, `flow/source_loop.rs`, `flow/stage_loop.rs`). A node that
+//!    called for each item. `flow/part/wiring.rs` creates the links.
+//! 2. Each node is a task with a loop (`flow/nodes/node_task.rs`, `flow/nodes/source_loop.rs`, `flow/nodes/stage_loop.rs`). A node that
 //!    computes or blocks has its own thread; a `Body::bounded` one only while its calls are slow
-//!    (`flow/thread_placement.rs`).
-//! 3. `flow/memory_link.rs` is a queue that applies backpressure or drops the oldest items. `flow/error_handling.rs`
+//!    (`flow/nodes/thread_placement.rs`).
+//! 3. `flow/links/memory_link.rs` is a queue that applies backpressure or drops the oldest items. `flow/nodes/error_handling.rs`
 //!    retries a failed item, drops it, routes it to `error`, or ends the flow.
-//! 4. A node at a durable link has a *ledger* (`flow/durable`): a segment log with one checkpoint record of input
+//! 4. A node at a durable link has a *ledger* (`flow/storage/durable`): a segment log with one checkpoint record of input
 //!    positions, state changes and output. A durable link is an offset in the producer's ledger. Consumers read only
 //!    synced records, and fully consumed segments are deleted. After a crash, or a failure between checkpoints, a
 //!    stage is reopened with its last checkpointed state. The record also holds the fingerprints of `distinct`
-//!    (`flow/dedup.rs`) and the items of `Delay` (`flow/delay_loop.rs`).
-//! 5. Between processes (`flow/remote`) the consumer connects to the producer, reconnects, and grants credit. Items
+//!    (`flow/storage/dedup.rs`) and the items of `Delay` (`flow/nodes/delay_loop.rs`).
+//! 5. Between processes (`flow/links/remote`) the consumer connects to the producer, reconnects, and grants credit. Items
 //!    queue on the producer's side, where the link's policy applies. A durable link transfers ledger records
-//!    unchanged. `flow/isolated` supervises a process for each node. Across hosts, each part runs independently and
+//!    unchanged. `flow/operations/isolated` supervises a process for each node. Across hosts, each part runs independently and
 //!    retains its ledgers until the flow is removed; an offset names its flow, so two deployments cannot be confused.
-//! 6. Replicas share a link or filter a ledger (`flow/partitioning.rs`), and `flow/replica_order.rs` restores their
-//!    order. `flow/input_join.rs` joins several inputs, and `flow/cycle_termination.rs` detects an empty cycle.
-//! 7. If a changed document has the same nodes and links, `flow/reload.rs` replaces the changed bodies between two
-//!    checkpoints. `flow/completion.rs` records the end of a flow while its ledgers are deleted.
+//! 6. Replicas share a link or filter a ledger (`flow/links/partitioning.rs`), and `flow/links/replica_order.rs` restores their
+//!    order. `flow/nodes/input_join.rs` joins several inputs, and `flow/links/cycle_termination.rs` detects an empty cycle.
+//! 7. If a changed document has the same nodes and links, `flow/nodes/reload.rs` replaces the changed bodies between two
+//!    checkpoints. `flow/storage/completion.rs` records the end of a flow while its ledgers are deleted.
 //!
 //! `System` (`system/mod.rs`) makes node types from plain functions. `host/runs/src/flows` supervises deployed flows.
 //!

@@ -225,7 +225,7 @@ fn write_first_failures(
     fatal: Option<&Error>,
 ) -> io::Result<()> {
     // The log has these failures already.
-    if tracing::enabled!(target: "kailash_runtime::flow::error_handling", tracing::Level::WARN) {
+    if tracing::enabled!(target: "kailash_runtime::flow::nodes::error_handling", tracing::Level::WARN) {
         return Ok(());
     }
     for node in stats {

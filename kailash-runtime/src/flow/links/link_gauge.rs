@@ -1,0 +1,90 @@
+//! Measures how many items are in flight on a link.
+
+use std::sync::Arc;
+
+use super::{memory_link::MemoryLink, remote::RemoteLinkBuffer};
+use crate::{
+    flow::storage::durable::{LedgerIndex, LedgerReplica},
+    plan::FlowLink,
+};
+
+/// The gauge of a link, or of the part of a durable link between two replicas.
+pub(in crate::flow) struct LinkGauge {
+    /// The index of the producer in the plan. A backlog has none.
+    pub(in crate::flow) from: Option<usize>,
+    pub(in crate::flow) to: usize,
+    /// The replica of the consumer. Each has a gauge on a durable link, and these follow each other.
+    pub(in crate::flow) replica: usize,
+    /// The number of items at which the producer waits, if it ever does.
+    limit: Option<usize>,
+    level: LinkLevel,
+}
+
+/// Where the items of a link are counted.
+#[derive(Clone)]
+pub(in crate::flow) enum LinkLevel {
+    Memory(Arc<MemoryLink>),
+    Remote(Arc<RemoteLinkBuffer>),
+    /// A ledger's index and a reader in it. It does not hold the ledger, so that this can be reopened after the flow
+    /// has ended.
+    Durable(Arc<LedgerIndex>, usize),
+    Replicated(Arc<LedgerReplica>),
+}
+
+impl LinkLevel {
+    fn backlog(&self) -> usize {
+        match self {
+            Self::Memory(link) => link.len(),
+            Self::Remote(buffer) => buffer.len(),
+            Self::Durable(ledger_index, reader) => ledger_index.backlog(*reader),
+            Self::Replicated(ledger_replica) => ledger_replica.backlog(),
+        }
+    }
+
+    /// Returns the backlog without the items that a replica has found to be for other replicas.
+    pub(in crate::flow) fn waiting(&self) -> usize {
+        match self {
+            Self::Durable(ledger_index, reader) => ledger_index.waiting(*reader),
+            Self::Replicated(ledger_replica) => ledger_replica.waiting(),
+            Self::Memory(_) | Self::Remote(_) => self.backlog(),
+        }
+    }
+
+    /// Returns the number of items that no longer wait.
+    pub(in crate::flow) fn passed(&self) -> u64 {
+        match self {
+            Self::Memory(link) => link.passed(),
+            Self::Remote(buffer) => buffer.passed(),
+            Self::Durable(ledger_index, reader) => ledger_index.passed(*reader),
+            Self::Replicated(ledger_replica) => ledger_replica.passed(),
+        }
+    }
+}
+
+impl LinkGauge {
+    pub(in crate::flow) fn of_link(link: &FlowLink, level: LinkLevel) -> Self {
+        let limit = link.link.qos.waits().then(|| link.link.holds());
+        Self { from: Some(link.from), to: link.to, replica: 0, limit, level }
+    }
+
+    pub(in crate::flow) fn of_backlog(to: usize, level: LinkLevel) -> Self {
+        Self { from: None, to, replica: 0, limit: None, level }
+    }
+
+    pub(in crate::flow) fn of_replica(self, replica: usize) -> Self {
+        Self { replica, ..self }
+    }
+
+    pub(in crate::flow) fn waiting(&self) -> usize {
+        self.level.waiting()
+    }
+
+    pub(in crate::flow) fn backlog(&self) -> usize {
+        self.level.backlog()
+    }
+
+    /// Returns whether the producer must wait for this link.
+    pub(in crate::flow) fn is_full(&self) -> bool {
+        self.limit.is_some_and(|limit| self.backlog() >= limit)
+    }
+}

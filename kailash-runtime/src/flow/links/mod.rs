@@ -1,0 +1,11 @@
+//! The links that carry items between nodes, in one process or between processes.
+
+pub(super) mod batch_sizer;
+pub(super) mod cycle_termination;
+pub(super) mod delivery;
+pub(super) mod link_gauge;
+pub(super) mod memory_link;
+pub(super) mod partitioning;
+pub(super) mod remote;
+pub(super) mod replica_order;
+pub(super) mod upstream;

@@ -1,0 +1,399 @@
+//! The health of a node: whether it fails, reaches its peer, and makes progress.
+
+use std::{
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use kailash_core::{
+    Error, ErrorKind, Result,
+    exec::{Clock, Monotonic, Timestamp},
+    locks::MutexExt,
+    node::{Context, PeerCheck},
+};
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::{scope::FlowPhase, stats::NodeCounters};
+use crate::{flow::part::handle::FlowControl, task::next_tick};
+
+/// The pause between two checks of a peer, and how long one may take. A loss thus shows within ten seconds.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a node may take no item while some wait, unless its `timeout_ms` allows a longer call.
+const STALL_TIME: Duration = Duration::from_secs(30);
+
+/// Whether a node of a flow does its work, and what has become of the items on which it failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct NodeHealth {
+    /// Whether its latest attempt has failed, with [`NodeStats::error`](crate::NodeStats::error). An item that leaves
+    /// by `error` is no failure.
+    pub is_failing: bool,
+    /// The number of failed items that left by the output `error`.
+    pub handled: u64,
+    /// The number of its dead letters.
+    pub dead_letters: u64,
+    /// Whether it waits, because its dead letters are at their limit.
+    pub is_blocked: bool,
+    /// Whether it has dropped late items, because its dead letters are at half their limit.
+    pub drops_late_items: bool,
+    /// Whether its saved state may hold items, such as those of an open window.
+    pub holds_state: bool,
+    /// Whether it has yet to restore its state and become ready for items.
+    pub is_starting: bool,
+    /// When its last error occurred.
+    pub error_at: Option<Timestamp>,
+    /// The connection of a node that has a peer, once it is known.
+    pub connection: Option<PeerConnection>,
+    /// Set while items wait for the node, and it has taken none since it was last asked.
+    pub stall: Option<Stall>,
+    /// Whether it works on items that it has received, so that it may still fail on them.
+    pub is_busy: bool,
+    /// The removed nodes of a placed flow whose states it carries, encoded.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::flow) set_aside: Vec<u8>,
+}
+
+/// The connection of a node to its server or machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PeerConnection {
+    /// Whether the node reaches its peer.
+    pub is_connected: bool,
+    /// Since when that is so.
+    pub since: Timestamp,
+    /// Why it does not reach its peer.
+    pub reason: Option<String>,
+}
+
+/// A node that takes no item although some wait.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Stall {
+    /// When this was first seen.
+    pub since: Timestamp,
+    /// What the node waits for, such as ``room in its link to `store` ``.
+    pub waits_for: String,
+    /// Whether a node behind it is the cause.
+    pub is_backpressure: bool,
+    /// Whether it has lasted longer than a slow call would: 30 s, or the node's `timeout_ms`.
+    pub is_lasting: bool,
+}
+
+impl NodeHealth {
+    /// Returns whether all `nodes` are ready for items, or one keeps trying after an error, such as a setup step.
+    #[must_use]
+    pub fn have_started(nodes: &[Self]) -> bool {
+        nodes.iter().all(|node| !node.is_starting)
+            || nodes.iter().any(|node| node.is_failing && !node.is_starting)
+    }
+
+    /// Returns whether the node reaches its peer, and is neither failing, blocked nor stalled.
+    #[must_use]
+    pub fn is_ok(&self) -> bool {
+        !self.is_failing && !self.is_blocked && !self.is_disconnected() && !self.is_stalled()
+    }
+
+    /// Returns whether the node has a peer and does not reach it.
+    #[must_use]
+    pub fn is_disconnected(&self) -> bool {
+        self.connection.as_ref().is_some_and(|connection| !connection.is_connected)
+    }
+
+    /// Returns whether the node has long made no progress, and no node behind it is the cause.
+    #[must_use]
+    pub fn is_stalled(&self) -> bool {
+        self.stall.as_ref().is_some_and(|stall| stall.is_lasting && !stall.is_backpressure)
+    }
+}
+
+/// What is known about the peer of a node.
+#[derive(Default)]
+pub(in crate::flow) struct PeerStatus {
+    /// The loss that the node or its check has reported.
+    reported: Option<Error>,
+    /// The failure of the latest attempt, if the peer is its cause.
+    attempt: Option<Error>,
+    /// When the node became connected or lost its connection. `None` until either is known.
+    since: Option<(Timestamp, Monotonic)>,
+    pub(super) first_pull: FirstPull,
+}
+
+/// How far a source that has a peer has come in its first pull, in which it connects.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::flow) enum FirstPull {
+    /// The pull has ended, or the node is no such source.
+    #[default]
+    Over,
+    /// The source may still find that it cannot work, for example because its login is refused.
+    Connecting,
+    /// The source has reached its peer, or keeps trying.
+    Reported,
+}
+
+impl PeerStatus {
+    pub(in crate::flow) fn loss(&self) -> Option<&Error> {
+        self.reported.as_ref().or(self.attempt.as_ref())
+    }
+
+    fn update(&mut self, clock: &dyn Clock, change: impl FnOnce(&mut Self)) {
+        let was_lost = self.loss().is_some();
+        change(self);
+        if self.since.is_none() || self.loss().is_some() != was_lost {
+            self.since = Some((clock.now(), clock.monotonic()));
+        }
+    }
+
+    /// Records what the node says about its connection.
+    pub(in crate::flow) fn report(&mut self, state: Result<(), &Error>, clock: &dyn Clock) {
+        self.update(clock, |status| {
+            if status.first_pull == FirstPull::Connecting {
+                status.first_pull = FirstPull::Reported;
+            }
+            status.reported = state.err().cloned();
+            status.attempt = None;
+        });
+    }
+
+    /// Records whether the latest attempt has reached the peer. A report of a loss outlasts it, because a source may
+    /// still emit what it had received.
+    pub(super) fn record_attempt(&mut self, state: Result<(), &Error>, clock: &dyn Clock) {
+        self.update(clock, |status| status.attempt = state.err().cloned());
+    }
+
+    /// Records that a source was closed after `error`. Its reports end with it.
+    pub(super) fn record_closed(&mut self, error: &Error, clock: &dyn Clock) {
+        self.update(clock, |status| {
+            status.reported = None;
+            status.attempt = Some(error.clone());
+        });
+    }
+
+    pub(super) fn has_failed_attempt(&self) -> bool {
+        self.attempt.is_some()
+    }
+
+    pub(in crate::flow) fn connection(&self) -> Option<PeerConnection> {
+        let reason = self.loss().map(|error| error.message().to_owned());
+        Some(PeerConnection { is_connected: reason.is_none(), since: self.since?.0, reason })
+    }
+
+    /// Returns since when the node is connected, if it is.
+    pub(in crate::flow) fn connected_at(&self) -> Option<Monotonic> {
+        let (_, since) = self.since?;
+        self.loss().is_none().then_some(since)
+    }
+}
+
+/// Whether the items of a node have the field that its config names.
+#[derive(Default)]
+pub(in crate::flow) enum FieldStatus {
+    #[default]
+    Unknown,
+    Missing(Error),
+    /// One item has had it, at any replica.
+    Found,
+}
+
+impl FieldStatus {
+    pub(in crate::flow) fn report(&mut self, state: Result<(), &Error>) {
+        match (&*self, state) {
+            (Self::Found, _) => {}
+            (_, Ok(())) => *self = Self::Found,
+            (_, Err(error)) => *self = Self::Missing(error.clone()),
+        }
+    }
+
+    fn error(&self) -> Option<Error> {
+        match self {
+            Self::Missing(error) => Some(error.clone()),
+            Self::Unknown | Self::Found => None,
+        }
+    }
+}
+
+/// What tells a node that hangs from one that has nothing to do.
+#[derive(Default)]
+pub(in crate::flow) struct NodeActivity {
+    /// The replicas that have yet to open their source or stage.
+    pub(super) starting: AtomicUsize,
+    /// The replicas that wait for items.
+    pub(in crate::flow) idle: AtomicUsize,
+    /// Whether the node waits for room in a durable link.
+    pub(in crate::flow) lacks_room: AtomicBool,
+    /// The number of received items at which the node was first seen busy while items waited, and when that was.
+    stuck_at: Mutex<Option<(u64, Monotonic, Timestamp)>>,
+}
+
+/// Counts a replica as idle for as long as it exists.
+pub(in crate::flow) struct IdleMark<'a>(&'a NodeActivity);
+
+impl NodeActivity {
+    pub(in crate::flow) fn mark_idle(&self) -> IdleMark<'_> {
+        self.idle.fetch_add(1, Relaxed);
+        IdleMark(self)
+    }
+}
+
+impl Drop for IdleMark<'_> {
+    fn drop(&mut self) {
+        self.0.idle.fetch_sub(1, Relaxed);
+    }
+}
+
+impl FlowControl {
+    /// Returns the health of each local node, in workflow order. Call it regularly to learn of stalls.
+    #[must_use]
+    pub fn health(&self) -> Vec<NodeHealth> {
+        self.counters.iter().map(|(index, counters)| self.health_of(*index, counters)).collect()
+    }
+
+    /// Returns whether the start of the local nodes has succeeded; see [`NodeHealth::have_started`].
+    #[must_use]
+    pub fn has_started(&self) -> bool {
+        NodeHealth::have_started(&self.health())
+    }
+
+    fn health_of(&self, index: usize, counters: &NodeCounters) -> NodeHealth {
+        let mut health = counters.health();
+        if !counters.has_ended() {
+            health.connection = counters.peer.locked().connection();
+            health.stall = self.stall_of(index, counters);
+            health.is_busy = counters.received() > 0 && !self.waits_for_items(index, counters);
+            health.is_failing |= self.lasting_fault(index, counters).is_some();
+        }
+        health
+    }
+
+    /// Returns what makes a node fail although its attempts succeed: a full disk, or a field that no item has had.
+    fn lasting_fault(&self, index: usize, counters: &NodeCounters) -> Option<Error> {
+        self.disk_fault(index).or_else(|| counters.field.locked().error())
+    }
+
+    /// Returns the error of a full disk, while that keeps the checkpoints of the node at `index` waiting.
+    fn disk_fault(&self, index: usize) -> Option<Error> {
+        if self.scope.layout.nodes[index].ledgers.is_empty() {
+            return None;
+        }
+        self.scope.commits.as_ref()?.obstacle()
+    }
+
+    /// Returns the present fault of a node that no failed attempt shows: a lasting one, a lost peer, or a stall.
+    pub(in crate::flow) fn silent_fault(&self, index: usize, counters: &NodeCounters) -> Option<Error> {
+        if let Some(error) = self.lasting_fault(index, counters).filter(|_| !counters.has_ended()) {
+            return Some(error);
+        }
+
+        let health = self.health_of(index, counters);
+        if health.is_failing || health.is_blocked {
+            return None;
+        }
+        if health.is_disconnected() {
+            return counters.peer.locked().loss().cloned();
+        }
+
+        let stall = health.stall.as_ref().filter(|_| health.is_stalled())?;
+        let message = format!("no progress since {}: the node waits for {}", stall.since, stall.waits_for);
+        Some(Error::new(ErrorKind::Timeout, "flow.stalled", message))
+    }
+
+    /// Returns whether all replicas of the node at `index` wait for items.
+    fn waits_for_items(&self, index: usize, counters: &NodeCounters) -> bool {
+        let member = &self.scope.plan.members[index];
+        // A `Delay` at its limit takes no item until one of its own is due, which is its job.
+        counters.activity.idle.load(Relaxed) >= member.replicas || member.suspends
+    }
+
+    fn stall_of(&self, index: usize, counters: &NodeCounters) -> Option<Stall> {
+        let member = &self.scope.plan.members[index];
+        let activity = &counters.activity;
+        let mut stuck_at = activity.stuck_at.locked();
+        if self.waits_for_items(index, counters) || self.waiting_for(index) == 0 {
+            *stuck_at = None;
+            return None;
+        }
+
+        let clock = &self.scope.clock;
+        let received = counters.received();
+        let Some((_, started, since)) = stuck_at.filter(|(count, ..)| *count == received) else {
+            *stuck_at = Some((received, clock.monotonic(), clock.now()));
+            return None;
+        };
+
+        let limit = STALL_TIME.max(Duration::from_millis(member.options.timeout_ms.unwrap_or(0)));
+        let full_link = self.gauges.iter().find(|gauge| gauge.from == Some(index) && gauge.is_full());
+        let is_backpressure = full_link.is_some() || activity.lacks_room.load(Relaxed);
+        let waits_for = match (full_link, counters.current_failure()) {
+            (Some(link), _) => format!("room in its link to `{}`", self.scope.plan.members[link.to].id),
+            _ if is_backpressure => "room in a durable link".to_owned(),
+            (_, Some(_)) => "its next attempt".to_owned(),
+            _ if counters.is_starting() => "its own start, or a setup step".to_owned(),
+            _ => "the end of its present call, or for the disk".to_owned(),
+        };
+        Some(Stall {
+            since,
+            waits_for,
+            is_backpressure,
+            is_lasting: clock.monotonic().saturating_since(started) >= limit,
+        })
+    }
+}
+
+async fn check_peer(check: &PeerCheck, cx: &Context) {
+    let state = timeout(CHECK_TIMEOUT, check.run(cx.clone())).await.unwrap_or_else(|_| {
+        let message = format!("the peer has not answered for {} s", CHECK_TIMEOUT.as_secs());
+        Err(Error::new(ErrorKind::Unavailable, "flow.peer", message))
+    });
+    cx.report_connection(state.as_ref().copied());
+}
+
+/// Asks the peer of a node every few seconds whether it answers, until the node ends or the flow stops.
+pub(in crate::flow) async fn watch_peer(control: FlowControl, index: usize, cx: Context) -> Result<()> {
+    let flow = &control.scope;
+    let Some(node) = control.reloaders.iter().find(|node| node.node_index == index) else { return Ok(()) };
+
+    let watch = async {
+        flow.wait_for_setup(None).await;
+        while !flow.counters[index].has_ended() {
+            // A reload may have given the node another peer, and the check of the old one would keep its connection.
+            let check = node.plan().peer_check.clone();
+            if let Some(check) = check {
+                check_peer(&check, &cx).await;
+            }
+            next_tick(CHECK_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        () = watch => {}
+        () = flow.wait_for_phase(FlowPhase::Stopping) => {}
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::exec::ManualClock;
+
+    use super::*;
+
+    #[test]
+    fn connection_counts_from_the_end_of_its_last_loss() {
+        let clock = ManualClock::default();
+        let mut peer = PeerStatus::default();
+        peer.report(Err(&Error::invalid("config.invalid", "refused")), &clock);
+        assert_eq!(peer.connected_at(), None);
+
+        clock.advance(Duration::from_secs(3));
+        let connected_at = clock.monotonic();
+        peer.report(Ok(()), &clock);
+        clock.advance(Duration::from_secs(1));
+        peer.record_attempt(Ok(()), &clock);
+        assert_eq!(peer.connected_at(), Some(connected_at));
+    }
+}

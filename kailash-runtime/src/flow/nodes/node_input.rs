@@ -1,0 +1,95 @@
+//! How a node task takes its next batch.
+
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+
+use kailash_core::{
+    Result,
+    node::{Item, UnitKey},
+};
+use tokio::task::coop::consume_budget;
+
+use super::{inbox::DurableOrigin, node_task::NodeTask, scope::FlowPhase};
+use crate::{flow::storage::dead_letters::DeadLetterWriter, task::next_tick};
+
+impl NodeTask {
+    /// Limits the batch size `max` to the free capacity of the node's outgoing durable links.
+    pub(super) fn limit_to_capacity(&self, max: usize) -> usize {
+        // While the flow stops, those links are not read, and the items in memory must still be written to them.
+        self.checkpoints
+            .as_ref()
+            .filter(|_| self.should_continue())
+            .map_or(max, |checkpoints| max.min(checkpoints.free_capacity()))
+    }
+
+    /// Waits for the next batch of up to `max` items. Returns it with its input, or `None` at the end.
+    pub(in crate::flow) async fn recv(&mut self, max: usize) -> Result<Option<(usize, Vec<Item>)>> {
+        loop {
+            consume_budget().await;
+            let limit = self.limit_to_capacity(max);
+            self.inbox.progress.set_inlet(None);
+            if let Some(batch) = self.next_resent().await? {
+                return Ok(Some(batch));
+            }
+            let batch = if self.inbox.drains_on_stop() {
+                self.inbox.recv(limit).await?
+            } else {
+                let flow = Arc::clone(&self.flow);
+                let interval = self.outbox.dead_letters.as_ref().map(DeadLetterWriter::poll_interval);
+                tokio::select! {
+                    biased;
+                    () = flow.wait_for_phase(FlowPhase::Stopping) => {
+                        self.inbox.pause();
+                        continue;
+                    }
+                    batch = self.inbox.recv(limit) => batch?,
+                    () = next_tick(interval.unwrap_or_default()), if interval.is_some() => continue,
+                }
+            };
+            let Some(mut batch) = batch else { return Ok(None) };
+            if let Some(letters) = &mut self.outbox.dead_letters {
+                letters.input = (batch.origin.is_some() || batch.is_injected).then_some(batch.input);
+            }
+            let now = self.flow.clock.now();
+            self.errors.counters.input_taps.offer(batch.input, &batch.items, || self.flow.clock.now());
+            self.errors.counters.record_received(
+                &batch.items,
+                batch.dropped,
+                now,
+                self.flow.ageless_until.load(Relaxed),
+            );
+            if let Some(dedup) = &self.dedup {
+                let admit =
+                    |item| self.checkpoints.iter_mut().for_each(|checkpoints| checkpoints.admit(item));
+                self.errors.counters.record_dropped(dedup.retain_new(batch.input, &mut batch.items, admit));
+            }
+            if batch.items.is_empty() {
+                self.commit(None)?;
+                continue;
+            }
+            if self.plan.flow.trace {
+                let marked = batch.items.into_iter().map(|item| item.marked(&self.plan.id, now));
+                batch.items = marked.collect();
+            }
+            // A redelivered batch may contain other items, so only a single item gets a stable idempotency key.
+            self.next_call(batch.origin.filter(|_| max == 1));
+            return Ok(Some((batch.input, batch.items)));
+        }
+    }
+
+    /// Gives the next call its own idempotency key. With an `origin`, the key derives from the offset of the first
+    /// item.
+    pub(in crate::flow) fn next_call(&mut self, origin: Option<DurableOrigin>) {
+        self.calls = self.calls.wrapping_add(1);
+        let (link, frame) = match &origin {
+            // Offsets repeat after 2^32 items.
+            #[expect(clippy::cast_possible_truncation, reason = "the low 32 bits of the offset")]
+            Some(DurableOrigin { link, offset, .. }) => (*link, *offset as u32),
+            None => (0, self.calls),
+        };
+        let unit = UnitKey { frame, node: self.flow.node_key(self.slot, link) };
+        if let Some(origin) = origin {
+            self.flow.record_origin(unit.node, origin);
+        }
+        self.cx.set_unit(unit, 1, None);
+    }
+}

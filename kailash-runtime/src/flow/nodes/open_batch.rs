@@ -1,0 +1,150 @@
+//! Makes a writer get the batch again that a crash has interrupted: before any other, alone, and with its `now()`.
+//!
+//! ```text
+//! checkpoint: the link, the end and the time of the batch ──> write ──> checkpoint: the next position, without that entry
+//! ```
+//! A writer recognises the rows that a crash has left in its file only if they come again as they were. The first
+//! checkpoint costs a sync, so a batch has it only if the writer has several links, reads the clock, or asks for it.
+
+use async_trait::async_trait;
+use kailash_core::{
+    Error, Result,
+    exec::Timestamp,
+    from_value,
+    node::{Emit, Item, Stage, StageState},
+    to_value,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    node_task::{NodeTask, catch_panic},
+    outbox::Outbox,
+};
+use crate::flow::storage::durable::{CheckpointWriter, DurableLinkId};
+
+/// The state key of the batch that is being written.
+pub(in crate::flow) const OPEN_BATCH_KEY: &str = "\0open batch";
+
+#[derive(Serialize, Deserialize)]
+struct OpenBatch {
+    link: DurableLinkId,
+    /// The number of items of that link up to the end of the batch.
+    end: u64,
+    /// The result of `now()`, in microseconds since 1970.
+    time: Option<i64>,
+}
+
+impl NodeTask {
+    fn stored_batch(&self) -> Result<Option<OpenBatch>> {
+        let stored = self.checkpoints.as_ref().and_then(|checkpoints| checkpoints.entry(OPEN_BATCH_KEY));
+        let Some(stored) = stored else { return Ok(None) };
+        Ok(Some(from_value(stored)?))
+    }
+
+    /// Returns the batch that the node has just received, unless it has not come by a durable link.
+    fn received_batch(&mut self) -> Option<OpenBatch> {
+        let time = Some(self.cx.logical_time().unix_micros());
+        let link = self.inbox.durable_links().find(|link| link.has_delivered())?;
+
+        // The interrupted batch may come again in parts, and a further crash must not forget the rest.
+        Some(OpenBatch { link: link.link_id.clone(), end: link.consumed().max(link.repeats_until), time })
+    }
+
+    /// Lets the other links wait until the batch that was open at the last checkpoint has come again.
+    ///
+    /// # Errors
+    /// The stored entry is corrupt.
+    pub(super) fn resume_open_batch(&mut self) -> Result<()> {
+        let Some(batch) = self.stored_batch()? else { return Ok(()) };
+        if let Some(link) = self.inbox.durable_links().find(|link| link.link_id == batch.link) {
+            link.repeats_until = batch.end;
+        }
+        Ok(())
+    }
+
+    /// Fixes the time of the batch that the node has just received, and stores the batch if it might come again
+    /// otherwise. Does not wait for the disk.
+    ///
+    /// # Errors
+    /// The error that failed the ledger.
+    pub(in crate::flow) fn open_batch(&mut self) -> Result<()> {
+        let has_rivals = self.inbox.durable_links().any(|link| !link.has_delivered() && !link.has_ended());
+        if !has_rivals && !self.plan.writes_time {
+            return Ok(());
+        }
+        let Some(mut batch) = self.received_batch() else { return Ok(()) };
+
+        let stored = self.stored_batch()?;
+        let interrupted = stored.filter(|stored| stored.link == batch.link && stored.end == batch.end);
+        batch.time = interrupted.and_then(|interrupted| interrupted.time).or(batch.time);
+        self.cx.fix_logical_time(batch.time.map(Timestamp::from_unix_micros));
+
+        let Some(checkpoints) = &mut self.checkpoints else { return Ok(()) };
+        checkpoints.commit_entry(&OPEN_BATCH_KEY.into(), Some(to_value(&batch)?))
+    }
+
+    /// Lets `stage` process `items`. A writer may store its batch meanwhile.
+    pub(super) async fn process_in(
+        &mut self,
+        stage: &mut dyn Stage,
+        port: usize,
+        items: Vec<Item>,
+    ) -> Result<()> {
+        let batch = if self.plan.writes_files { self.received_batch() } else { None };
+        match self.checkpoints.as_mut().filter(|_| self.plan.writes_files) {
+            Some(checkpoints) => {
+                let mut out = WriterOutput { outbox: &mut self.outbox, checkpoints, batch };
+                catch_panic(stage.process(port, items, &self.cx, &mut out)).await
+            }
+            None => catch_panic(stage.process(port, items, &self.cx, &mut self.outbox)).await,
+        }
+    }
+
+    /// Removes the entry of the batch with the checkpoint that passes its last item.
+    pub(super) fn close_batch(&mut self) {
+        self.cx.fix_logical_time(None);
+        if let Some(checkpoints) = &mut self.checkpoints
+            && !self.inbox.durable_links().any(|link| link.is_repeating())
+        {
+            checkpoints.remove_entry(OPEN_BATCH_KEY);
+        }
+    }
+}
+
+/// The outbox of a writer, which can also store its state within a batch.
+struct WriterOutput<'t> {
+    outbox: &'t mut Outbox,
+    checkpoints: &'t mut CheckpointWriter,
+    batch: Option<OpenBatch>,
+}
+
+#[async_trait]
+impl Emit for WriterOutput<'_> {
+    async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
+        self.outbox.emit(port, items).await
+    }
+
+    async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
+        self.outbox.leave_out(item, error).await
+    }
+
+    fn retries_items(&self) -> bool {
+        self.outbox.retries_items()
+    }
+
+    async fn wait_to_retry(&mut self, attempt: u32, error: &Error) -> Result<bool> {
+        self.outbox.wait_to_retry(attempt, error).await
+    }
+
+    fn commit(&mut self, state: &mut StageState) -> Result<()> {
+        let mut entries = state.take_changes();
+        if let Some(batch) = &self.batch {
+            entries.push((OPEN_BATCH_KEY.into(), Some(to_value(batch)?)));
+        }
+        self.checkpoints.commit_entries(entries)
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        self.checkpoints.flush().await
+    }
+}

@@ -1,0 +1,214 @@
+//! The drain: the stored version runs once more, without its sources, until the links that a change closes are empty.
+//!
+//! It is a start of that version which is stopping from its first moment. Only the consumers of those links run, with
+//! the nodes that they feed through links in memory. A node that exits closes its ledger, so its consumers end too.
+
+use std::{future::Future, pin::pin, time::Duration};
+
+use kailash_core::{
+    Map, Registry, Result, Text, Workflow,
+    validate::Issues,
+    workflow::{Params, Qos},
+};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout};
+
+use super::{census::StoredCensus, transition::Transition};
+use crate::{
+    flow::{nodes::stats::NodeStats, operations::runtime::FlowRuntime, storage::durable::DurableLinkId},
+    task,
+};
+
+/// The sources are off during a drain, so it ends after this time even if items still wait.
+const MAX_DURATION: Duration = Duration::from_secs(60);
+
+/// How long a drain continues without progress, and then how long it waits for the calls in progress.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// What runs during a drain.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(in crate::flow) struct DrainPlan {
+    nodes: Vec<Text>,
+    /// The links that are read, each with its consumer.
+    links: Vec<(Text, DurableLinkId)>,
+}
+
+impl DrainPlan {
+    pub(in crate::flow) fn runs(&self, node: &Text) -> bool {
+        self.nodes.contains(node)
+    }
+
+    pub(in crate::flow) fn reads(&self, node: &Text, link: &DurableLinkId) -> bool {
+        self.links.iter().any(|(consumer, id)| consumer == node && id == link)
+    }
+}
+
+/// Which links a drain empties.
+pub(in crate::flow) enum DrainGoal {
+    /// Those that this version closes.
+    Change(Workflow, Params),
+    AllLinks,
+}
+
+/// The stored version, and the runtime that drains it.
+pub(in crate::flow) struct PreparedDrain {
+    pub(in crate::flow) runtime: FlowRuntime,
+    pub(in crate::flow) workflow: Workflow,
+    pub(in crate::flow) params: Params,
+}
+
+impl FlowRuntime {
+    /// Lets the version that has stopped in this runtime's folder process the items of the links that `workflow` no
+    /// longer has. Call it before [`start`](Self::start). `registry` needs the node types of that version.
+    ///
+    /// It returns at once if no such item waits. It gives up after 5 s without progress, and after a minute in all.
+    /// The start then leaves the remaining items with their nodes, or makes them dead letters.
+    ///
+    /// # Errors
+    /// As [`FlowRuntime::plan_change`].
+    ///
+    /// # Panics
+    /// Outside of a tokio executor.
+    pub async fn drain_for(
+        &self,
+        workflow: &Workflow,
+        params: &Params,
+        registry: &Registry,
+    ) -> Result<(), Issues> {
+        self.drain(DrainGoal::Change(workflow.clone(), params.clone()), registry).await
+    }
+
+    /// Like [`drain_for`](Self::drain_for), for a flow that is retired: it processes the items of all its links.
+    ///
+    /// # Errors
+    /// Storage errors.
+    ///
+    /// # Panics
+    /// Outside of a tokio executor.
+    pub async fn drain_all(&self, registry: &Registry) -> Result<(), Issues> {
+        self.drain(DrainGoal::AllLinks, registry).await
+    }
+
+    async fn drain(&self, goal: DrainGoal, registry: &Registry) -> Result<(), Issues> {
+        let Some(drain) = self.prepare_drain(goal, registry).await? else { return Ok(()) };
+        let started = task::blocking(move || Ok(drain.runtime.start(&drain.workflow, &drain.params)?)).await;
+        match started {
+            Ok(flow) => {
+                let control = flow.control();
+                supervise_drain(flow.wait(), || control.stats(), || control.stop(), || control.cancel())
+                    .await;
+            }
+            Err(error) => {
+                tracing::warn!(%error, "the previous version of the flow cannot start to drain its links");
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if no item waits in the links of `goal`, or if the stored version cannot be built.
+    pub(in crate::flow) async fn prepare_drain(
+        &self,
+        goal: DrainGoal,
+        registry: &Registry,
+    ) -> Result<Option<PreparedDrain>, Issues> {
+        let this = self.clone();
+        let registry = registry.clone();
+        task::blocking(move || Ok(this.plan_drain(&goal, &registry))).await?
+    }
+
+    fn plan_drain(&self, goal: &DrainGoal, registry: &Registry) -> Result<Option<PreparedDrain>, Issues> {
+        let Some((store, layout)) = self.stored_flow()?.filter(|_| !self.is_standalone()) else {
+            return Ok(None);
+        };
+        let census = StoredCensus::new(&store);
+        let plan;
+        let links = match goal {
+            DrainGoal::AllLinks => layout
+                .nodes
+                .iter()
+                .flat_map(|node| layout.inputs_of(&node.id).map(move |link| (link, node)))
+                .collect(),
+            DrainGoal::Change(workflow, params) if layout.is_version(workflow, params) => return Ok(None),
+            DrainGoal::Change(workflow, params) => {
+                plan = self.plan(workflow, params)?;
+                Transition::between(&layout, &plan, &census, true)?.closed_links()
+            }
+        };
+
+        let mut drain = DrainPlan::default();
+        let mut waiting = 0;
+        for (link, consumer) in links {
+            if self.predecessor().is_some_and(|handover| handover.is_cut_off(&consumer.id)) {
+                continue;
+            }
+            waiting += census.waiting_in(link, consumer)?;
+            drain.nodes.push(consumer.id.clone());
+            drain.links.extend(link.feeds.iter().map(|feed| (consumer.id.clone(), feed.id.clone())));
+        }
+        if waiting == 0 {
+            return Ok(None);
+        }
+
+        let prepared = layout.build_version(registry).and_then(|(workflow, params)| {
+            self.add_nodes_behind_memory_links(&mut drain, &workflow, &params)?;
+            Ok(PreparedDrain { runtime: self.clone().draining(drain), workflow, params })
+        });
+        if let Err(error) = &prepared {
+            tracing::warn!(%error, "the previous version of the flow cannot be built to drain its links");
+        }
+        Ok(prepared.ok())
+    }
+
+    fn add_nodes_behind_memory_links(
+        &self,
+        drain: &mut DrainPlan,
+        workflow: &Workflow,
+        params: &Params,
+    ) -> Result<()> {
+        let plan = self.plan_without_bodies(workflow, params)?;
+        let mut visited = 0;
+        while let Some(node) = drain.nodes.get(visited).cloned() {
+            for link in plan.links.iter().filter(|link| link.link.qos != Qos::Durable) {
+                let consumer = &plan.members[link.to].id;
+                if plan.members[link.from].id == node && !drain.runs(consumer) {
+                    drain.nodes.push(consumer.clone());
+                }
+            }
+            visited += 1;
+        }
+        Ok(())
+    }
+}
+
+/// Waits until a drain has `finished`, and ends it if it takes too long. Its failure leaves the items where they are.
+pub(in crate::flow) async fn supervise_drain(
+    finished: impl Future<Output = Result<Map>>,
+    stats: impl Fn() -> Vec<NodeStats>,
+    stop: impl Fn(),
+    cancel: impl Fn(),
+) {
+    let mut finished = pin!(async {
+        if let Err(error) = finished.await {
+            tracing::warn!(%error, "the previous version of the flow has not drained its links");
+        }
+    });
+
+    let deadline = Instant::now() + MAX_DURATION;
+    let mut received = 0;
+    loop {
+        if timeout(PATIENCE, &mut finished).await.is_ok() {
+            return;
+        }
+        let before = std::mem::replace(&mut received, stats().iter().map(|node| node.taken).sum());
+        if received == before || Instant::now() >= deadline {
+            break;
+        }
+    }
+
+    stop();
+    if timeout(PATIENCE, &mut finished).await.is_err() {
+        cancel();
+        // Work that never checks for cancellation cannot be stopped.
+        drop(timeout(PATIENCE, finished).await);
+    }
+}

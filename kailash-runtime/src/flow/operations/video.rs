@@ -1,0 +1,90 @@
+//! Finds the outputs of a running flow that carry video, and the reason why one has no frames.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use kailash_core::{Error, Text, frames::find_frame, node::Item};
+
+use crate::flow::part::handle::FlowControl;
+
+/// The names of ports that promise frames. A camera that has failed from the start is recognised only by them.
+const FRAME_PORTS: [&str; 4] = ["frame", "frames", "image", "picture"];
+
+/// Remembers for the first 64 outputs of a node whether their first item had a frame.
+#[derive(Default)]
+pub(in crate::flow) struct FirstItems {
+    seen: AtomicU64,
+    with_frame: AtomicU64,
+}
+
+impl FirstItems {
+    pub(in crate::flow) fn record(&self, port: usize, items: &[Item]) {
+        if let (Some(bit), Some(item)) = (bit_of(port), items.first())
+            && self.seen.load(Relaxed) & bit == 0
+        {
+            if find_frame(&item.value).is_some() {
+                self.with_frame.fetch_or(bit, Relaxed);
+            }
+            self.seen.fetch_or(bit, Relaxed);
+        }
+    }
+
+    /// Returns `None` until the output has emitted an item.
+    fn had_frame(&self, port: usize) -> Option<bool> {
+        let bit = bit_of(port)?;
+        (self.seen.load(Relaxed) & bit != 0).then(|| self.with_frame.load(Relaxed) & bit != 0)
+    }
+}
+
+fn bit_of(port: usize) -> Option<u64> {
+    1_u64.checked_shl(u32::try_from(port).ok()?)
+}
+
+impl FlowControl {
+    /// Returns each local node and output whose first item had a frame, in workflow order. Until it has emitted one,
+    /// an output counts if a port of one of its links is called `frame`, `frames`, `image` or `picture`.
+    #[must_use]
+    pub fn video_outputs(&self) -> Vec<(Text, Text)> {
+        let mut videos = Vec::new();
+        for (index, counters) in self.counters.iter() {
+            let member = &self.scope.plan.members[*index];
+            for (port, output) in member.outputs.iter().enumerate() {
+                if counters.first_items.had_frame(port).unwrap_or_else(|| self.promises_frames(*index, port))
+                {
+                    videos.push((member.id.clone(), output.clone()));
+                }
+            }
+        }
+        videos
+    }
+
+    fn promises_frames(&self, node: usize, port: usize) -> bool {
+        let members = &self.scope.plan.members;
+        let is_frame_port =
+            |name: Option<&Text>| name.is_some_and(|name| FRAME_PORTS.contains(&name.as_str()));
+        self.scope.plan.links.iter().filter(|link| (link.from, link.output) == (node, port)).any(|link| {
+            is_frame_port(members[node].outputs.get(port))
+                || is_frame_port(members[link.to].input_names.get(link.input))
+        })
+    }
+
+    /// Returns the nearest local node that is failing, among `node` and the nodes that feed it, with its error.
+    #[must_use]
+    pub fn failure_upstream_of(&self, node: &str) -> Option<(Text, Error)> {
+        let members = &self.scope.plan.members;
+        let mut reached = vec![members.iter().position(|member| member.id == node)?];
+        let mut visited = 0;
+        while let Some(&index) = reached.get(visited) {
+            let counters = self.counters.iter().find(|(local, _)| *local == index);
+            if let Some(error) = counters.and_then(|(_, counters)| counters.current_failure()) {
+                return Some((members[index].id.clone(), error));
+            }
+            for link in self.scope.plan.links.iter().filter(|link| link.to == index) {
+                if !reached.contains(&link.from) {
+                    reached.push(link.from);
+                }
+            }
+            visited += 1;
+        }
+        None
+    }
+}

@@ -1,0 +1,4 @@
+//! A running part: the nodes of a flow that run in this process, their wiring, and the handles to them.
+
+pub(super) mod handle;
+pub(super) mod wiring;
