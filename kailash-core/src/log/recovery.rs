@@ -1,6 +1,6 @@
 //! Recovery when a log is opened: finds the segments, truncates a torn tail and rejects other damage.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, io, sync::Arc};
 
 use super::{
     disk::{Disk, disk_error},
@@ -41,8 +41,11 @@ pub(super) fn recover(disk: &dyn Disk) -> Result<RecoveredLog> {
 fn recover_segment(disk: &dyn Disk, name: &str, first: u64, is_last: bool) -> Result<Option<Segment>> {
     let io_error = |error| disk_error(&error, &format!("segment {name}"));
     let file: Arc<dyn super::DiskFile> = disk.open(name).map_err(io_error)?.into();
-    let bytes = segment::read_all(&*file).map_err(io_error)?;
-    let salt = match segment::read_header(&bytes)? {
+    let size =
+        file.size().and_then(|size| usize::try_from(size).map_err(io::Error::other)).map_err(io_error)?;
+    let read = |offset: usize, length| file.read(offset as u64, length).map_err(io_error);
+
+    let salt = match segment::read_header(&read(0, size.min(RECORDS_OFFSET))?)? {
         Some((header_first, salt)) if header_first == first => salt,
         Some((header_first, _)) => {
             return Err(damaged(
@@ -54,7 +57,7 @@ fn recover_segment(disk: &dyn Disk, name: &str, first: u64, is_last: bool) -> Re
         // acknowledged, unless valid records follow.
         None => {
             let (_, salt) = segment::encode_header(first);
-            let (ends, tail) = segment::scan(&bytes, first, salt);
+            let (ends, tail) = segment::scan(read, size, first, salt)?;
             if !is_last || !ends.is_empty() || tail != SegmentTail::Torn && tail != SegmentTail::Clean {
                 return Err(damaged(name, "its header is invalid"));
             }
@@ -62,7 +65,7 @@ fn recover_segment(disk: &dyn Disk, name: &str, first: u64, is_last: bool) -> Re
             return Ok(None);
         }
     };
-    let (ends, tail) = segment::scan(&bytes, first, salt);
+    let (ends, tail) = segment::scan(read, size, first, salt)?;
     let valid_len = ends.last().map_or(RECORDS_OFFSET as u64, |end| u64::from(*end));
     let missing = first + ends.len() as u64;
     match tail {

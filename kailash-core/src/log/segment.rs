@@ -7,11 +7,11 @@
 //! The checksum of the header seeds the checksums of the records, so bytes from another segment are never valid here.
 //! The last segment may end with preallocated space: zeros, or what a purged segment had there.
 
-use std::{io, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
 use super::{
     disk::{DiskFile, disk_error},
-    record::{self, RecordView},
+    record::{self, HEADER_BYTES, MAX_BODY_BYTES, RecordHeader},
 };
 use crate::{Error, ErrorKind, FormatVersion, Result, Retry};
 
@@ -21,6 +21,10 @@ const MAGIC: &[u8; 4] = b"KLSG";
 
 /// The offset of the first record.
 pub(super) const RECORDS_OFFSET: usize = 32;
+
+/// How much a scan reads at a time. The bytes are then still in the processor's cache when they are visited, and no thread's
+/// allocator is left with a free block as large as a segment.
+pub(super) const READ_BYTES: usize = 256 << 10;
 
 /// A segment file and the offsets of its records.
 pub(super) struct Segment {
@@ -174,23 +178,40 @@ pub(super) fn read_header(bytes: &[u8]) -> Result<Option<(u64, u32)>> {
     Ok(bytes[16..].first_chunk().map(|eight| (u64::from_le_bytes(*eight), salt)))
 }
 
-/// Scans the bytes of a segment. Returns the end offset of each valid record, and how the segment ends.
-pub(super) fn scan(bytes: &[u8], first: u64, salt: u32) -> (Vec<u32>, SegmentTail) {
+/// Scans a segment of `size` bytes, of which `read` returns those at an offset and with a length. Returns the end offset
+/// of each valid record, and how the segment ends.
+pub(super) fn scan<B: AsRef<[u8]>, E>(
+    read: impl Fn(usize, usize) -> Result<B, E>,
+    size: usize,
+    first: u64,
+    salt: u32,
+) -> Result<(Vec<u32>, SegmentTail), E> {
     let mut ends = Vec::new();
+    let mut index = first;
     let mut offset = RECORDS_OFFSET;
-    for index in first.. {
-        if offset >= bytes.len() {
-            return (ends, SegmentTail::Clean);
+    let mut next_size = HEADER_BYTES;
+    while offset < size {
+        let piece = read(offset, next_size.max(READ_BYTES).min(size - offset))?;
+        let mut rest = piece.as_ref();
+        while let Some(record) = record::decode(rest, salt).filter(|record| record.index == index) {
+            rest = &rest[record.size()..];
+            offset += record.size();
+            index += 1;
+            ends.push(u32::try_from(offset).unwrap_or(u32::MAX));
         }
-        match record::decode(&bytes[offset..], salt) {
-            Some(record) if record.index == index => {
-                offset += record.size();
-                ends.push(u32::try_from(offset).unwrap_or(u32::MAX));
+
+        // The next record is invalid, unless it only reaches beyond this piece.
+        next_size = match record::parse_header(rest) {
+            Some(header) if header.index == index && header.len <= MAX_BODY_BYTES => {
+                HEADER_BYTES + header.len
             }
-            _ => return (ends, classify_tail(&bytes[offset..], index, salt)),
+            _ => HEADER_BYTES,
+        };
+        if offset < size && (next_size <= rest.len() || next_size > size - offset) {
+            return Ok((ends, classify_tail(read, offset..size, index, salt)?));
         }
     }
-    (ends, SegmentTail::Clean)
+    Ok((ends, SegmentTail::Clean))
 }
 
 /// How a segment ends.
@@ -204,23 +225,31 @@ pub(super) enum SegmentTail {
     Damaged(u64),
 }
 
-/// Distinguishes a torn write from damage. No later write can follow a torn one.
-pub(super) fn classify_tail(bytes: &[u8], missing: u64, salt: u32) -> SegmentTail {
-    let later_record = (1..bytes.len()).find_map(|offset| {
-        let max_records = (bytes.len() / record::HEADER_BYTES) as u64;
-        let is_later_write = |record: &RecordView<'_>| {
-            record.write > missing && record.index >= record.write && record.index - missing <= max_records
-        };
-        record::peek(&bytes[offset..]).filter(is_later_write)?;
-        record::decode(&bytes[offset..], salt)
-    });
-    later_record.map_or(SegmentTail::Torn, |record| SegmentTail::Damaged(record.index))
-}
+/// Distinguishes a torn write from damage, in the `tail` of a segment. No later write can follow a torn one.
+pub(super) fn classify_tail<B: AsRef<[u8]>, E>(
+    read: impl Fn(usize, usize) -> Result<B, E>,
+    tail: Range<usize>,
+    missing: u64,
+    salt: u32,
+) -> Result<SegmentTail, E> {
+    let max_records = (tail.len() / HEADER_BYTES) as u64;
+    let is_later_write = |header: &RecordHeader| {
+        header.write > missing && header.index >= header.write && header.index - missing <= max_records
+    };
 
-/// Reads a whole file.
-pub(super) fn read_all(file: &dyn DiskFile) -> io::Result<Vec<u8>> {
-    let size = usize::try_from(file.size()?).map_err(io::Error::other)?;
-    file.read(0, size)
+    for start in (tail.start + 1..tail.end).step_by(READ_BYTES) {
+        // The pieces overlap, so that each header is whole in one of them.
+        let piece = read(start, (READ_BYTES + HEADER_BYTES - 1).min(tail.end - start))?;
+        for (offset, bytes) in (start..).zip(piece.as_ref().windows(HEADER_BYTES)) {
+            if let Some(header) = record::parse_header(bytes).filter(is_later_write)
+                && header.len <= MAX_BODY_BYTES.min(tail.end - offset - HEADER_BYTES)
+                && record::decode(read(offset, HEADER_BYTES + header.len)?.as_ref(), salt).is_some()
+            {
+                return Ok(SegmentTail::Damaged(header.index));
+            }
+        }
+    }
+    Ok(SegmentTail::Torn)
 }
 
 /// Returns the error for damage in segment `name`.

@@ -21,14 +21,11 @@ use super::{
     record,
     recovery::recover,
     runner::ScheduledWriter,
-    segment::{RecordSpan, Segment},
+    segment::{READ_BYTES, RecordSpan, Segment},
     write_meter::WriteMeter,
     writer::LogWriter,
 };
 use crate::{Error, Result, locks::MutexExt};
-
-/// How much a scan reads at a time. The bytes are then still in the processor's cache when they are visited.
-const READ_BYTES: u64 = 256 << 10;
 
 /// Settings of a [`SegmentLog`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -299,7 +296,7 @@ impl SegmentLog {
         let state = self.shared.lock();
         let first = state.segments.partition_point(|segment| segment.next() <= indices.start);
         let segments = state.segments.range(first..).take_while(|segment| segment.first < indices.end);
-        segments.flat_map(|segment| segment.spans(indices.clone(), READ_BYTES)).collect()
+        segments.flat_map(|segment| segment.spans(indices.clone(), READ_BYTES as u64)).collect()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests of the log's guarantees under power loss, a full disk and I/O errors, on a simulated disk and in a real
 //! folder.
 
+mod large_segments;
 mod slow_removal;
 
 use std::time::Duration;

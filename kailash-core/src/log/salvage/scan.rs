@@ -21,6 +21,8 @@
 //! looks complete. At the end of the last segment it applies the same rule as opening the log: a write that no later
 //! write follows was never acknowledged.
 
+use std::convert::Infallible;
+
 use super::super::{
     record::{self, HEADER_BYTES, RecordView},
     segment::{RECORDS_OFFSET, SegmentTail, classify_tail},
@@ -147,8 +149,9 @@ impl<'b> SegmentScanner<'b> {
 
     /// Returns whether the bytes after a chain were never acknowledged, because no later write follows.
     fn is_torn(&self, chain: &RecordChain) -> bool {
-        self.limit.is_none()
-            && classify_tail(&self.bytes[chain.end..], chain.next, self.salt) == SegmentTail::Torn
+        let read = |offset: usize, length: usize| Ok::<_, Infallible>(&self.bytes[offset..offset + length]);
+        let tail = chain.end..self.bytes.len();
+        self.limit.is_none() && classify_tail(read, tail, chain.next, self.salt) == Ok(SegmentTail::Torn)
     }
 
     /// Returns the offset of the record after the bad one at `offset`, if it is certain.
