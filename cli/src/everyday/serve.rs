@@ -127,6 +127,8 @@ fn run_trial(host: &Host, workflow: &Workflow, request: &TrialRequest) -> Result
 /// Runs a host with its HTTP API until a stop signal arrives.
 pub(crate) fn run_host(config: Config, verbose: u8) -> Result<ExitCode> {
     logs::check_filter(&config.telemetry).map_err(Refusal::from)?;
+    // One arena for each worker and one for this thread, so that the workers do not wait for each other.
+    kailash_allocator::limit_arenas(std::thread::available_parallelism().map_or(1, usize::from) + 1);
     let telemetry = TelemetryGuard::init(&config.telemetry, verbose).map_err(Refusal::from)?;
     let executor = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let executor = executor.context("cannot start the async runtime")?;

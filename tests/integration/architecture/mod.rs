@@ -25,6 +25,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("kailash-benches", &["kailash", "kailash-core", "kailash-functions", "kailash-sync"]),
     ("guide-blocks", &["kailash"]),
     ("kailash-core", &[]),
+    ("kailash-allocator", &[]),
     ("kailash-derive", &[]),
     ("kailash-test-support", &["kailash-core"]),
     ("kailash-runtime", &["kailash-core"]),
@@ -61,7 +62,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("kailash-host", &["kailash-host-devices", "kailash-host-fleet", "kailash-nodes"]),
     ("kailash-host-api", &["kailash-graph", "kailash-host", "kailash-test-support"]),
     ("kailash-testing", &["kailash-host-api"]),
-    ("kailash-cli", &["kailash-host-api", "kailash-testing"]),
+    ("kailash-cli", &["kailash-allocator", "kailash-host-api", "kailash-testing"]),
     ("kailash", &["kailash-cli", "kailash-derive", "kailash-host-api", "kailash-testing"]),
 ];
 
