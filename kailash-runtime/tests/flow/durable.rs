@@ -384,3 +384,54 @@ async fn stuck_consumer_blocks_only_its_producer_and_loses_no_items() {
     start(&flow(sums(-1)), folder.path()).wait().await.expect("it ends");
     assert_eq!(late.numbers(), (1..=500).collect::<Vec<_>>());
 }
+
+/// Returns how many files below `folder` this process has open.
+fn open_files_in(folder: &Path) -> usize {
+    let folder = folder.canonicalize().expect("the folder exists");
+    let descriptors = fs::read_dir("/proc/self/fd").expect("Linux lists them").flatten();
+    descriptors
+        .filter(|entry| fs::read_link(entry.path()).is_ok_and(|file| file.starts_with(&folder)))
+        .count()
+}
+
+#[tokio::test]
+async fn open_files_of_a_flow_do_not_grow_with_its_nodes() {
+    const SUMS: usize = 20;
+    let folder = tempfile::tempdir().expect("a folder");
+
+    // The second start finds ledgers with segments, and has another node.
+    for (items, nodes) in [(1, SUMS), (2, SUMS + 1)] {
+        let mut flow = TestWorkflow::new();
+        flow.node("steps", endless_steps(items));
+        for name in (0..nodes).map(|number| format!("sums{number}")) {
+            flow.node(&name, sums(-1));
+            flow.builder.connect("steps.out", &format!("{name}.items")).link(durable(10));
+        }
+
+        let running = start(&flow, folder.path());
+        let control = running.control();
+        wait_until("each node has its item", || control.stats()[1..].iter().all(|node| node.taken == 1))
+            .await;
+
+        // The locks of the flow and of the commit log, its segment, and its reserve.
+        assert_eq!(open_files_in(folder.path()), 4);
+        control.stop();
+        running.wait().await.expect("it stops");
+    }
+}
+
+#[tokio::test]
+async fn ledgers_of_a_running_flow_cannot_be_read() {
+    let mut flow = TestWorkflow::new();
+    flow.node("steps", endless_steps(1)).node("sums", sums(-1));
+    flow.builder.connect("steps.out", "sums.items").link(durable(10));
+
+    for has_commit_log in [true, false] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let reader = FlowRuntime::new(flow.services()).in_folder(folder.path());
+        let runtime = if has_commit_log { reader.clone() } else { reader.clone().without_commit_log() };
+        let _running = runtime.start(&flow.workflow(), &Params::new()).expect("it starts");
+
+        assert_eq!(reader.is_stored_flow_empty().expect_err("it runs").code(), "log.locked");
+    }
+}

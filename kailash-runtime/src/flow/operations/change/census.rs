@@ -65,7 +65,7 @@ impl Census for LiveCensus<'_> {
     }
 }
 
-/// The census of a stopped flow, from its ledgers. It opens each one when it is first needed, and locks it from then on.
+/// The census of a stopped flow, from its ledgers. It opens each one when it is first needed.
 pub(super) struct StoredCensus<'s> {
     pub(super) store: &'s LedgerStore,
     opened: RefCell<HashMap<Text, Rc<ClosedLedger>>>,

@@ -1,5 +1,7 @@
 //! Opens the logs of ledgers and commits.
 
+mod on_demand;
+
 use std::{io, path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -7,6 +9,8 @@ use kailash_core::{
     Error, Result,
     log::{Disk, DiskFile, Folder, LogSettings, Runner, SegmentLog},
 };
+
+use self::on_demand::OnDemandFolder;
 
 pub(super) const LEDGER_SEGMENT_BYTES: u64 = 8 << 20;
 
@@ -27,17 +31,43 @@ pub(in crate::flow) fn open_log(disk: impl Disk + 'static) -> Result<SegmentLog>
     SegmentLog::open(disk, settings)
 }
 
-/// Opens the log in `folder` so that each operation runs on the thread of its caller, and fails on a full disk.
+/// Opens a commit log, and locks it. Each operation runs on the thread of its caller, and fails on a full disk.
 ///
 /// # Errors
 /// As [`open_log`]; code `log.locked` while the folder is in use.
-pub(super) fn open_without_thread(folder: &Path, segment_bytes: u64) -> Result<SegmentLog> {
-    let settings = LogSettings { segment_bytes, ..LogSettings::default() };
+pub(super) fn open_commit_log(folder: &Path, segment_bytes: u64) -> Result<SegmentLog> {
     #[cfg(all(test, feature = "testing"))]
     if let Some((disk, segment_bytes)) = super::commit_log::test_machine::observed_disk(folder)? {
-        return SegmentLog::open(ThreadlessDisk(disk), LogSettings { segment_bytes, ..settings });
+        return open_threadless(disk, segment_bytes);
     }
-    SegmentLog::open(ThreadlessDisk(Folder::open(folder)?), settings)
+    open_threadless(Folder::open(folder)?, segment_bytes)
+}
+
+/// Opens the log of a ledger behind a commit log, as [`open_unlocked`] does. The lock of the commit log protects it, because
+/// every release takes that before it touches a folder with a mark.
+///
+/// # Errors
+/// As [`open_commit_log`].
+pub(super) fn open_without_thread(folder: &Path, segment_bytes: u64) -> Result<SegmentLog> {
+    #[cfg(all(test, feature = "testing"))]
+    if let Some((disk, segment_bytes)) = super::commit_log::test_machine::observed_disk(folder)? {
+        return open_threadless(disk, segment_bytes);
+    }
+    open_unlocked(folder, segment_bytes)
+}
+
+/// Opens a log that keeps no thread, no lock and no open file.
+///
+/// # Errors
+/// As [`open_commit_log`].
+pub(super) fn open_unlocked(folder: &Path, segment_bytes: u64) -> Result<SegmentLog> {
+    // Opening cuts a torn tail, which must not be the write of a node that runs.
+    let _lock = Folder::open(folder)?;
+    open_threadless(OnDemandFolder::new(folder), segment_bytes)
+}
+
+fn open_threadless(disk: impl Disk + 'static, segment_bytes: u64) -> Result<SegmentLog> {
+    SegmentLog::open(ThreadlessDisk(disk), LogSettings { segment_bytes, ..LogSettings::default() })
 }
 
 /// Appends `records`, and blocks until they are on disk. After an error, the log has a prefix of them.

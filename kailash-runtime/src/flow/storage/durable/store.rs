@@ -32,7 +32,7 @@ use super::{
     ended,
     ledger::Ledger,
     restored::RestorePoints,
-    storage::open_log,
+    storage::{LEDGER_SEGMENT_BYTES, open_unlocked},
 };
 use crate::flow::operations::change::FlowLayout;
 
@@ -221,13 +221,13 @@ impl LedgerStore {
         self.ledger_folder(name).is_dir()
     }
 
-    /// Opens the ledger `name`, to which no node may write meanwhile.
+    /// Opens the ledger `name` for reading. Later reads may fail if the flow starts meanwhile.
     ///
     /// # Errors
     /// Code `log.locked` while its node runs; a corrupt record, a newer format, storage errors.
     pub(in crate::flow) fn read_ledger(&self, name: &Text) -> Result<ClosedLedger> {
         self.check_complete()?;
-        ClosedLedger::new(open_log(Folder::open(self.ledger_folder(name))?)?, self.id)
+        ClosedLedger::new(open_unlocked(&self.ledger_folder(name), LEDGER_SEGMENT_BYTES)?, self.id)
     }
 
     /// Prepares the folder for a layout that its name does not describe, and makes the names of new ledgers durable.

@@ -17,7 +17,7 @@ use kailash_core::{
 use super::{COMMITS_FOLDER, CommitMark, format::CommitDecoder, shared_log::SEGMENT_BYTES};
 use crate::flow::storage::durable::{
     folder_error, record,
-    storage::{LEDGER_SEGMENT_BYTES, append_all, open_without_thread},
+    storage::{LEDGER_SEGMENT_BYTES, append_all, open_commit_log, open_without_thread},
 };
 
 /// The folders of the flows that share commit logs.
@@ -107,7 +107,7 @@ fn absolute(path: &Path) -> Result<PathBuf> {
 /// Code `log.locked` while another process has the log open; `log.damaged`; storage errors.
 pub(super) fn replay_and_remove(tree: &FlowTree, id: RunId) -> Result<Vec<(u32, Error)>> {
     let folder = tree.log_folder(id);
-    let opened = open_without_thread(&folder, SEGMENT_BYTES).and_then(|log| {
+    let opened = open_commit_log(&folder, SEGMENT_BYTES).and_then(|log| {
         // A log has a segment before any folder has its mark.
         if log.segments().is_empty() {
             Err(damaged("the commit log has no files".to_owned()))

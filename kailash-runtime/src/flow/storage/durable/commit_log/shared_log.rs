@@ -29,7 +29,7 @@ use super::{
     reserve::{RESERVE_BYTES, free_bytes},
     spiller::{self, SpillProgress},
 };
-use crate::flow::storage::durable::{folder_error, storage::open_without_thread};
+use crate::flow::storage::durable::{folder_error, storage::open_commit_log};
 
 pub(super) const SEGMENT_BYTES: u64 = 1 << 20;
 
@@ -153,8 +153,7 @@ impl OpenCommitLog {
         let created = create_private_folder(&folder).and_then(|()| sync_parent(&folder));
         created.and_then(|()| sync_folder(&tree.root)).map_err(|error| folder_error(&error, &folder))?;
 
-        let log =
-            Arc::new(open_without_thread(&folder, SEGMENT_BYTES)?.with_preallocation(Preallocation::Reuse));
+        let log = Arc::new(open_commit_log(&folder, SEGMENT_BYTES)?.with_preallocation(Preallocation::Reuse));
         pollster::block_on(log.restart(0)?)?;
 
         let spill = SpillProgress { interval_bytes: SPILL_INTERVAL_BYTES, ..SpillProgress::default() };
