@@ -10,6 +10,7 @@ import sys
 import traceback
 from collections.abc import Callable
 
+from ..breadth import comparison as breadth
 from ..history import parts as history
 from . import distance, durable, idle, mqtt, page, scale, serving, tables, workers, writes
 from .compiled import compiled
@@ -22,6 +23,7 @@ BENCHES: dict[str, Callable[[Table], None]] = {
     "http": serving.measure,
     "distance": distance.measure,
     "tables": tables.measure,
+    "breadth": breadth.measure,
     "nodes": compiled("bench-overhead", "graphs"),
     "durable": durable.measure,
     "functions": compiled("bench-functions"),

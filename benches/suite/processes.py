@@ -30,9 +30,13 @@ def free_port() -> int:
 class Process(contextlib.AbstractContextManager["Process"]):
     """A process that is killed at the end of its `with` block."""
 
-    def __init__(self, command: list[str], folder: Path, stdin: int | None = None) -> None:
+    def __init__(
+        self, command: list[str], folder: Path, stdin: int | None = None, environment: dict[str, str] | None = None
+    ) -> None:
         descriptor, self.log = tempfile.mkstemp(".log", dir=folder)
-        self.child = subprocess.Popen(command, cwd=folder, stdin=stdin, stdout=descriptor, stderr=descriptor)
+        self.child = subprocess.Popen(
+            command, cwd=folder, env=environment, stdin=stdin, stdout=descriptor, stderr=descriptor
+        )
         os.close(descriptor)
         self.thread_wake_ups: dict[str, int] = {}
         self.proc = Path(f"/proc/{self.child.pid}")
