@@ -6,6 +6,7 @@ use std::{
     io::Write,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
@@ -18,7 +19,7 @@ use kailash_core::{
 };
 use kailash_runtime::{
     Flow as RunningFlow, FlowRuntime,
-    testing::{TestNode, TestWorkflow, one},
+    testing::{TestNode, TestWorkflow, one, registry},
 };
 use kailash_test_support::wait::wait_until;
 
@@ -284,7 +285,7 @@ async fn failed_item_is_dropped_and_its_changes_are_rolled_back() {
     let mut expected = expected_sums(1000);
     if let Value::Map(sums) = &mut expected {
         let tens = sums.get("0").and_then(Value::as_i64).expect("a sum");
-        std::sync::Arc::make_mut(sums).insert("0", tens - 500);
+        Arc::make_mut(sums).insert("0", tens - 500);
     }
     let expected = value!({"out": expected});
     assert_eq!((results.get("picky"), results.get("sums")), (Some(&expected), Some(&expected)));
@@ -418,6 +419,39 @@ async fn open_files_of_a_flow_do_not_grow_with_its_nodes() {
         control.stop();
         running.wait().await.expect("it stops");
     }
+}
+
+#[tokio::test]
+async fn drain_keeps_no_file_of_a_ledger_open() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let with_sink = |sink: TestNode| {
+        let mut flow = TestWorkflow::new();
+        flow.node("steps", endless_steps(1)).node("sums", sums(-1));
+        flow.node("sink", sink.required(&["x"]).with_side_effect());
+        flow.builder.connect("steps.out", "sums.items").link(durable(10));
+        flow.builder.connect("sums.out", "sink.x").link(durable(10));
+        flow
+    };
+    let running = start(&with_sink(TestNode::future(|_, _| std::future::pending())), folder.path());
+    wait_until("the sink has its item", || running.control().stats()[2].taken == 1).await;
+    running.control().cancel();
+    running.wait().await.expect_err("it is cancelled");
+
+    let counts = Arc::new(Mutex::new(Vec::new()));
+    let flow = with_sink(TestNode::inline({
+        let counts = Arc::clone(&counts);
+        let folder = folder.path().to_owned();
+        move |_, _| {
+            counts.lock().expect("no panic").push(open_files_in(&folder));
+            one(0)
+        }
+    }));
+    let runtime = FlowRuntime::new(flow.services()).in_folder(folder.path());
+    runtime.drain_all(&registry()).await.expect("it drains");
+
+    // Those of a running flow, without the reserve before the first commit.
+    let counts = counts.lock().expect("no panic").clone();
+    assert!(matches!(counts[..], [3 | 4]), "{counts:?}");
 }
 
 #[tokio::test]

@@ -78,10 +78,16 @@ impl FlowRuntime {
         // Processes that share a folder cannot share a log, and the first start after an upgrade must leave a way back,
         // whatever becomes of it.
         let shares_folder = self.part.is_some() && !self.is_standalone();
-        if shares_folder || store.is_inherited || self.drain.is_some() || self.has_ended {
+        if shares_folder || store.is_inherited || self.has_ended {
             return None;
         }
-        store.commit_through(self.commit_settings.as_ref()?)
+
+        let commits = store.commit_through(self.commit_settings.as_ref()?)?;
+        // The sources are off during a drain, so it must not wait for the sync interval.
+        if self.is_draining() {
+            commits.begin_stop();
+        }
+        Some(commits)
     }
 
     /// Describes the durable links and, for a standalone part, its nodes, because the folder holds only their ledgers.
