@@ -14,7 +14,6 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry, Text, Value,
     exec::Join,
     node::{Item, StageState},
-    workflow::Qos,
 };
 
 use super::node_task::NodeTask;
@@ -134,9 +133,7 @@ impl NodeTask {
             return Ok(None);
         }
         // One branch can be ahead of another by all that the durable links hold.
-        let durable = self.flow.plan.links.iter().filter(|link| link.link.qos == Qos::Durable);
-        let lead =
-            durable.filter(|_| self.inbox.has_durable_links()).map(|link| link.link.holds()).sum::<usize>();
+        let lead = if self.inbox.has_durable_links() { self.flow.plan.durable_capacity } else { 0 };
         let state = self.checkpoints.as_mut().map(CheckpointWriter::state).transpose()?;
         InputJoiner::restore(self.plan.ports.len(), self.plan.flow.join, MAX_PENDING_ITEMS + lead, state)
             .map(Some)

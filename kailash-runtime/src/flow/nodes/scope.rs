@@ -127,13 +127,7 @@ impl FlowScope {
 
     /// Returns the index in the plan of the node that `unit` belongs to.
     fn node_index(&self, unit: UnitKey) -> usize {
-        let slot = unit.node as usize % self.names.len();
-        let mut slots = 0;
-        let before = self.plan.members.iter().take_while(|member| {
-            slots += member.replicas;
-            slots <= slot
-        });
-        before.count()
+        self.plan.node_of_slot(unit.node as usize % self.names.len())
     }
 
     /// Drops the state of a node that has stopped. Freeing a large one takes long, so a move does not wait for that.
@@ -169,8 +163,7 @@ impl FlowScope {
 
     /// Waits until the setup steps before `step` have ended, or all of them for any other node.
     pub(super) async fn wait_for_setup(&self, step: Option<usize>) {
-        let count =
-            step.unwrap_or_else(|| self.plan.members.iter().filter(|node| node.setup_step.is_some()).count());
+        let count = step.unwrap_or(self.plan.setup_step_count);
         // This cannot fail, because `self` owns the sender.
         drop(self.finished_setup_steps.subscribe().wait_for(|finished| *finished >= count).await);
     }
@@ -253,7 +246,7 @@ impl RunScope for FlowScope {
             let carried = std::iter::once(&self.plan.members[index].outputs[link.output]).chain(path);
             carried.zip(output.split('.')).all(|(carried, requested)| **carried == *requested)
         };
-        !self.plan.links.iter().any(|link| link.from == index && carries(link))
+        !self.plan.links.outgoing(index).any(carries)
     }
 
     fn emit(&self, unit: UnitKey, _: u32, what: EventKind) {

@@ -14,7 +14,7 @@ impl FlowRuntime {
         let mut warnings = Vec::new();
         for (index, (node, draft)) in workflow.nodes().iter().zip(&document.nodes).enumerate() {
             let topic = draft.config.get("topic").and_then(Value::as_str).filter(|_| document.short_form);
-            let gets_items = workflow.edges().iter().any(|edge| edge.to == index);
+            let gets_items = workflow.edges_to(index).next().is_some();
             let found = [nested_state(node).filter(|_| gets_items), topic.and_then(topic_in_a_level)];
             warnings.extend(
                 found.into_iter().flatten().map(|issue| issue.in_node(&node.id, &document.node_place(index))),
@@ -51,7 +51,7 @@ fn stateful_node_within(outer: &Node) -> Option<&Node> {
         if let Some(inner) = stateful_node_within(node) {
             return Some(inner);
         }
-        pending.extend(workflow.edges().iter().filter(|edge| edge.from == index).map(|edge| edge.to));
+        pending.extend(workflow.edges_from(index).map(|(edge, _)| edge.to));
     }
     None
 }

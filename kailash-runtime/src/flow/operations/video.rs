@@ -61,7 +61,7 @@ impl FlowControl {
         let members = &self.scope.plan.members;
         let is_frame_port =
             |name: Option<&Text>| name.is_some_and(|name| FRAME_PORTS.contains(&name.as_str()));
-        self.scope.plan.links.iter().filter(|link| (link.from, link.output) == (node, port)).any(|link| {
+        self.scope.plan.links.outgoing(node).filter(|link| link.output == port).any(|link| {
             is_frame_port(members[node].outputs.get(port))
                 || is_frame_port(members[link.to].input_names.get(link.input))
         })
@@ -78,7 +78,7 @@ impl FlowControl {
             if let Some(error) = counters.and_then(|(_, counters)| counters.current_failure()) {
                 return Some((members[index].id.clone(), error));
             }
-            for link in self.scope.plan.links.iter().filter(|link| link.to == index) {
+            for link in self.scope.plan.links.incoming(index) {
                 if !reached.contains(&link.from) {
                     reached.push(link.from);
                 }

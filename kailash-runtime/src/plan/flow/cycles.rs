@@ -1,5 +1,7 @@
 //! Finds and validates the cycles of a flow.
 
+use std::collections::{HashMap, HashSet};
+
 use kailash_core::{
     Result, Text, Workflow,
     workflow::{Cycle, CycleDraft, Edge, Qos},
@@ -14,9 +16,9 @@ pub(crate) fn colocation_groups(workflow: &Workflow) -> Vec<usize> {
     let edges = workflow.edges().iter().collect::<Vec<_>>();
     let all = (0..workflow.nodes().len()).collect::<Vec<_>>();
     let component = components(all.len(), &all, &edges);
-    all.iter()
-        .map(|index| component.iter().position(|other| *other == component[*index]).unwrap_or(*index))
-        .collect()
+
+    let mut first_nodes = HashMap::new();
+    all.iter().map(|index| *first_nodes.entry(component[*index]).or_insert(*index)).collect()
 }
 
 /// Returns, for each node, the cycle that it belongs to.
@@ -43,6 +45,9 @@ pub(super) fn cycle_membership(
     }
     let component = colocation_groups(workflow);
     let is_internal = |edge: &&&Edge| component[edge.from] == component[edge.to];
+    let entered: HashSet<usize> =
+        edges.iter().filter(|edge| !is_internal(edge)).map(|edge| component[edge.to]).collect();
+
     let mut cycles = vec![None; nodes.len()];
     for edge in edges.iter().filter(is_internal) {
         let [from, to] = [edge.from, edge.to].map(|index| &nodes[index]);
@@ -53,7 +58,7 @@ pub(super) fn cycle_membership(
             return Err(node_error(from, "flow.cycle", "all nodes of a cycle must run in the same process"));
         }
         let cycle_id = component[edge.from];
-        if !edges.iter().any(|edge| component[edge.to] == cycle_id && component[edge.from] != cycle_id) {
+        if !entered.contains(&cycle_id) {
             return Err(node_error(from, "flow.source", "no link enters the cycle"));
         }
         cycles[edge.from] = Some(cycle_id);

@@ -1,5 +1,7 @@
 //! Turns the connections of a workflow into the links of a flow.
 
+use std::{collections::HashMap, ops::Deref};
+
 use kailash_core::{
     Kind, Path, Result, Workflow,
     workflow::{ConnectionField, Link, Qos},
@@ -26,20 +28,82 @@ pub(crate) struct FlowLink {
     pub(super) splits: bool,
 }
 
+/// The links of a flow in the order of its document, with an index by node.
+#[derive(Clone, PartialEq)]
+pub(crate) struct FlowLinks {
+    all: Vec<FlowLink>,
+    /// For each node, the positions of the links that end there, and of those that start there.
+    incoming: Vec<Vec<usize>>,
+    outgoing: Vec<Vec<usize>>,
+}
+
+impl FlowLinks {
+    fn new(all: Vec<FlowLink>, node_count: usize) -> Self {
+        let mut incoming = vec![Vec::new(); node_count];
+        let mut outgoing = vec![Vec::new(); node_count];
+        for (position, link) in all.iter().enumerate() {
+            incoming[link.to].push(position);
+            outgoing[link.from].push(position);
+        }
+        Self { all, incoming, outgoing }
+    }
+
+    /// Returns the links to the node at `index`.
+    pub(crate) fn incoming(&self, index: usize) -> impl Iterator<Item = &FlowLink> {
+        self.incoming[index].iter().map(|position| &self.all[*position])
+    }
+
+    /// Returns the links from the node at `index`.
+    pub(crate) fn outgoing(&self, index: usize) -> impl Iterator<Item = &FlowLink> {
+        self.outgoing[index].iter().map(|position| &self.all[*position])
+    }
+
+    /// Returns whether a durable link starts or ends at the node at `index`.
+    pub(super) fn has_durable_link(&self, index: usize) -> bool {
+        self.incoming(index).chain(self.outgoing(index)).any(FlowLink::is_durable)
+    }
+
+    /// Returns the settings of each link. Its ends cannot change, because the index depends on them.
+    pub(super) fn settings_mut(&mut self) -> impl Iterator<Item = &mut Link> {
+        self.all.iter_mut().map(|link| &mut link.link)
+    }
+}
+
+impl Deref for FlowLinks {
+    type Target = [FlowLink];
+
+    fn deref(&self) -> &[FlowLink] {
+        &self.all
+    }
+}
+
+impl<'l> IntoIterator for &'l FlowLinks {
+    type Item = &'l FlowLink;
+    type IntoIter = std::slice::Iter<'l, FlowLink>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.all.iter()
+    }
+}
+
+impl FlowLink {
+    pub(crate) fn is_durable(&self) -> bool {
+        self.link.qos == Qos::Durable
+    }
+}
+
 /// Returns the links of `workflow`. `cycles` holds the cycle of each node.
 ///
 /// # Errors
 /// Code `flow.inputs` for two durable links that a checkpoint could not tell apart.
-pub(super) fn links_of(
-    workflow: &Workflow,
-    cycles: &[Option<usize>],
-    has_folder: bool,
-) -> Result<Vec<FlowLink>> {
+pub(super) fn links_of(workflow: &Workflow, cycles: &[Option<usize>], has_folder: bool) -> Result<FlowLinks> {
     let document = workflow.document();
     let nodes = workflow.nodes();
     let durable = (document.short_form && has_folder).then(|| Qos::Durable.into());
     let default = document.links.or(durable).unwrap_or_default();
     let mut links: Vec<FlowLink> = Vec::with_capacity(workflow.edges().len());
+    // The path of the first link between two ports, and whether any other link there has another.
+    let mut paths = HashMap::new();
     for (edge, field) in workflow.edges_with_fields().filter(|(_, field)| *field != ConnectionField::After) {
         let is_in_cycle = cycles[edge.from].is_some() && cycles[edge.from] == cycles[edge.to];
         let mut link = edge.stream.unwrap_or(if is_in_cycle && default.qos == Qos::Durable {
@@ -59,10 +123,9 @@ pub(super) fn links_of(
             && nodes[edge.from].config.ports.outputs[edge.output].kind == Kind::List
             && !workflow.emits_items(edge.from, edge.output);
         let ends = (edge.from, edge.output, edge.to, edge.input);
-        let has_same_ends = |other: &FlowLink| (other.from, other.output, other.to, other.input) == ends;
-        if link.qos == Qos::Durable
-            && links.iter().any(|other| has_same_ends(other) && other.path != edge.path)
-        {
+        let (first_path, has_several) = paths.entry(ends).or_insert((&edge.path, false));
+        *has_several |= **first_path != edge.path;
+        if link.qos == Qos::Durable && *has_several {
             let error =
                 node_error(target, "flow.inputs", "two links bring parts of the same output to one input");
             return Err(error.with_hint("link the whole output, and take it apart with Split"));
@@ -79,17 +142,17 @@ pub(super) fn links_of(
             splits,
         });
     }
-    Ok(links)
+    Ok(FlowLinks::new(links, nodes.len()))
 }
 
 /// Returns for each output of the node at `index` whether its lists are split into items.
 ///
 /// # Errors
 /// Code `flow.list` if the links of one output disagree.
-pub(super) fn split_outputs(workflow: &Workflow, index: usize, links: &[FlowLink]) -> Result<Vec<bool>> {
+pub(super) fn split_outputs(workflow: &Workflow, index: usize, links: &FlowLinks) -> Result<Vec<bool>> {
     let node = &workflow.nodes()[index];
     let outputs = node.config.ports.outputs.iter().enumerate().map(|(output, port)| {
-        let mut outgoing = links.iter().filter(|link| (link.from, link.output) == (index, output));
+        let mut outgoing = links.outgoing(index).filter(|link| link.output == output);
         let splits = outgoing.next().is_some_and(|link| link.splits);
         if outgoing.all(|link| link.splits == splits) {
             return Ok(splits);

@@ -17,7 +17,7 @@ mod member;
 mod nested;
 mod once;
 
-use std::sync::Arc;
+use std::{collections::HashMap, ops::Range, sync::Arc};
 
 use kailash_core::{
     Error, Result, Services, Text, Workflow,
@@ -27,12 +27,12 @@ use kailash_core::{
     workflow::{DocumentFiles, Node, Params, Qos},
 };
 
-use self::cycles::cycle_membership;
 pub(crate) use self::{
     cycles::colocation_groups,
     links::FlowLink,
     member::{FlowMember, replica_name},
 };
+use self::{cycles::cycle_membership, links::FlowLinks};
 use super::{
     BodyInterceptor,
     bind::{bind_params, missing_inputs},
@@ -47,7 +47,14 @@ pub(crate) struct FlowPlan {
     /// The name of its document.
     pub(crate) name: Text,
     pub(crate) members: Vec<Arc<FlowMember>>,
-    pub(crate) links: Vec<FlowLink>,
+    pub(crate) links: FlowLinks,
+    /// The index of each node, by its id.
+    positions: HashMap<Text, usize>,
+    /// The slot of the first replica of each node. Slots number the replicas of all nodes, in the order of the plan.
+    first_slots: Vec<usize>,
+    pub(crate) setup_step_count: usize,
+    /// The number of items that all durable links hold together.
+    pub(crate) durable_capacity: usize,
     /// The failure policy for nodes that do not set their own.
     pub(crate) on_failure: Option<FailurePolicy>,
     /// The documents that nodes have read from files. Their configs do not show an edit of one.
@@ -86,7 +93,7 @@ impl FlowEnvironment<'_> {
 /// A workflow with its links, from which the members are planned.
 struct FlowGraph<'w> {
     workflow: &'w Workflow,
-    links: Vec<FlowLink>,
+    links: FlowLinks,
     /// The cycle that each node belongs to.
     cycles: Vec<Option<usize>>,
     stand_ins: &'w [Text],
@@ -94,18 +101,34 @@ struct FlowGraph<'w> {
 
 impl FlowGraph<'_> {
     fn incoming(&self, index: usize) -> impl Iterator<Item = &FlowLink> {
-        self.links.iter().filter(move |link| link.to == index)
+        self.links.incoming(index)
     }
 }
 
 impl FlowPlan {
+    /// Returns the index of the node `id`.
+    pub(crate) fn position(&self, id: &str) -> Option<usize> {
+        self.positions.get(id).copied()
+    }
+
+    /// Returns the slots of the replicas of the node at `index`.
+    pub(crate) fn slots(&self, index: usize) -> Range<usize> {
+        let first = self.first_slots[index];
+        first..first + self.members[index].replicas
+    }
+
+    /// Returns the index of the node that has the replica `slot`.
+    pub(crate) fn node_of_slot(&self, slot: usize) -> usize {
+        self.first_slots.partition_point(|first| *first <= slot) - 1
+    }
+
     /// Returns the indices of the node at `index` and of all nodes that its links lead to, directly or through others.
     pub(crate) fn reached_from(&self, index: usize) -> impl Iterator<Item = usize> + use<> {
         let mut reached = std::collections::BTreeSet::new();
         let mut pending = vec![index];
         while let Some(node) = pending.pop() {
             if reached.insert(node) {
-                pending.extend(self.links.iter().filter(|link| link.from == node).map(|link| link.to));
+                pending.extend(self.links.outgoing(node).map(|link| link.to));
             }
         }
         reached.into_iter()
@@ -156,7 +179,9 @@ impl FlowPlan {
             return Err(Issues(issues));
         }
         let mut setup = once::setup_order(workflow, &graph.links)?;
-        let is_everywhere = |index: usize| workflow.document().short_form && setup.contains(&index);
+        let is_unlinked =
+            |index: usize| graph.incoming(index).chain(graph.links.outgoing(index)).next().is_none();
+        let is_everywhere = |index| workflow.document().short_form && !setup.is_empty() && is_unlinked(index);
         let bodies = workflow.nodes().iter().enumerate().map(|(index, node)| {
             (is_local(&node.id) || is_everywhere(index))
                 .then(|| environment.body_of(workflow, index))
@@ -164,24 +189,37 @@ impl FlowPlan {
         });
         let bodies = bodies.collect::<Result<Vec<_>>>()?;
         setup.retain(|index| bodies[*index].as_ref().is_some_and(|body| body.whole.is_some()));
+        let setup_steps: HashMap<usize, usize> = setup.into_iter().zip(0..).collect();
         let members = bodies.into_iter().enumerate().map(|(index, body)| {
             let first = input_offsets[index] as usize;
             let inputs = &values[first..first + workflow.nodes()[index].inputs.len()];
-            graph
-                .plan_member(index, body, setup.iter().position(|step| *step == index), inputs, &extra)
-                .map(Arc::new)
+            graph.plan_member(index, body, setup_steps.get(&index).copied(), inputs, &extra).map(Arc::new)
         });
-        let members = members.collect::<Result<_>>()?;
+        let members: Vec<_> = members.collect::<Result<_>>()?;
         let mut links = graph.links;
         if environment.stand_ins.is_some() {
-            for durable in links.iter_mut().map(|link| &mut link.link).filter(|link| link.qos == Qos::Durable)
-            {
+            for durable in links.settings_mut().filter(|link| link.qos == Qos::Durable) {
                 durable.capacity.get_or_insert(Qos::Durable.capacity());
                 durable.qos = Qos::Reliable;
             }
         }
+
+        let mut first_slots = Vec::with_capacity(members.len());
+        let mut slot_count = 0;
+        for member in &members {
+            first_slots.push(slot_count);
+            slot_count += member.replicas;
+        }
         Ok(Self {
             name: workflow.document().name.clone(),
+            positions: members.iter().map(|member| member.id.clone()).zip(0..).collect(),
+            first_slots,
+            setup_step_count: setup_steps.len(),
+            durable_capacity: links
+                .iter()
+                .filter(|link| link.is_durable())
+                .map(|link| link.link.holds())
+                .sum(),
             members,
             links,
             on_failure: workflow.document().on_failure,
@@ -190,7 +228,7 @@ impl FlowPlan {
     }
 
     pub(crate) fn durable_links(&self) -> impl Iterator<Item = &FlowLink> {
-        self.links.iter().filter(|link| link.link.qos == Qos::Durable)
+        self.links.iter().filter(|link| link.is_durable())
     }
 
     /// Returns whether the node at `index` must write checkpoints in a flow with durable links: it has such a link, or
@@ -198,8 +236,7 @@ impl FlowPlan {
     /// start.
     pub(crate) fn needs_ledger(&self, index: usize) -> bool {
         let member = &self.members[index];
-        let has_durable_link = self.durable_links().any(|link| link.from == index || link.to == index);
-        member.setup_step.is_none() && (member.ports.is_empty() || has_durable_link)
+        member.setup_step.is_none() && (member.ports.is_empty() || self.links.has_durable_link(index))
     }
 
     /// Returns whether the nodes of `other` can replace these nodes without any change to the links.

@@ -18,7 +18,7 @@ use crate::{LocalRuntime, Runtime, StartOptions};
 pub(super) fn as_call(flow: &Workflow, index: usize, mut body: Body, services: &Services) -> Result<Body> {
     // The run of one call has none of the flow's links, which may read a report.
     if let Some(Whole::Scope(scope)) = &mut body.whole {
-        for (edge, field) in flow.edges_with_fields().filter(|(edge, _)| edge.from == index) {
+        for (edge, field) in flow.edges_from(index) {
             if let Some(tap) = Arc::make_mut(scope).taps.get_mut(edge.output) {
                 tap.is_implied &= field == ConnectionField::After;
             }

@@ -1,6 +1,6 @@
 //! Nodes of a flow that are called once: setup steps, and whole-value nodes at the start of a chain.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use kailash_core::{
@@ -31,13 +31,26 @@ pub(super) fn setup_order(workflow: &Workflow, links: &[FlowLink]) -> Result<Vec
             format!("take its items with `from: {awaited}`; in a flow, `after` names nodes without links");
         return Err(node_error(&workflow.nodes()[edge.to], "flow.after", &message).with_hint(hint));
     }
+
+    let mut followers = vec![Vec::new(); is_pending.len()];
+    let mut awaited_counts = vec![0_usize; is_pending.len()];
+    for edge in waits.iter().filter(|edge| is_pending[edge.to]) {
+        followers[edge.from].push(edge.to);
+        awaited_counts[edge.to] += 1;
+    }
+
+    // Validation has refused cycles, so each step becomes ready. The first in the document goes first.
+    let mut ready: BTreeSet<usize> =
+        (0..is_pending.len()).filter(|node| is_pending[*node] && awaited_counts[*node] == 0).collect();
     let mut order = Vec::new();
-    // Validation has refused cycles, so each pass finds a node.
-    while let Some(next) = (0..is_pending.len())
-        .find(|node| is_pending[*node] && !waits.iter().any(|edge| edge.to == *node && is_pending[edge.from]))
-    {
-        is_pending[next] = false;
+    while let Some(next) = ready.pop_first() {
         order.push(next);
+        for follower in &followers[next] {
+            awaited_counts[*follower] -= 1;
+            if awaited_counts[*follower] == 0 {
+                ready.insert(*follower);
+            }
+        }
     }
     Ok(order)
 }

@@ -117,7 +117,7 @@ impl FlowRuntime {
 
         // A source that loses its limit may have ended, and then continues only in new links.
         let had_limit =
-            |id: &Text| present.members.iter().any(|member| member.id == *id && !member.is_endless);
+            |id: &Text| present.position(id).is_some_and(|index| !present.members[index].is_endless);
         change.changes_links |= plan.members.iter().any(|member| member.is_endless && had_limit(&member.id));
         Ok(change)
     }

@@ -177,7 +177,7 @@ impl FlowRuntime {
         };
 
         // Replicas exist to work in parallel, and a link that drops items exists so that its consumer delays no producer.
-        let may_lag = scope.plan.links.iter().any(|link| link.to == index && !link.link.qos.waits());
+        let may_lag = scope.plan.links.incoming(index).any(|link| !link.link.qos.waits());
         if member.replicas > 1 || may_lag || self.test_hooks.is_some() {
             return Ok(node);
         }
