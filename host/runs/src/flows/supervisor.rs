@@ -34,6 +34,24 @@ const HEALTH_INTERVAL: Duration = Duration::from_secs(2);
 const START_TIMEOUT: Duration = Duration::from_secs(15);
 const START_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
+/// The failures of a running flow after which it is not started again. Their kinds cannot tell them from the failure of
+/// a node on one invalid item or a missing file, which a later start may overcome.
+const LASTING_FAILURES: [&str; 10] = [
+    // What the flow has stored does not fit it.
+    "flow.changed",
+    "flow.damaged",
+    "flow.folder",
+    "flow.parts",
+    "flow.state",
+    "flow.state_lost",
+    // Its document asks for what a node cannot do.
+    "flow.inputs",
+    "flow.memory",
+    "flow.stage",
+    // Someone has ended it.
+    "flow.cancelled",
+];
+
 /// A flow and the state of its supervisor task.
 pub(super) struct SupervisedFlow {
     name: Text,
@@ -245,10 +263,8 @@ impl SupervisedFlow {
         if !control.has_ended() || result.is_err() {
             control.close().await;
         }
-        // An example of a permanent error is a node that cannot run after a durable link.
-        let is_transient =
-            |error: &Error| error.kind() == ErrorKind::Unavailable || !error.code().starts_with("flow.");
-        let failure = |error: Error| FlowFailure { is_transient: is_transient(&error), error };
+        let failure =
+            |error: Error| FlowFailure { is_transient: !LASTING_FAILURES.contains(&error.code()), error };
         result.map(|results| (results, control.has_ended())).map_err(failure)
     }
 
