@@ -19,7 +19,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::{flow_in_path, is_placed, tap::check_may_tap};
+use super::{DeployedFlow, flow_in_path, tap::check_may_tap};
 use crate::{
     access::Visibility::ByWorkflow,
     body::RequestBody,
@@ -214,12 +214,7 @@ async fn with_letters<T: Send + 'static>(
     name: &str,
     operation: impl FnOnce(&DeadLetters) -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    let host = &app.0.host;
-    let letters = if is_placed(host, name) {
-        host.placement.dead_letters(name)?
-    } else {
-        host.flows.dead_letters(name)?
-    };
+    let letters = DeployedFlow::named(&app.0.host, name).dead_letters()?;
     task::blocking(move || operation(&letters)).await
 }
 

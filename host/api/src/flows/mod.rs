@@ -1,6 +1,7 @@
 //! Handlers for flows, the streaming workflows that the host or its cluster keeps running.
 
 mod dead_letters;
+mod deployed;
 mod inspection;
 mod plan;
 mod recording;
@@ -31,6 +32,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 pub use self::dead_letters::{FlowLetter, FlowLetterList};
+pub(crate) use self::deployed::DeployedFlow;
 pub use self::inspection::{FlowKey, FlowKeyList, FlowReset};
 pub use self::plan::{FlowPlan, NodePlan};
 pub use self::response::{ConnectionResponse, FlowNote, LinkResponse, PartResponse};
@@ -242,10 +244,7 @@ async fn get(
     PathParams(name): PathParams<String>,
 ) -> Result<Response, Problem> {
     let host = &app.0.host;
-    let mut report: FlowReport = match is_placed(host, &name) {
-        true => host.placement.flow(&name).await?.into(),
-        false => FlowReport::local(host, host.flows.get(&name)?).await,
-    };
+    let mut report = DeployedFlow::named(host, &name).status().await?;
     report.videos = video::names(host, &name);
 
     let writes = host.flows.daily_writes();
@@ -305,26 +304,17 @@ async fn deploy(
 async fn update(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     let host = &app.0.host;
     host.workflows.check_owner(&name, None)?;
-    flow_response(&match is_placed(host, &name) {
-        true => host.placement.update(&host.workflows.newest(&name)?.workflow).await?.into(),
-        false => FlowReport::local(host, host.flows.update(&name).await?).await,
-    })
+    flow_response(&DeployedFlow::named(host, &name).update().await?)
 }
 
 async fn stop(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     let host = &app.0.host;
-    flow_response(&match is_placed(host, &name) {
-        true => host.placement.stop(&name).await?.into(),
-        false => FlowReport::local(host, host.flows.stop(&name).await?).await,
-    })
+    flow_response(&DeployedFlow::named(host, &name).stop().await?)
 }
 
 async fn restart(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     let host = &app.0.host;
-    flow_response(&match is_placed(host, &name) {
-        true => host.placement.restart(&name).await?.into(),
-        false => FlowReport::local(host, host.flows.restart(&name).await?).await,
-    })
+    flow_response(&DeployedFlow::named(host, &name).restart().await?)
 }
 
 async fn remove(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
@@ -332,22 +322,13 @@ async fn remove(State(app): State<App>, PathParams(name): PathParams<String>) ->
     if let Some((set, _)) = host.sets.holding_document(&name) {
         return Err(held_by_set(&set, &name).into());
     }
-    match is_placed(host, &name) {
-        true => host.placement.remove(&name).await?,
-        false => host.flows.remove(&name).await?,
-    }
+    DeployedFlow::named(host, &name).remove().await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// Returns the name of the placed flow that `workflow` would continue, unless this host has a flow of its own name.
 fn continued_placed_flow(host: &Host, workflow: &Workflow) -> Option<Text> {
     host.placement.continued_flow(workflow).filter(|_| host.flows.get(workflow.name()).is_err())
-}
-
-/// Returns whether `name` means a placed flow. Another member may have placed a flow under the name of one of this host.
-/// The name then means the local flow, which no other host could reach.
-pub(crate) fn is_placed(host: &Host, name: &str) -> bool {
-    host.placement.has_flow(name) && host.flows.get(name).is_err()
 }
 
 pub(crate) fn placement_conflict(message: String, hint: String) -> Problem {

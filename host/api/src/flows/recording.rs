@@ -7,14 +7,14 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::{StreamExt, stream};
-use kailash_core::{Error, Result};
+use kailash_core::Result;
 use kailash_host_base::keys::Scope::Manage;
 use kailash_runtime::recording::Recorder;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{flow_in_path, is_placed, tap::check_may_tap};
+use super::{DeployedFlow, flow_in_path, tap::check_may_tap};
 use crate::{
     access::Visibility::ByWorkflow,
     caller::Caller,
@@ -65,15 +65,7 @@ async fn record(
     check_may_tap(&app.0.host, &caller, &name)?;
 
     let outputs: Vec<String> = from.split_terminator(',').map(str::to_owned).collect();
-    let host = &app.0.host;
-    let control = match outputs.first() {
-        _ if !is_placed(host, &name) => host.flows.control(&name)?,
-        Some(first) => host.placement.control_of(&name, first.split('.').next().unwrap_or_default())?,
-        None => {
-            let error = Error::invalid("recording.placed", "a placed flow is recorded one part at a time");
-            return Err(error.with_hint("choose links that start on this host, with `--from`").into());
-        }
-    };
+    let control = DeployedFlow::named(&app.0.host, &name).control_for_recording(&outputs)?;
     let permit = StreamPermit::acquire(&app, &caller)?;
     let recorder = Recorder::start(control, &outputs, false)?.masking(!unmasked);
     let first = stream::iter([Ok(vec![recorder.header()?])]);

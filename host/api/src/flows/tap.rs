@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::{flow_in_path, is_placed};
+use super::{DeployedFlow, flow_in_path};
 use crate::{
     access::Visibility::ByWorkflow,
     caller::Caller,
@@ -101,10 +101,7 @@ async fn tap(
 
 /// Returns the control of the flow `name`, or of its part that has `node`.
 pub(super) fn control_of(host: &Host, name: &str, node: &str) -> Result<FlowControl, Problem> {
-    if is_placed(host, name) {
-        return Ok(host.placement.control_of(name, node)?);
-    }
-    Ok(host.flows.control(name)?)
+    Ok(DeployedFlow::named(host, name).control_of(node)?)
 }
 
 /// Checks that `caller` may see the items of the flow `name`.
@@ -112,11 +109,6 @@ pub(super) fn check_may_tap(host: &Host, caller: &Caller, name: &str) -> Result<
     // A key that may see nothing learns nothing about the flow either.
     caller.check_may_see_values(false)?;
 
-    let declares_outputs = if is_placed(host, name) {
-        host.placement.definition(name).is_none_or(|flow| flow.document.get("outputs").is_some())
-    } else {
-        let version = host.workflows.version(name, host.flows.get(name)?.version).ok();
-        version.is_none_or(|version| version.workflow.outputs().is_some())
-    };
+    let declares_outputs = DeployedFlow::named(host, name).declares_outputs()?;
     caller.check_may_see_values(declares_outputs)
 }

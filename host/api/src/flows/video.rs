@@ -31,7 +31,7 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{flow_in_path, is_placed, tap::check_may_tap};
+use super::{DeployedFlow, flow_in_path, tap::check_may_tap};
 use crate::{
     access::Visibility::ByWorkflow,
     caller::Caller,
@@ -106,11 +106,7 @@ struct VideoOutput {
 
 impl VideoOutput {
     fn all(host: &Host, flow: &str) -> Result<Vec<Self>> {
-        let controls = if is_placed(host, flow) {
-            host.placement.controls(flow)?
-        } else {
-            vec![host.flows.control(flow)?]
-        };
+        let controls = DeployedFlow::named(host, flow).controls()?;
         let outputs = controls.iter().flat_map(|control| {
             let outputs = control.video_outputs().into_iter();
             outputs.map(|(node, output)| Self { control: control.clone(), node, output })

@@ -5,7 +5,7 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use kailash_core::{Map, Text, format::document_of, secrets::mask_json, subflow, workflow::Document};
+use kailash_core::{Map, Text, secrets::mask_json, subflow, workflow::Document};
 use kailash_graph::{Line, Picture};
 use kailash_host_base::keys::Scope::Read;
 use schemars::JsonSchema;
@@ -15,7 +15,7 @@ use serde_json::{Value as Json, json};
 use super::{VersionQuery, find_version, graph::render, selects_version};
 use crate::{
     access::Visibility::ByWorkflow,
-    flows::{flow_in_path, is_placed},
+    flows::{DeployedFlow, flow_in_path},
     path::{PathParams, parse_query},
     problem::Problem,
     route::Route,
@@ -163,10 +163,6 @@ async fn of_flow(
     params: Result<Query<OpenQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let OpenQuery { open } = parse_query(params)?;
-    let host = &app.0.host;
-    let document = match host.placement.definition(&name).filter(|_| is_placed(host, &name)) {
-        Some(flow) => document_of(&flow.document)?,
-        None => host.workflows.version(&name, host.flows.get(&name)?.version)?.workflow.document().clone(),
-    };
+    let document = DeployedFlow::named(&app.0.host, &name).document()?;
     json_response(StatusCode::OK, &GraphLayout::folded(&app, &document, &open).await?)
 }
