@@ -14,6 +14,7 @@ mod idle;
 mod needs_redis;
 mod options;
 mod qos;
+mod reads;
 mod reload;
 mod remote_links;
 mod replicas;

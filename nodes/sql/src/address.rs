@@ -12,7 +12,7 @@
 use std::fmt;
 
 use kailash_core::{
-    Error, Result,
+    Error, Result, Value,
     node::{Context, Role},
 };
 use kailash_nodes_kit::{
@@ -24,6 +24,8 @@ use kailash_nodes_kit::{
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
+
+use crate::verbs::is_sqlite_read;
 
 /// The address of a database in a config.
 #[derive(Clone, JsonSchema)]
@@ -103,6 +105,13 @@ impl Address {
     /// Returns whether this is a literal address of an in-memory database.
     pub(crate) fn is_memory(&self) -> bool {
         matches!(self, Self::Plain(text) if matches!(DatabaseLocation::parse(text), Ok(DatabaseLocation::Memory)))
+    }
+
+    /// Returns whether `query` can only read at this address, even over a connection that allows writes.
+    pub(crate) fn can_only_read(&self, query: Option<&Value>) -> bool {
+        let (Self::Plain(text), Some(Value::Str(query))) = (self, query) else { return false };
+        let location = DatabaseLocation::parse(text);
+        matches!(location, Ok(DatabaseLocation::File(_) | DatabaseLocation::Memory)) && is_sqlite_read(query)
     }
 }
 

@@ -212,6 +212,10 @@ impl NodeType for AsyncSqlDatabase {
         }
     }
 
+    fn only_reads(&self, constants: &Inputs) -> bool {
+        self.address().is_ok_and(|address| address.can_only_read(constants.get(In::QUERY)))
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let address = self.address()?;
         let format =

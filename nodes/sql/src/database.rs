@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Result,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Effect, NodeType, Output, Setup, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Output, Setup, Spec},
     validate::Issue,
 };
 use kailash_nodes_kit::{
@@ -51,7 +51,8 @@ pub struct SqlDatabase {
     /// share `sqlite::memory:` until the host restarts. By default TLS is used only if the server offers it, and the
     /// certificate is not verified. Append `?sslmode=verify-full` for a remote server.
     connection_string: Address,
-    /// Whether the database rejects all writes. A read-only node may run again after a crash.
+    /// Whether the database rejects all writes. A read-only node may run again after a crash, and in a flow it waits for no
+    /// disk. A `SELECT` on a `sqlite:` address in the config does not wait either.
     #[serde(default)]
     read_only: bool,
     /// The maximum number of connections to this database. Nodes with the same connection string and size share a pool.
@@ -152,6 +153,10 @@ impl NodeType for SqlDatabase {
 
     fn poll_fields(&self) -> Option<&'static [&'static str]> {
         self.poll.as_ref().map(|_| poll::FIELDS)
+    }
+
+    fn only_reads(&self, constants: &Inputs) -> bool {
+        self.read_only || self.connection_string.can_only_read(constants.get(In::QUERY))
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

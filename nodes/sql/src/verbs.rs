@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use kailash_core::{Error, Result};
 
-use crate::tokens::SqlToken;
+use crate::tokens::{Dialect, SqlToken, scan};
 
 /// The blocks of MySQL that close with `END` and their keyword. Their start is not counted, because `IF` and `REPEAT` are
 /// also functions.
@@ -66,6 +66,20 @@ pub(crate) fn words<'a>(
 /// Returns whether `word` starts an insert, update or delete wherever it occurs.
 pub(crate) fn is_write_verb(word: &str) -> bool {
     ["insert", "update", "delete", "merge"].iter().any(|verb| word.eq_ignore_ascii_case(verb))
+}
+
+/// Returns whether SQLite cannot change anything with the statement `text`.
+///
+/// No such rule holds for a server, where a `SELECT` may call a function that writes.
+pub(crate) fn is_sqlite_read(text: &str) -> bool {
+    let tokens = scan(text, Dialect::Sqlite);
+    let mut words = words(text, &tokens);
+    match words.next().unwrap_or_default().to_ascii_lowercase().as_str() {
+        "select" | "values" => true,
+        // `INTO` finds `REPLACE INTO`, whose verb is also the name of a function.
+        "with" => !words.any(|word| is_write_verb(word) || word.eq_ignore_ascii_case("into")),
+        _ => false,
+    }
 }
 
 /// Returns whether the main verb inserts, updates or deletes rows.

@@ -60,6 +60,10 @@ impl NodeType for DocumentProcessor {
             .effect(Effect::Idempotent)
     }
 
+    fn only_reads(&self, _: &Inputs) -> bool {
+        true
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let counts = self.extract_metadata;

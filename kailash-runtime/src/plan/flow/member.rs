@@ -41,9 +41,11 @@ pub(crate) struct FlowMember {
     pub(crate) inputs: Inputs,
     pub(crate) options: NodeOptions,
     pub(crate) flow: FlowOptions,
-    /// Whether the node has externally visible effects.
+    /// Whether its outputs depend only on its items.
+    pub(crate) is_pure: bool,
+    /// Whether it changes something that a crash does not take back. A node that only reads does not.
     pub(crate) has_effects: bool,
-    /// Whether those effects may reach beyond its host.
+    /// Whether its calls may reach beyond its host, even if they only read.
     pub(crate) acts_outside: bool,
     /// Whether it works on files of its host, and not with a peer, for which a file would be a certificate.
     pub(crate) works_on_files: bool,
@@ -205,7 +207,8 @@ impl FlowGraph<'_> {
         let replicas = self.replica_count(index, &flow, &ports, form.as_ref())?;
         let split_outputs = split_outputs(workflow, index, &self.links)?;
         let is_stand_in = self.stand_ins.contains(&node.id);
-        let has_effects = node.config.effect != Effect::Pure;
+        let is_pure = node.config.effect == Effect::Pure;
+        let has_effects = !node.config.only_reads(&without_ports(&inputs, &ports));
         let writes_files = node.registered.roles().find(&|role| role == Role::WriteFile).is_some();
         Ok(FlowMember {
             replicas: if is_stand_in { 1 } else { replicas },
@@ -231,8 +234,9 @@ impl FlowGraph<'_> {
             inputs,
             options: node.options.clone(),
             flow,
+            is_pure,
             has_effects,
-            acts_outside: has_effects && node.registered.reaches_outside(),
+            acts_outside: !is_pure && node.registered.reaches_outside(),
             works_on_files: !spec.has_peer && workflow.uses_files(index),
             writes_files,
             writes_time: writes_files && node.config.reads_time,
@@ -380,6 +384,15 @@ impl FlowGraph<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns `inputs` without the values at `ports`, which items replace.
+fn without_ports(inputs: &Inputs, ports: &[usize]) -> Inputs {
+    let mut constants = inputs.clone();
+    for port in ports {
+        constants.take(*port);
+    }
+    constants
 }
 
 /// Returns the file that `node` writes, by the `values` of its inputs. A node with two paths transfers files instead.

@@ -166,6 +166,10 @@ impl NodeType for CsvReader {
         self.follow
     }
 
+    fn only_reads(&self, _: &Inputs) -> bool {
+        true
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let settings = self.settings();

@@ -130,6 +130,10 @@ impl NodeType for FileDiscovery {
         Ok(())
     }
 
+    fn only_reads(&self, _: &Inputs) -> bool {
+        true
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let this = self.clone();

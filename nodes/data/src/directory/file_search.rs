@@ -95,6 +95,10 @@ impl NodeType for FileSearch {
         Ok(())
     }
 
+    fn only_reads(&self, _: &Inputs) -> bool {
+        true
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let this = self.clone();

@@ -115,6 +115,10 @@ impl NodeType for DirectoryReader {
         self.watch
     }
 
+    fn only_reads(&self, _: &Inputs) -> bool {
+        true
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let this = *self;

@@ -90,6 +90,10 @@ impl NodeType for JsonLinesReader {
         self.follow
     }
 
+    fn only_reads(&self, _: &Inputs) -> bool {
+        true
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let max_bytes = self.max_bytes;

@@ -49,6 +49,10 @@ impl NodeType for JsonReader {
         true
     }
 
+    fn only_reads(&self, _: &Inputs) -> bool {
+        true
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let max_bytes = self.max_bytes;

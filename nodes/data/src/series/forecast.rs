@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Map, Result, Text, Value,
     expr::PartialExpr,
-    node::{Body, BuildContext, Context, Effect, NodeType, Role, Setup, Spec, StateSetting},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Role, Setup, Spec, StateSetting},
     ports, value,
 };
 use kailash_insights::forecast::{Calendar, ForecastError, SeriesHistory, point_count};
@@ -105,6 +105,10 @@ impl NodeType for Forecast {
     }
 
     fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
+    fn only_reads(&self, _: &Inputs) -> bool {
         true
     }
 

@@ -94,6 +94,10 @@ impl NodeType for Lookup {
         true
     }
 
+    fn only_reads(&self, _: &Inputs) -> bool {
+        self.source.as_ref().is_some_and(TableSource::only_reads)
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let mut key = KeyReader::new(Some(&self.key))?;
         key.is_matched = true;

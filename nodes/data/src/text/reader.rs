@@ -104,6 +104,10 @@ impl NodeType for TextReader {
         self.follow
     }
 
+    fn only_reads(&self, _: &Inputs) -> bool {
+        true
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let max_bytes = self.max_bytes;

@@ -91,6 +91,10 @@ impl NodeType for EdgeModelNode {
         self.model.validate().map_err(|error| error.at("model"))
     }
 
+    fn only_reads(&self, constants: &Inputs) -> bool {
+        matches!(constants.get(In::OPERATION).and_then(Value::as_str), Some("read" | "query" | "count"))
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let mut service = ModelService::of(cx.services)?;
         if let Some(address) = &self.connection_string {

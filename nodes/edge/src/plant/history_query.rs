@@ -60,6 +60,10 @@ impl NodeType for HistoryQuery {
         true
     }
 
+    fn only_reads(&self, _: &Inputs) -> bool {
+        true
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let history = cx.services.require::<History>("history")?.clone();
         let zone = time_zone(self.timezone.as_deref())?;

@@ -58,6 +58,10 @@ macro_rules! request_config {
             /// `Idempotency-Key` or the request only reads.
             #[serde(default)]
             idempotent: bool,
+            /// Whether the request changes nothing at the server, which its method does not prove. It implies
+            /// `idempotent`. A flow then waits for no disk between requests, and may repeat many of them after a crash.
+            #[serde(default)]
+            read_only: bool,
             /// A PEM file with the certificate of the server or of its CA, for devices with self-signed certificates.
             /// No other server is then trusted. Defaults to the certificates that the machine trusts, or those in the
             /// file that `SSL_CERT_FILE` names.

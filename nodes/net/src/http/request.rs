@@ -118,6 +118,7 @@ impl NodeType for HttpRequest {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        self.idempotent |= self.read_only;
         setup.honours_key = self.idempotent;
         if let Some(poll) = &self.poll {
             self.checked_poll = Some(poll.configure(setup)?);
@@ -146,6 +147,10 @@ impl NodeType for HttpRequest {
 
     fn poll_fields(&self) -> Option<&'static [&'static str]> {
         self.poll.as_ref().map(|_| poll::FIELDS)
+    }
+
+    fn only_reads(&self, _: &Inputs) -> bool {
+        self.read_only
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

@@ -1,17 +1,54 @@
 //! Tests of config validation and of the effects that the SQL nodes declare.
 
-use kailash_core::{Registry, Value, node::Effect, value};
+use kailash_core::{NodeConfig, Registry, Value, node::Effect, value};
 use kailash_nodes_kit::seconds;
 
 use crate::register;
 
-fn configure(name: &str, config: &Value) -> Result<(Effect, bool), Vec<String>> {
+fn node_config(name: &str, config: &Value) -> Result<NodeConfig, Vec<String>> {
     let mut registry = Registry::new();
     register(&mut registry).unwrap();
     let nesting = kailash_core::validate::Nesting::default();
     let node = registry.get(name).unwrap().configure(config.as_map().unwrap(), &registry, &nesting);
-    node.map(|node| (node.effect, node.honours_key))
-        .map_err(|issues| issues.iter().map(|issue| issue.code.to_string()).collect())
+    node.map_err(|issues| issues.iter().map(|issue| issue.code.to_string()).collect())
+}
+
+fn configure(name: &str, config: &Value) -> Result<(Effect, bool), Vec<String>> {
+    node_config(name, config).map(|node| (node.effect, node.honours_key))
+}
+
+fn only_reads(name: &str, config: &Value) -> bool {
+    let node = node_config(name, config).unwrap();
+    node.only_reads(&node.inputs.iter().cloned().collect())
+}
+
+#[test]
+fn query_of_sqlite_only_reads() {
+    for (query, is_read) in [
+        ("select * from t where id = ?", true),
+        ("/* delete */ VALUES (1)", true),
+        ("with a as (select replace(name, 'update', '') from t) select * from a", true),
+        ("with show as (select 1) delete from t", false),
+        ("with a as (select 1) replace into t select * from a", false),
+        ("insert into t select 1 returning id", false),
+        ("vacuum into (select 'copy.db')", false),
+        ("pragma user_version = 2", false),
+    ] {
+        let config = value!({"connection_string": "sqlite:a.db", "query": query});
+        assert_eq!(only_reads("SQLDatabase", &config), is_read, "{query}");
+        assert_eq!(only_reads("AsyncSQLDatabase", &config), is_read, "{query}");
+    }
+    assert!(!only_reads("SQLDatabase", &value!({"connection_string": "sqlite:a.db"})));
+}
+
+#[test]
+fn query_of_a_server_only_reads_if_the_server_refuses_writes() {
+    for address in ["postgres://u@h/d", "mysql://u@h/d", "env:DATABASE_URL"] {
+        for read_only in [false, true] {
+            let config = value!({"connection_string": address, "query": "select nextval('s')", "read_only": read_only});
+            assert_eq!(only_reads("SQLDatabase", &config), read_only, "{address}");
+        }
+    }
 }
 
 #[test]

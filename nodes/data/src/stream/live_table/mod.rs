@@ -76,6 +76,22 @@ pub(super) enum TableSource {
     Node { config: Box<NodeConfig>, requires: Vec<Requirement>, output: Path, file: Option<String> },
 }
 
+impl TableSource {
+    /// Returns whether it is known that getting the rows changes nothing.
+    pub(super) fn only_reads(&self) -> bool {
+        match self {
+            Self::Rows(_) => true,
+            Self::Node { config, .. } => config.only_reads(&inputs_of(config)),
+        }
+    }
+}
+
+/// Returns the inputs with which the node of a table is called.
+fn inputs_of(config: &NodeConfig) -> Inputs {
+    let values = config.ports.inputs.iter().zip(&config.inputs);
+    values.map(|(input, value)| value.clone().or_else(|| input.default.clone())).collect()
+}
+
 impl TableConfig {
     /// Validates the source as any node is, including by the node policy. Returns `None` after it has reported issues.
     pub(super) fn configure(&self, setup: &mut Setup<'_>) -> Result<Option<TableSource>> {
@@ -209,12 +225,9 @@ impl<T> LiveTable<T> {
                 let names: Vec<Text> = ports.inputs.iter().map(|input| input.name.clone()).collect();
                 let body =
                     config.build(&BuildContext { services: cx.services, node: cx.node, inputs: &names })?;
-                let values = ports.inputs.iter().zip(&config.inputs);
                 table.reader = Some(Arc::new(TableReader {
                     body: body.whole.ok_or_else(not_a_reader)?,
-                    inputs: values
-                        .map(|(input, value)| value.clone().or_else(|| input.default.clone()))
-                        .collect(),
+                    inputs: inputs_of(config),
                     outputs: Arc::clone(&ports.outputs),
                     output: output.clone(),
                 }));

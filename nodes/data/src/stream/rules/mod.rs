@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use kailash_core::{
     Kind, Map, Result, Text, Value,
     expr::PartialExpr,
-    node::{Body, BuildContext, Context, NodeType, Role, Setup, Spec, StateSetting},
+    node::{Body, BuildContext, Context, Inputs, NodeType, Role, Setup, Spec, StateSetting},
     ports,
 };
 
@@ -117,6 +117,10 @@ impl NodeType for Rules {
 
     fn always_emits(&self, _: &str) -> bool {
         true
+    }
+
+    fn only_reads(&self, _: &Inputs) -> bool {
+        self.source.as_ref().is_some_and(TableSource::only_reads)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

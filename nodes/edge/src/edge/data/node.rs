@@ -3,7 +3,7 @@
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Retry, Value,
     import::{SdkConfig, SdkNode},
-    node::{Body, BuildContext, Context, Effect, NodeType, Output, Setup, Spec},
+    node::{Body, BuildContext, Context, Effect, Inputs, NodeType, Output, Setup, Spec},
     ports,
 };
 use kailash_edge::{
@@ -191,6 +191,10 @@ impl NodeType for EdgeData {
 
     fn fail_on_error(&self) -> Option<bool> {
         self.fail_on_error
+    }
+
+    fn only_reads(&self, constants: &Inputs) -> bool {
+        matches!(constants.get(In::ACTION).and_then(Value::as_str), Some("read" | "list" | "conflicts"))
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

@@ -3,7 +3,7 @@
 use kailash_core::{
     Kind, Result, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Effect, NodeType, Output, Setup, Spec},
+    node::{Body, BuildContext, Effect, Inputs, NodeType, Output, Setup, Spec},
     ports,
     validate::Issue,
 };
@@ -154,6 +154,10 @@ impl NodeType for EdgeStateMachine {
 
     fn fail_on_error(&self) -> Option<bool> {
         self.fail_on_error
+    }
+
+    fn only_reads(&self, constants: &Inputs) -> bool {
+        constants.get(In::OPERATION).and_then(Value::as_str) == Some("get")
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

@@ -49,7 +49,7 @@ request_config! {
         #[serde(default)]
         flatten_response: bool,
         #[serde(skip)]
-        read_only: bool,
+        rejects_mutations: bool,
     }
 }
 
@@ -96,6 +96,7 @@ impl NodeType for GraphQl {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        self.idempotent |= self.read_only;
         setup.honours_key = self.idempotent;
         self.send_options().validate(setup);
         self.bound_url = crate::http::config::bind_auth(setup, self.auth.as_ref(), "endpoint", parse_url);
@@ -103,18 +104,22 @@ impl NodeType for GraphQl {
             setup.issues.push(Issue::from_error(&error.at("endpoint")).in_config());
         }
         let query = setup.config.get("query").and_then(Value::as_str);
-        self.read_only = self.pagination.is_some();
+        self.rejects_mutations = self.read_only || self.pagination.is_some();
         if let Some(query) = query {
             match self.check_query(query) {
-                Ok(read_only) => self.read_only |= read_only,
+                Ok(has_only_queries) => self.rejects_mutations |= has_only_queries,
                 Err(error) => setup.issues.push(Issue::from_error(&error).in_config()),
             }
         }
-        if self.read_only {
+        if self.rejects_mutations {
             setup.effect = Effect::Idempotent;
         }
         setup.issues.extend(self.pagination.iter().flat_map(ConnectionPages::issues));
         Ok(())
+    }
+
+    fn only_reads(&self, _: &Inputs) -> bool {
+        self.read_only
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
@@ -123,7 +128,7 @@ impl NodeType for GraphQl {
             endpoint: parse_url(&self.endpoint)?,
             raise_for_errors: self.raise_for_errors,
             idempotent: self.idempotent,
-            read_only: self.read_only,
+            rejects_mutations: self.rejects_mutations,
             flatten: self.flatten_response,
             auth: self.send_options().input_auth(Self::spec().ports.inputs.len())?,
         });
@@ -194,7 +199,7 @@ pub(super) struct GraphQlService {
     endpoint: Url,
     raise_for_errors: bool,
     idempotent: bool,
-    read_only: bool,
+    rejects_mutations: bool,
     flatten: bool,
     /// The authentication that reads its secrets from inputs, if any.
     auth: Option<InputAuth>,
@@ -215,10 +220,10 @@ impl GraphQlService {
                     "subscriptions are not supported, because an HTTP request has only one response";
                 return Err(Error::invalid("graphql.subscription", message).at("query"));
             }
-            OperationType::Mutation if self.read_only => {
+            OperationType::Mutation if self.rejects_mutations => {
                 let message = "the node is configured as read-only and cannot execute a mutation";
                 return Err(Error::invalid("graphql.mutation", message)
-                    .with_hint("remove `query` and `pagination` from the config if runs supply mutations")
+                    .with_hint("remove `query`, `pagination` and `read_only` from the config if runs supply mutations")
                     .at("query"));
             }
             OperationType::Mutation | OperationType::Query => {}

@@ -135,6 +135,9 @@ impl NodeType for InfluxDbWriter {
                 Error::invalid("http.request", "a point may always be written again").at("idempotent")
             );
         }
+        if self.read_only {
+            return Err(Error::invalid("http.request", "this node writes points").at("read_only"));
+        }
         self.send_options().validate(setup);
         self.bound_url = bind_auth(setup, self.auth.as_ref(), "url", parse_url);
         self.layout()?;

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use kailash_core::{
     Kind, Result, Text, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Effect, NodeType, Output, Role, Setup, Spec},
+    node::{Body, BuildContext, Effect, Inputs, NodeType, Output, Role, Setup, Spec},
     validate::Issue,
 };
 use kailash_nodes_kit::output_form::OutputForm;
@@ -101,6 +101,7 @@ impl NodeType for RateLimitedApi {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        self.idempotent |= self.read_only;
         setup.honours_key = self.idempotent;
         self.send_options().validate(setup);
         check_url(setup);
@@ -139,6 +140,10 @@ impl NodeType for RateLimitedApi {
             "wait_on_rate_limit",
             "wrapped_node",
         ])
+    }
+
+    fn only_reads(&self, _: &Inputs) -> bool {
+        self.read_only
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

@@ -124,6 +124,7 @@ impl NodeType for RestClient {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        self.idempotent |= self.read_only;
         setup.honours_key = self.idempotent;
         self.send_options().validate(setup);
         if self.base_url.is_none() && self.outputs.is_sdk() {
@@ -155,6 +156,10 @@ impl NodeType for RestClient {
             setup.issues.extend(pagination.issues());
         }
         Ok(())
+    }
+
+    fn only_reads(&self, _: &Inputs) -> bool {
+        self.read_only
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

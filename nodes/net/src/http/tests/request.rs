@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use kailash_core::{
-    ErrorKind, Map, Registry, Result, Retry, Services, Value, node::Effect, testing::NodeTest, value,
+    ErrorKind, Map, Registry, Result, Retry, Services, Value,
+    node::{Effect, Inputs},
+    testing::NodeTest,
+    value,
 };
 use wiremock::{
     Mock, MockServer, ResponseTemplate,
@@ -391,6 +394,11 @@ fn request_is_effectful_and_repeatable_only_if_idempotent() {
         let node = configure(config).unwrap();
         assert_eq!((node.effect, node.honours_key), (Effect::Effectful, honours_key));
     }
+    let read = configure(value!({"read_only": true})).unwrap();
+    assert!(read.honours_key);
+    assert!(read.only_reads(&Inputs::new()));
+    let get = configure(value!({"method": "GET", "idempotent": true})).unwrap();
+    assert!(!get.only_reads(&get.inputs.iter().cloned().collect()), "a GET can switch a relay");
     let issues =
         configure(value!({"verify_ssl": false, "timeout": 0, "method": "BREW", "auth_type": "digest"}))
             .unwrap_err();
