@@ -84,7 +84,7 @@ impl Wakes {
         self.held_since = Some(now.steady);
         cx.warn("state.waiting", 1, || {
             let message = format!(
-                "windows and alarms are overdue, and wait for the items of `{}`, which a broker or another process holds",
+                "results are overdue, and wait for the items of `{}`, which a broker or another process holds",
                 sources.join("`, `")
             );
             Error::invalid("state.waiting", message)

@@ -27,7 +27,11 @@ use kailash_nodes_kit::field::ITEM;
 
 use self::queue::TimeQueue;
 pub(super) use self::queue::WAITING_PREFIX;
-use super::{Key, KeyedSettings, Micros, TimeBase};
+use super::{
+    Key, KeyedSettings, Micros, TimeBase,
+    timeline::{Moment, TimerWait},
+    wakes::Wakes,
+};
 
 /// By how much an item may arrive after a later one of another source. It is short, because people wait for a machine.
 const MAX_OVERTAKING: Duration = Duration::from_millis(200);
@@ -46,11 +50,19 @@ pub(super) struct InTimeOrder {
     /// For each lane, the time before which no further item is expected.
     reached: Vec<Micros>,
     memory: Option<Reservation>,
+    wakes: Wakes,
 }
 
 impl InTimeOrder {
     pub(super) fn new(stage: Box<dyn Stage>, settings: KeyedSettings) -> Self {
-        Self { stage, settings, queue: TimeQueue::default(), reached: Vec::new(), memory: None }
+        Self {
+            stage,
+            settings,
+            queue: TimeQueue::default(),
+            reached: Vec::new(),
+            memory: None,
+            wakes: Wakes::default(),
+        }
     }
 
     /// Returns the time of an `item` that follows one at `previous`, or `None` if the stage will fail it.
@@ -161,11 +173,13 @@ impl Stage for InTimeOrder {
 
     fn next_wake(&mut self, cx: &Context) -> Option<Duration> {
         if self.queue.is_empty() {
+            self.wakes = Wakes::default();
             return self.stage.next_wake(cx);
         }
         if self.queue.has_item_until(self.limit(cx)) {
             return Some(Duration::ZERO);
         }
+        self.wakes.watch(TimerWait::ForUpstream, &Moment::in_process(cx), cx);
 
         let behind_queue = self.behind_queue(cx);
         Some(self.stage.next_wake(&behind_queue).unwrap_or(LOOK_INTERVAL).min(LOOK_INTERVAL))

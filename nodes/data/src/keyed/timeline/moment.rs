@@ -1,7 +1,7 @@
 //! The present of the machine, and how far the input of a stage is behind it.
 
 use kailash_core::{
-    exec::ClockReading,
+    exec::{ClockReading, Monotonic},
     node::{Context, Reach, Upstream},
 };
 
@@ -46,6 +46,16 @@ impl<'c> Moment<'c> {
         Self {
             steady: reading.steady.unix_micros(),
             wall: reading.wall.unix_micros(),
+            upstream: cx.upstream(),
+        }
+    }
+
+    /// Returns the present for a wait that is not stored, so that its steady time may begin with the process.
+    pub(in crate::keyed) fn in_process(cx: &'c Context) -> Self {
+        let elapsed = cx.clock().monotonic().saturating_since(Monotonic::default());
+        Self {
+            steady: Micros::try_from(elapsed.as_micros()).unwrap_or(Micros::MAX),
+            wall: cx.clock().now().unix_micros(),
             upstream: cx.upstream(),
         }
     }
