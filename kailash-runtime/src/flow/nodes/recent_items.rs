@@ -9,7 +9,8 @@ use std::{
 };
 
 use kailash_core::{
-    Value,
+    Size, Value,
+    columns::segments,
     exec::{Clock, Monotonic, Timestamp},
     locks::MutexExt,
     node::Item,
@@ -21,7 +22,10 @@ const CAPACITY: usize = 5;
 /// The time that each kept item costs. A node that emits faster keeps a sample, so that its speed does not suffer.
 const MICROS_PER_ITEM: u64 = 100_000;
 
-/// An item as it is kept: masked and cut to about a kilobyte, so that it holds no picture or other large value.
+/// The size up to which a value is kept whole, so that nothing is copied unless someone looks.
+const MAX_WHOLE_BYTES: u64 = 4096;
+
+/// An item as it is shown: masked and cut to about a kilobyte.
 #[derive(Clone)]
 pub(in crate::flow) struct RecentItem {
     pub(in crate::flow) port: usize,
@@ -31,7 +35,8 @@ pub(in crate::flow) struct RecentItem {
 
 #[derive(Default)]
 pub(in crate::flow) struct RecentItems {
-    items: Mutex<VecDeque<RecentItem>>,
+    /// Each item with whether it is still whole.
+    items: Mutex<VecDeque<(RecentItem, bool)>>,
     /// The monotonic time up to which the kept items have used the allowance, in microseconds.
     paid_until: AtomicU64,
 }
@@ -50,22 +55,39 @@ impl RecentItems {
 
         let at = clock.now();
         let mut kept = self.items.locked();
-        kept.extend(newest.iter().map(|item| RecentItem { port, at, value: item.value.preview() }));
+        for Item { value, .. } in newest {
+            let is_whole = is_small(value);
+            let value = if is_whole { value.clone() } else { value.preview() };
+            kept.push_back((RecentItem { port, at, value }, is_whole));
+        }
         let surplus = kept.len().saturating_sub(CAPACITY);
         kept.drain(..surplus);
     }
 
     /// Returns the kept items, oldest first.
     pub(in crate::flow) fn list(&self) -> Vec<RecentItem> {
-        self.items.locked().iter().cloned().collect()
+        let kept = self.items.locked().clone();
+        let shown = |(mut item, is_whole): (RecentItem, bool)| {
+            if is_whole {
+                item.value = item.value.preview();
+            }
+            item
+        };
+        kept.into_iter().map(shown).collect()
     }
+}
+
+/// A row of a table counts as large, because it keeps all rows of its batch in memory.
+fn is_small(value: &Value) -> bool {
+    let is_row = segments(std::slice::from_ref(value)).any(|segment| segment.batch.is_some());
+    !is_row && Size::of(value, MAX_WHOLE_BYTES).bytes <= MAX_WHOLE_BYTES
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use kailash_core::{Size, exec::ManualClock};
+    use kailash_core::exec::ManualClock;
 
     use super::*;
 
@@ -96,9 +118,20 @@ mod tests {
     }
 
     #[test]
+    fn small_item_is_kept_without_a_copy_and_shown_masked() {
+        let recent = RecentItems::default();
+        let value = kailash_core::value!({"password": "hunter2"});
+        recent.record(0, &[value.clone().into()], &ManualClock::default());
+
+        assert_eq!(recent.items.locked()[0].0.value, value);
+        assert_eq!(recent.list()[0].value, value.preview());
+        assert_ne!(value.preview(), value);
+    }
+
+    #[test]
     fn picture_is_not_kept() {
         let recent = RecentItems::default();
         recent.record(0, &[Value::bytes(vec![0_u8; 8 << 20]).into()], &ManualClock::default());
-        assert!(Size::of(&recent.list()[0].value, u64::MAX).bytes < 2048);
+        assert!(Size::of(&recent.items.locked()[0].0.value, u64::MAX).bytes < 2048);
     }
 }
