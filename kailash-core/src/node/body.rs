@@ -12,7 +12,8 @@
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use super::{
-    Context, Inputs, Outcome, Outputs, PeerCheck, Scope, SourceFactory, Stage, StageFactory, Warmup,
+    Context, Inputs, ItemBatch, Outcome, Outputs, PeerCheck, Scope, SourceFactory, Stage, StageFactory,
+    Warmup,
 };
 use crate::{Result, Text, Value, columns::Columns, exec::Timestamp};
 
@@ -36,11 +37,11 @@ pub trait Run: Send + Sync {
         None
     }
 
-    /// Returns the first output of a body that is adapted [per batch](StreamAdapter::PerBatch), as [`Run::run`] would for
-    /// a list of one `item`. A flow thus saves a copy of the inputs and two lists for each item. After `None`, it calls
-    /// [`Run::run`]. Not a stable interface.
+    /// The fast path of a flow for a body that is adapted [per batch](StreamAdapter::PerBatch), and that changes or drops
+    /// each item. It works through `batch` with the results that [`Run::run`] has for a list of each item alone. After
+    /// `None`, the flow calls [`Run::run`]. Not a stable interface.
     #[doc(hidden)]
-    fn run_item(&self, _item: &Value, _inputs: &Inputs, _cx: &Context) -> Option<Result<Vec<Value>>> {
+    fn run_items(&self, _batch: &mut ItemBatch, _inputs: &Inputs, _cx: &Context) -> Option<Result<()>> {
         None
     }
 
@@ -63,8 +64,8 @@ impl Run for BoundedRun {
         self.0.run(inputs, cx)
     }
 
-    fn run_item(&self, item: &Value, inputs: &Inputs, cx: &Context) -> Option<Result<Vec<Value>>> {
-        self.0.run_item(item, inputs, cx)
+    fn run_items(&self, batch: &mut ItemBatch, inputs: &Inputs, cx: &Context) -> Option<Result<()>> {
+        self.0.run_items(batch, inputs, cx)
     }
 
     fn run_columns(&self, columns: &Columns, inputs: Inputs, cx: &Context) -> Option<Columns> {

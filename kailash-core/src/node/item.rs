@@ -1,8 +1,9 @@
 //! Items: the values that flow over stream connections, with their metadata.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use crate::{Map, Value, exec::Timestamp};
+use super::Context;
+use crate::{Map, Result, Value, exec::Timestamp};
 
 /// A value in a stream, with its origin and metadata.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,6 +23,42 @@ pub struct Origin {
     pub id: u64,
     /// The time at which the item was created.
     pub at: Timestamp,
+}
+
+/// The items that a flow gives a pure body at once. The body owns them, so it changes a value without copying it.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct ItemBatch {
+    /// The items that the body has yet to work on. After an error, the first is the one that has failed.
+    pub open: VecDeque<Item>,
+    /// The results so far.
+    pub done: Vec<Item>,
+}
+
+impl ItemBatch {
+    /// Lets `step` change the value of each open item, and keeps those for which it returns true. It also gets the index of
+    /// the item in the stream of `cx`.
+    ///
+    /// # Errors
+    /// The first error of `step`, which must leave that value as it was.
+    pub fn retain(
+        &mut self,
+        cx: &Context,
+        mut step: impl FnMut(&mut Value, usize) -> Result<bool>,
+    ) -> Result<()> {
+        self.done.reserve(self.open.len());
+        let mut index = cx.first_index(0);
+        while let Some(item) = self.open.front_mut() {
+            let is_kept = step(&mut item.value, index)?;
+            index = cx.first_index(1) + 1;
+            if let Some(item) = self.open.pop_front()
+                && is_kept
+            {
+                self.done.push(item);
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Item {

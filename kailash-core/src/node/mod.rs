@@ -32,7 +32,7 @@ pub use claim::Claim;
 pub use context::{Context, RunScope, StreamProgress, UnitKey};
 pub use failure_report::FailureReport;
 pub use inputs::Inputs;
-pub use item::{Item, Origin};
+pub use item::{Item, ItemBatch, Origin};
 pub use keyed_state::{KeyState, KeyedState};
 pub use local_device::LocalDevice;
 pub use outcome::{Outcome, Wake, Woken};

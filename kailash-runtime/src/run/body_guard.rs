@@ -8,9 +8,9 @@ use std::{
 };
 
 use kailash_core::{
-    Error, Result, Value,
+    Error, Result,
     expr::EvaluationTime,
-    node::{BoxFuture, Context, Inputs, Outcome, Run, UnitKey},
+    node::{BoxFuture, Context, Inputs, ItemBatch, Outcome, Run, UnitKey},
 };
 
 use crate::plan::UnitPlan;
@@ -26,15 +26,15 @@ pub(crate) fn call_body(body: &dyn Run, inputs: Inputs, cx: &Context) -> Result<
     catch_panic(|| body.run(inputs, cx))
 }
 
-/// Like [`call_body`], through [`Run::run_item`].
-pub(crate) fn call_body_with_item(
+/// Like [`call_body`], through [`Run::run_items`].
+pub(crate) fn call_body_with_items(
     body: &dyn Run,
-    item: &Value,
+    batch: &mut ItemBatch,
     inputs: &Inputs,
     cx: &Context,
-) -> Option<Result<Vec<Value>>> {
+) -> Option<Result<()>> {
     let _now = EvaluationTime::set(cx.logical_time());
-    catch_panic(|| body.run_item(item, inputs, cx).transpose()).transpose()
+    catch_panic(|| body.run_items(batch, inputs, cx).transpose()).transpose()
 }
 
 /// The error for a body that suspends although its inputs are not retained for the wakeup.

@@ -40,7 +40,7 @@ mod warning_log;
 pub(crate) use attempt::{in_doubt_error, jitter, limit_retry, timeout_error};
 #[cfg(feature = "redis")]
 pub(crate) use body_guard::BodyFuture;
-pub(crate) use body_guard::{call_body, call_body_with_item, cannot_suspend_error, catch_panic};
+pub(crate) use body_guard::{call_body, call_body_with_items, cannot_suspend_error, catch_panic};
 pub(crate) use driver::{Run, StopReason};
 pub(crate) use engine::{ComputeMode, Engine};
 pub use error::{NodeError, RunError, Unfinished};

@@ -166,6 +166,10 @@ impl Drop for LinkProducer {
 pub(in crate::flow) struct LinkConsumer(Arc<MemoryLink>);
 
 impl LinkConsumer {
+    pub(in crate::flow) fn is_empty(&self) -> bool {
+        self.0.len() == 0
+    }
+
     pub(in crate::flow) fn new(link: &Arc<MemoryLink>) -> Self {
         link.state.locked().consumers += 1;
         Self(Arc::clone(link))

@@ -2,49 +2,53 @@
 //!
 //! Its outputs inherit the item's id, time and metadata.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Instant,
-};
-
 use kailash_core::{
     Error, Result, Value,
-    node::{CallLimits, Context, Item, Outcome, StreamAdapter, Wake, Whole, Woken},
+    node::{CallLimits, Context, Inputs, Item, ItemBatch, Outcome, StreamAdapter, Wake, Whole, Woken},
 };
 
-use super::thread_placement::CallCost;
 use crate::{
-    plan::FlowMember,
-    run::{call_body, call_body_with_item, cannot_suspend_error, catch_panic, timeout_error},
+    plan::{FlowMember, StreamForm},
+    run::{call_body, call_body_with_items, cannot_suspend_error, catch_panic, timeout_error},
     schedule::too_many_outputs_error,
 };
 
 /// A whole-value body that is called with stream items.
 pub(in crate::flow) struct AdaptedBody<'p> {
     pub(in crate::flow) plan: &'p FlowMember,
-    pub(in crate::flow) body: &'p Whole,
-    pub(super) adapter: StreamAdapter,
-    pub(in crate::flow) port: usize,
-    pub(in crate::flow) cost: Option<Arc<CallCost>>,
-    /// Whether the body is adapted per batch, and has not declined to be called without a list.
-    pub(super) takes_single_items: AtomicBool,
+    body: &'p Whole,
+    adapter: StreamAdapter,
+    port: usize,
 }
 
-impl AdaptedBody<'_> {
-    pub(in crate::flow) fn call_limits(&self) -> Option<CallLimits> {
+impl<'p> AdaptedBody<'p> {
+    /// Returns the body of a node that is neither a source nor a stage.
+    pub(super) fn of(plan: &'p FlowMember) -> Option<Self> {
+        let Some(StreamForm::Adapted { body, adapter, port }) = &plan.form else { return None };
+        Some(Self { plan, body, adapter: *adapter, port: *port })
+    }
+
+    pub(super) fn call_limits(&self) -> Option<CallLimits> {
         self.plan.call_limits()
     }
 
-    /// Makes a `call` of a synchronous body. If that is slow, the node may continue on another thread.
-    async fn timed<T>(&self, call: impl FnOnce() -> T) -> T {
-        let Some(cost) = &self.cost else { return call() };
-        let started = Instant::now();
-        let result = call();
-        cost.record(started).await;
-        result
+    /// Lets the body work on `batch` in place. Returns `None` if it cannot.
+    pub(super) fn call_with_items(&self, batch: &mut ItemBatch, cx: &Context) -> Option<Result<()>> {
+        match (self.body, self.adapter) {
+            (Whole::Compute(body), StreamAdapter::PerBatch) => {
+                call_body_with_items(&**body, batch, &self.plan.inputs, cx)
+            }
+            _ => None,
+        }
+    }
+
+    /// Like [`call`](Self::call), for a body that only computes.
+    pub(super) fn compute(&self, item: &Item, cx: &Context, emitted: &mut [Vec<Item>]) -> Result<()> {
+        let Whole::Compute(body) = self.body else {
+            return Err(Error::internal("the body does not compute"));
+        };
+        let outcome = call_body(&**body, self.inputs_for(item, None), cx)?;
+        self.collect(outcome, item, emitted).map(drop)
     }
 
     /// Calls the body with `item` and appends its outputs to `emitted`, by output port. Returns the wake condition if
@@ -52,7 +56,7 @@ impl AdaptedBody<'_> {
     ///
     /// `joined` holds the values of all inputs if there are several. `is_due` marks the call after the wait has
     /// elapsed.
-    pub(in crate::flow) async fn call(
+    pub(super) async fn call(
         &self,
         item: &Item,
         joined: Option<&[(usize, Value)]>,
@@ -60,30 +64,13 @@ impl AdaptedBody<'_> {
         cx: &Context,
         emitted: &mut [Vec<Item>],
     ) -> Result<Option<Wake>> {
-        if let (None, Whole::Inline(body) | Whole::Compute(body)) = (joined, self.body)
-            && self.takes_single_items.load(Relaxed)
-        {
-            let call = || call_body_with_item(&**body, &item.value, &self.plan.inputs, cx);
-            if let Some(values) = self.timed(call).await {
-                emitted[0].extend(values?.into_iter().map(|value| item.with_value(value)));
-                return Ok(None);
-            }
-            self.takes_single_items.store(false, Relaxed);
-        }
-
-        let mut inputs = self.plan.inputs.clone();
+        let mut inputs = self.inputs_for(item, joined);
         if is_due {
             inputs.set_woken(Woken::Time);
         }
-        match (joined, self.adapter) {
-            (Some(values), _) => values.iter().for_each(|(port, value)| inputs.set(*port, value.clone())),
-            (None, StreamAdapter::PerItem) => inputs.set(self.port, item.value.clone()),
-            (None, StreamAdapter::PerBatch) => inputs.set(self.port, Value::list(vec![item.value.clone()])),
-        }
+
         let outcome = match self.body {
-            Whole::Inline(body) | Whole::Compute(body) => {
-                self.timed(|| call_body(&**body, inputs, cx)).await?
-            }
+            Whole::Inline(body) | Whole::Compute(body) => call_body(&**body, inputs, cx)?,
             Whole::Future(body) => {
                 let future = catch_panic(|| Ok(body.run(inputs, cx.clone())))?;
                 match self.plan.options.timeout() {
@@ -95,6 +82,20 @@ impl AdaptedBody<'_> {
             }
             Whole::Scope(_) => return Err(Error::internal("a workflow cannot be a stage")),
         };
+        self.collect(outcome, item, emitted)
+    }
+
+    fn inputs_for(&self, item: &Item, joined: Option<&[(usize, Value)]>) -> Inputs {
+        let mut inputs = self.plan.inputs.clone();
+        match (joined, self.adapter) {
+            (Some(values), _) => values.iter().for_each(|(port, value)| inputs.set(*port, value.clone())),
+            (None, StreamAdapter::PerItem) => inputs.set(self.port, item.value.clone()),
+            (None, StreamAdapter::PerBatch) => inputs.set(self.port, Value::list(vec![item.value.clone()])),
+        }
+        inputs
+    }
+
+    fn collect(&self, outcome: Outcome, item: &Item, emitted: &mut [Vec<Item>]) -> Result<Option<Wake>> {
         let outputs = match outcome {
             Outcome::Done(outputs) => outputs,
             Outcome::Suspend(wake) if self.plan.suspends => return Ok(Some(wake)),

@@ -20,7 +20,6 @@ use crate::{
 impl NodeTask {
     /// Runs an adapted body on each item until its input ends.
     pub(super) async fn run_adapted(&mut self, adapted: &AdaptedBody<'_>) -> Result<NodeExit> {
-        self.cx = self.cx.clone().for_stream();
         let mut emitted: Vec<Vec<Item>> = vec![Vec::new(); adapted.plan.outputs.len()];
         // A crash repeats the side effects of the whole batch, so such a node gets batches of one item.
         let has_side_effects = adapted.plan.has_effects;
@@ -32,8 +31,7 @@ impl NodeTask {
             _ => BatchSizer::ADAPTIVE,
         };
         let mut joiner = self.open_joiner()?;
-        self.inbox.reload.set_allowed(joiner.is_none());
-        self.mark_started();
+        self.begin_calls(joiner.is_none());
 
         while let Some((port, items)) = self.recv(sizer.size).await? {
             self.wait_before_effects(adapted.call_limits().is_some()).await?;
@@ -58,9 +56,20 @@ impl NodeTask {
             self.checkpoint().await?;
         }
         self.close_joiner(joiner);
+        Ok(self.end_calls())
+    }
+
+    /// Makes the node ready for its first call. It `can_reload` unless it keeps items between calls.
+    pub(super) fn begin_calls(&mut self, can_reload: bool) {
+        self.cx = self.cx.clone().for_stream();
+        self.inbox.reload.set_allowed(can_reload);
+        self.mark_started();
+    }
+
+    pub(super) fn end_calls(&self) -> NodeExit {
         report_deferred_warning(&self.cx);
         let no_outputs = Outputs::default();
-        Ok(if self.is_pausing() { NodeExit::Paused(no_outputs) } else { NodeExit::Finished(no_outputs) })
+        if self.is_pausing() { NodeExit::Paused(no_outputs) } else { NodeExit::Finished(no_outputs) }
     }
 
     /// Calls an adapted body with one item, retries failures as allowed, and emits the outputs. Returns the wake
@@ -84,7 +93,13 @@ impl NodeTask {
                 self.outbox.fail(item.clone(), joined, refusal).await?;
                 break None;
             }
-            let error = match catch_panic(adapted.call(item, joined, is_due, &self.cx, outputs)).await {
+            let started = Instant::now();
+            let called = catch_panic(adapted.call(item, joined, is_due, &self.cx, outputs)).await;
+            let was_slow = self.is_slow();
+            self.record_cost(started, 1);
+            self.yield_to_move(was_slow).await;
+
+            let error = match called {
                 Ok(wake) => {
                     self.errors.counters.record_success();
                     break wake;
@@ -109,9 +124,8 @@ impl NodeTask {
         };
         guard.into_iter().for_each(|guard| self.end_attempts(guard));
         // Emit now, because the next item may be slow.
-        if outputs.iter().any(|items| !items.is_empty()) {
-            self.outbox.emit_call(outputs).await?;
-        }
+        self.outbox.gather(outputs);
+        self.outbox.send_gathered().await?;
         Ok(wake)
     }
 }

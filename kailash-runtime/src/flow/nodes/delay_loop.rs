@@ -29,7 +29,6 @@ use crate::{
 impl NodeTask {
     /// Calls an adapted body with each item, and again at the time that the body requests.
     pub(super) async fn run_suspending(&mut self, adapted: &AdaptedBody<'_>) -> Result<NodeExit> {
-        self.cx = self.cx.clone().for_stream();
         let flow = Arc::clone(&self.flow);
         let plan = adapted.plan;
         let mut queue = HeldItems::restore(
@@ -38,8 +37,7 @@ impl NodeTask {
         )?;
         let mut joiner = self.open_joiner()?;
         let is_durable = self.checkpoints.is_some();
-        self.inbox.reload.set_allowed(is_durable && joiner.is_none());
-        self.mark_started();
+        self.begin_calls(is_durable && joiner.is_none());
 
         // Replicas preserve the order only if each finishes an item before it receives the next one.
         let is_serial = plan.flow.in_order && plan.replicas > 1;

@@ -225,7 +225,7 @@ pub(in crate::flow) struct NodeActivity {
     pub(super) starting: AtomicUsize,
     /// The replicas that wait for items.
     pub(in crate::flow) idle: AtomicUsize,
-    /// Whether the node waits for room in a durable link.
+    /// Whether the node waits for room in a durable link, or for the rest of its row.
     pub(in crate::flow) lacks_room: AtomicBool,
     /// The number of received items at which the node was first seen busy while items waited, and when that was.
     stuck_at: Mutex<Option<(u64, Monotonic, Timestamp)>>,
@@ -331,7 +331,7 @@ impl FlowControl {
         let is_backpressure = full_link.is_some() || activity.lacks_room.load(Relaxed);
         let waits_for = match (full_link, counters.current_failure()) {
             (Some(link), _) => format!("room in its link to `{}`", self.scope.plan.members[link.to].id),
-            _ if is_backpressure => "room in a durable link".to_owned(),
+            _ if is_backpressure => "room in a link behind it".to_owned(),
             (_, Some(_)) => "its next attempt".to_owned(),
             _ if counters.is_starting() => "its own start, or a setup step".to_owned(),
             _ => "the end of its present call, or for the disk".to_owned(),

@@ -1,14 +1,17 @@
 //! The inbox of a node, which receives items from all its incoming links.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    task::Poll,
 };
 
 use kailash_core::{Result, RunId, Text, node::Item};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, futures::OwnedNotified};
 
-use super::{reload::NodeReload, stats::NodeCounters};
+use super::reload::NodeReload;
 use crate::flow::{
     links::{
         cycle_termination::CycleMember, memory_link::LinkConsumer, partitioning::Partitioner,
@@ -113,8 +116,6 @@ pub(in crate::flow) struct Inbox {
     /// The node's pending reload, if any.
     pub(in crate::flow) reload: Arc<NodeReload>,
     pub(in crate::flow) mailbox: Arc<Mailbox>,
-    /// The counters that learn when the node waits for items.
-    pub(in crate::flow) counters: Option<Arc<NodeCounters>>,
     /// What the stages behind the replica see of it.
     pub(in crate::flow) progress: Arc<ReplicaProgress>,
     /// Whether the drain of the flow has been given up.
@@ -141,7 +142,6 @@ impl Inbox {
             ticket: None,
             reload,
             mailbox: Arc::default(),
-            counters: None,
             progress: Arc::default(),
             is_drain_over: Arc::default(),
             has_backlogs,
@@ -210,34 +210,58 @@ impl Inbox {
         })
     }
 
-    /// Receives up to `max` items from one link, polling the links round-robin. Returns `None` when all links have
-    /// ended or a reload is pending.
+    /// Whether no link holds an item that the node has yet to commit.
+    pub(super) fn is_empty(&self) -> bool {
+        self.links.iter().all(|(_, link)| match link {
+            InputLink::Memory(MemoryReceiver::Local(link)) => link.is_empty(),
+            InputLink::Durable(link) => link.is_empty(),
+            InputLink::Memory(MemoryReceiver::Remote(_)) | InputLink::Partition(..) => false,
+        })
+    }
+
+    /// Returns what ends when [`try_recv`](Self::try_recv) may have something new. Call it first, so that no notification
+    /// is lost.
+    pub(super) fn notified(&self) -> OwnedNotified {
+        Arc::clone(&self.wakeup).notified_owned()
+    }
+
+    /// Like [`try_recv`](Self::try_recv), and waits for items.
+    pub(in crate::flow) async fn recv(&mut self, max: usize) -> Result<Option<ReceivedBatch>> {
+        loop {
+            let notified = self.notified();
+            match self.try_recv(max).await? {
+                Poll::Ready(batch) => return Ok(batch),
+                Poll::Pending => notified.await,
+            }
+        }
+    }
+
+    /// Takes up to `max` items from one link, polling the links round-robin. Returns `None` when all links have ended or
+    /// a reload is pending. It waits only for the disk.
     ///
     /// # Errors
     /// A durable link cannot be read.
-    pub(in crate::flow) async fn recv(&mut self, max: usize) -> Result<Option<ReceivedBatch>> {
+    pub(super) async fn try_recv(&mut self, max: usize) -> Result<Poll<Option<ReceivedBatch>>> {
         if let Some(ticket) = &self.ticket {
             ticket.release();
         }
         loop {
-            // Register before checking, so that no notification is lost.
-            let wakeup = self.wakeup.notified();
             self.progress.begin_turn();
             if self.reload.is_pending() {
-                return Ok(None);
+                return Ok(Poll::Ready(None));
             }
             let is_congested = self.cycle.as_ref().is_some_and(CycleMember::mark_active);
             if let Some((input, item)) =
                 take_in_order(self.ticket.as_deref(), || self.mailbox.take_injected())
             {
                 self.progress.set_inlet(None);
-                return Ok(Some(ReceivedBatch {
+                return Ok(Poll::Ready(Some(ReceivedBatch {
                     input,
                     items: vec![item],
                     dropped: 0,
                     origin: None,
                     is_injected: true,
-                }));
+                })));
             }
 
             let repeating = self.repeating_link();
@@ -261,7 +285,13 @@ impl Inbox {
                 let (input, link) = &mut self.links[index];
                 let input = *input;
                 let in_memory = |(items, dropped)| {
-                    Ok(Some(ReceivedBatch { input, items, dropped, origin: None, is_injected: false }))
+                    Ok(Poll::Ready(Some(ReceivedBatch {
+                        input,
+                        items,
+                        dropped,
+                        origin: None,
+                        is_injected: false,
+                    })))
                 };
                 if is_congested && !link.is_on_cycle() {
                     open += 1;
@@ -303,13 +333,13 @@ impl Inbox {
                                     session: link.session(),
                                     carried_key,
                                 });
-                                return Ok(Some(ReceivedBatch {
+                                return Ok(Poll::Ready(Some(ReceivedBatch {
                                     input,
                                     items,
                                     dropped: 0,
                                     origin,
                                     is_injected: false,
-                                }));
+                                })));
                             }
                             LedgerPoll::Ended => ended += 1,
                             LedgerPoll::Pending | LedgerPoll::NeedsLoad => open += 1,
@@ -323,12 +353,11 @@ impl Inbox {
             if ended == self.links.len()
                 || self.cycle.as_ref().is_some_and(|cycle| cycle.mark_idle(open == 0 && !self.holds_items))
             {
-                return Ok(None);
+                return Ok(Poll::Ready(None));
             }
 
             self.progress.end_turn();
-            let _idle = self.counters.as_ref().map(|counters| counters.activity.mark_idle());
-            wakeup.await;
+            return Ok(Poll::Pending);
         }
     }
 }

@@ -1,6 +1,9 @@
 //! How a node task commits its checkpoints, and waits for the disk or for room in its links.
 
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use futures_util::FutureExt;
 use kailash_core::{
@@ -9,18 +12,23 @@ use kailash_core::{
 };
 
 use super::{node_task::NodeTask, scope::FlowPhase};
+use crate::flow::storage::durable::EncodedCheckpoint;
 
 impl NodeTask {
     /// Commits a checkpoint if the node has durable links, then waits while they apply backpressure.
     pub(in crate::flow) async fn checkpoint(&mut self) -> Result<()> {
         self.commit(None)?;
+        self.wait_for_room(&self.errors.counters.activity.lacks_room).await
+    }
+
+    /// Waits while the durable links of the node apply backpressure. It sets `lacks_room` meanwhile if one is full.
+    pub(super) async fn wait_for_room(&self, lacks_room: &AtomicBool) -> Result<()> {
         let Some(checkpoints) = &self.checkpoints else { return Ok(()) };
         match checkpoints.wait_for_capacity().now_or_never() {
             Some(result) => result,
             None => {
                 // The consumer may be waiting for a commit, and a sync interval must not limit the throughput.
                 checkpoints.commit_within(Duration::ZERO);
-                let lacks_room = &self.errors.counters.activity.lacks_room;
                 lacks_room.store(checkpoints.ledger().index().has_full_link(), Relaxed);
                 let result = tokio::select! {
                     result = checkpoints.wait_for_capacity() => result,
@@ -64,16 +72,27 @@ impl NodeTask {
 
     /// Commits a checkpoint without waiting for the disk. Does nothing for a node without durable links.
     pub(in crate::flow) fn commit(&mut self, final_outputs: Option<&Outputs>) -> Result<()> {
+        match self.encode_checkpoint(final_outputs)? {
+            Some(checkpoint) => checkpoint.append(),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the checkpoint that [`commit`](Self::commit) would append. The caller must append it.
+    pub(super) fn encode_checkpoint(
+        &mut self,
+        final_outputs: Option<&Outputs>,
+    ) -> Result<Option<EncodedCheckpoint>> {
         if self.may_change_held_state() {
             self.report_held_state();
         }
 
-        let Some(checkpoints) = &mut self.checkpoints else { return Ok(()) };
+        let Some(checkpoints) = &mut self.checkpoints else { return Ok(None) };
         if let Some(letters) = &mut self.outbox.dead_letters {
             checkpoints.record_changes(Some(&mut letters.state));
         }
         let errors = &self.errors;
-        checkpoints.commit(
+        checkpoints.encode(
             self.inbox.durable_links(),
             self.outbox.take_uncommitted(),
             final_outputs,

@@ -1,15 +1,50 @@
 //! How a node task takes its next batch.
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    task::Poll,
+    time::Duration,
+};
 
 use kailash_core::{
     Result,
     node::{Item, UnitKey},
 };
-use tokio::task::coop::consume_budget;
+use tokio::{sync::futures::OwnedNotified, task::coop::consume_budget};
 
-use super::{inbox::DurableOrigin, node_task::NodeTask, scope::FlowPhase};
+use super::{
+    inbox::DurableOrigin,
+    node_task::NodeTask,
+    scope::{FlowPhase, FlowScope},
+};
 use crate::{flow::storage::dead_letters::DeadLetterWriter, task::next_tick};
+
+/// The wait of a node for its next items. It borrows nothing, so that the node can be lent meanwhile.
+pub(super) struct Arrival {
+    notified: OwnedNotified,
+    flow: Arc<FlowScope>,
+    node_index: usize,
+    /// Whether the node leaves the items of its links to the next start, so that a stop ends the wait.
+    ends_at_stop: bool,
+    /// How often the node looks for dead letters that are sent again.
+    letter_interval: Option<Duration>,
+}
+
+impl Arrival {
+    pub(super) async fn wait(self) {
+        let _idle = self.flow.counters[self.node_index].activity.mark_idle();
+        if !self.ends_at_stop {
+            return self.notified.await;
+        }
+
+        tokio::select! {
+            biased;
+            () = self.notified => {}
+            () = self.flow.wait_for_phase(FlowPhase::Stopping) => {}
+            () = next_tick(self.letter_interval.unwrap_or_default()), if self.letter_interval.is_some() => {}
+        }
+    }
+}
 
 impl NodeTask {
     /// Limits the batch size `max` to the free capacity of the node's outgoing durable links.
@@ -24,39 +59,51 @@ impl NodeTask {
     /// Waits for the next batch of up to `max` items. Returns it with its input, or `None` at the end.
     pub(in crate::flow) async fn recv(&mut self, max: usize) -> Result<Option<(usize, Vec<Item>)>> {
         loop {
+            let arrival = self.arrival();
+            match self.try_recv(max).await? {
+                Poll::Ready(batch) => return Ok(batch),
+                Poll::Pending => arrival.wait().await,
+            }
+        }
+    }
+
+    /// Returns the wait for the case that the next [`try_recv`](Self::try_recv) finds nothing.
+    pub(super) fn arrival(&self) -> Arrival {
+        Arrival {
+            notified: self.inbox.notified(),
+            flow: Arc::clone(&self.flow),
+            node_index: self.node_index,
+            ends_at_stop: !self.inbox.drains_on_stop(),
+            letter_interval: self.outbox.dead_letters.as_ref().map(DeadLetterWriter::poll_interval),
+        }
+    }
+
+    /// Like [`recv`](Self::recv), without waiting for items.
+    pub(super) async fn try_recv(&mut self, max: usize) -> Result<Poll<Option<(usize, Vec<Item>)>>> {
+        loop {
             consume_budget().await;
             let limit = self.limit_to_capacity(max);
             self.inbox.progress.set_inlet(None);
             if let Some(batch) = self.next_resent().await? {
-                return Ok(Some(batch));
+                return Ok(Poll::Ready(Some(batch)));
             }
-            let batch = if self.inbox.drains_on_stop() {
-                self.inbox.recv(limit).await?
-            } else {
-                let flow = Arc::clone(&self.flow);
-                let interval = self.outbox.dead_letters.as_ref().map(DeadLetterWriter::poll_interval);
-                tokio::select! {
-                    biased;
-                    () = flow.wait_for_phase(FlowPhase::Stopping) => {
-                        self.inbox.pause();
-                        continue;
-                    }
-                    batch = self.inbox.recv(limit) => batch?,
-                    () = next_tick(interval.unwrap_or_default()), if interval.is_some() => continue,
-                }
+            if !self.inbox.drains_on_stop() && *self.flow.phase.borrow() != FlowPhase::Running {
+                self.inbox.pause();
+            }
+            let mut batch = match self.inbox.try_recv(limit).await? {
+                Poll::Ready(Some(batch)) => batch,
+                Poll::Ready(None) => return Ok(Poll::Ready(None)),
+                Poll::Pending => return Ok(Poll::Pending),
             };
-            let Some(mut batch) = batch else { return Ok(None) };
+
             if let Some(letters) = &mut self.outbox.dead_letters {
                 letters.input = (batch.origin.is_some() || batch.is_injected).then_some(batch.input);
             }
             let now = self.flow.clock.now();
             self.errors.counters.input_taps.offer(batch.input, &batch.items, || self.flow.clock.now());
-            self.errors.counters.record_received(
-                &batch.items,
-                batch.dropped,
-                now,
-                self.flow.ageless_until.load(Relaxed),
-            );
+            let origins = batch.items.iter().map(|item| item.origin);
+            self.errors.counters.record_received(origins, now, self.flow.ageless_until.load(Relaxed));
+            self.errors.counters.record_dropped(batch.dropped);
             if let Some(dedup) = &self.dedup {
                 let admit =
                     |item| self.checkpoints.iter_mut().for_each(|checkpoints| checkpoints.admit(item));
@@ -72,7 +119,7 @@ impl NodeTask {
             }
             // A redelivered batch may contain other items, so only a single item gets a stable idempotency key.
             self.next_call(batch.origin.filter(|_| max == 1));
-            return Ok(Some((batch.input, batch.items)));
+            return Ok(Poll::Ready(Some((batch.input, batch.items))));
         }
     }
 

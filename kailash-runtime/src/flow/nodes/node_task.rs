@@ -4,6 +4,7 @@
 //! setup     called once; all other nodes wait for it
 //! source    pull ──> pull ──> ... until the flow stops            on error: reopened, unless it would repeat its items
 //! stage     process(items) ──> process(items) ──> ... ──> finish  on error: reopened, unless it would lose state
+//! pure      batch ──> batch ──> ..., also for the rest of its row on error: that item is called alone (`pure_loop.rs`)
 //! adapted   call(item) ──> call(item) ──> ...                     on error: the item is retried or dropped
 //! Delay     as adapted, and held items are called again when they are due (`delay_loop.rs`)
 //! ```
@@ -20,9 +21,9 @@ use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result,
     locks::MutexExt,
-    node::{Context, Emit, Outputs, StreamAdapter, Streaming},
+    node::{Context, Emit, Outputs, Streaming},
 };
-use tokio::task::coop::consume_budget;
+use tokio::{sync::Mutex, task::coop::consume_budget};
 
 use super::{
     adapted_body::AdaptedBody,
@@ -30,6 +31,8 @@ use super::{
     health::{FieldStatus, FirstPull},
     inbox::Inbox,
     outbox::Outbox,
+    pure_loop::{is_quick_and_pure, run_pure},
+    row::{RowLink, Seat},
     scope::{FlowPhase, FlowScope},
     thread_placement::CallCost,
 };
@@ -76,6 +79,9 @@ pub(in crate::flow) struct NodeTask {
     pub(in crate::flow) parked: Option<ParkedBody>,
     /// Whether the replica counts among those that are starting.
     pub(in crate::flow) is_starting: bool,
+    /// Where the node before it in a row finds it, and where it finds the next one.
+    pub(in crate::flow) seat: Arc<Seat>,
+    pub(in crate::flow) row_link: Option<RowLink>,
 }
 
 impl NodeTask {
@@ -83,19 +89,31 @@ impl NodeTask {
     ///
     /// # Errors
     /// The error that stops the node, and with it the flow; kind `Cancelled` if the flow was cancelled.
-    pub(in crate::flow) async fn run(mut self) -> Result<Outputs> {
+    pub(in crate::flow) async fn run(self) -> Result<Outputs> {
         let flow = Arc::clone(&self.flow);
         self.report_held_state();
         let is_cut_off = wait_until_cut_off(&flow, self.node_index, self.inbox.has_only_durable_links());
+
+        // The task holds this lock all the time, unless its node waits for items in a row.
+        let seat = Arc::clone(&self.seat);
+        let node = Arc::new(Mutex::new(self));
+        seat.register(&node);
+
         let result = tokio::select! {
             biased;
             () = flow.wait_for_phase(FlowPhase::Cancelled) => Err(cancelled()),
-            result = self.run_to_end() => result,
+            result = run_to_end(&node) => result,
             () = is_cut_off => {
                 flow.is_resumable.store(true, Relaxed);
                 Ok(Outputs::default())
             }
         };
+        node.lock().await.clean_up(result).await
+    }
+
+    /// Releases what the node holds after it has ended with `result`.
+    async fn clean_up(&mut self, result: Result<Outputs>) -> Result<Outputs> {
+        let flow = Arc::clone(&self.flow);
         self.return_unused_source();
         // Only a new start of the flow brings a node back that has ended.
         self.inbox.reload.set_allowed(false);
@@ -153,16 +171,16 @@ impl NodeTask {
         }
     }
 
-    /// Runs the node, unless it had finished before this process started.
-    async fn run_to_end(&mut self) -> Result<Outputs> {
+    /// Waits until the node may start. Returns its outputs instead if it does not run in this start of the flow.
+    async fn prepare(&mut self) -> Result<Option<Outputs>> {
         self.report_set_aside()?;
         if self.flow.has_ended {
-            return Ok(Outputs::default());
+            return Ok(Some(Outputs::default()));
         }
         let drain = self.flow.drain.clone();
         if drain.as_ref().is_some_and(|drain| !drain.runs(&self.plan.id)) {
             self.flow.is_resumable.store(true, Relaxed);
-            return Ok(Outputs::default());
+            return Ok(Some(Outputs::default()));
         }
 
         if let Some(outputs) =
@@ -177,16 +195,19 @@ impl NodeTask {
                 && !self.plan.ports.is_empty()
                 && self.recv(MAX_BATCH_ITEMS).await?.is_some()
             {}
-            return Ok(outputs);
+            return Ok(Some(outputs));
         }
 
         // The setup steps of a version have run before its drain.
-        let step = self.plan.setup_step;
         if drain.is_none() {
-            self.flow.wait_for_setup(step).await;
+            self.flow.wait_for_setup(self.plan.setup_step).await;
         }
-        let exit = self.run_with_reloads().await;
-        if exit.is_ok() && step.is_some() {
+        Ok(None)
+    }
+
+    /// Sends and stores the final outputs of the node's last loop.
+    async fn conclude(&mut self, exit: Result<NodeExit>) -> Result<Outputs> {
+        if exit.is_ok() && self.plan.setup_step.is_some() {
             self.flow.finished_setup_steps.send_modify(|count| *count += 1);
         }
         let exit = match exit {
@@ -223,49 +244,24 @@ impl NodeTask {
         Ok(())
     }
 
-    /// Runs the loop for the node's kind of body, and restarts it with the new plan after each reload.
-    async fn run_with_reloads(&mut self) -> Result<NodeExit> {
-        loop {
-            self.settle_shape()?;
-            let plan = &*Arc::clone(&self.plan);
-            let exit = match &plan.form {
-                None => return Err(Error::internal("the node runs in another process")),
-                Some(StreamForm::Native(Streaming::Source(factory))) => {
-                    self.run_source(plan, &**factory).await
-                }
-                Some(StreamForm::Native(Streaming::Stage(factory))) => self.run_stage(plan, &**factory).await,
-                Some(StreamForm::Adapted { body, adapter, port }) => {
-                    let adapted = AdaptedBody {
-                        plan,
-                        body,
-                        adapter: *adapter,
-                        port: *port,
-                        cost: self.cost.clone(),
-                        takes_single_items: (*adapter == StreamAdapter::PerBatch).into(),
-                    };
-                    if plan.suspends {
-                        self.run_suspending(&adapted).await
-                    } else {
-                        self.run_adapted(&adapted).await
-                    }
-                }
-            }?;
-            if !self.inbox.reload.is_pending() {
-                return Ok(exit);
-            }
-
-            // The reload is acknowledged before the node has restored its state, which may still fail.
-            self.parked = None;
-            if !std::mem::replace(&mut self.is_starting, true) {
-                self.errors.counters.activity.starting.fetch_add(1, Relaxed);
-            }
-            let Some(plan) = self.inbox.reload.take() else { return Ok(exit) };
-            if let Some(checkpoints) = self.checkpoints.as_mut().filter(|_| plan.ports.is_empty()) {
-                checkpoints.set_inputs(&plan.inputs_debug());
-            }
-            *self.errors.counters.field.locked() = FieldStatus::Unknown;
-            self.plan = plan;
+    /// Switches to the plan of a pending reload. Returns whether there is one.
+    fn reload(&mut self) -> bool {
+        if !self.inbox.reload.is_pending() {
+            return false;
         }
+
+        // The reload is acknowledged before the node has restored its state, which may still fail.
+        self.parked = None;
+        if !std::mem::replace(&mut self.is_starting, true) {
+            self.errors.counters.activity.starting.fetch_add(1, Relaxed);
+        }
+        let Some(plan) = self.inbox.reload.take() else { return false };
+        if let Some(checkpoints) = self.checkpoints.as_mut().filter(|_| plan.ports.is_empty()) {
+            checkpoints.set_inputs(&plan.inputs_debug());
+        }
+        *self.errors.counters.field.locked() = FieldStatus::Unknown;
+        self.plan = plan;
+        true
     }
 
     /// Whether a node whose input has ended will resume later: at the next start of the flow, or after a reload.
@@ -276,6 +272,39 @@ impl NodeTask {
     /// Whether the flow is running and no reload is pending.
     pub(in crate::flow) fn should_continue(&self) -> bool {
         *self.flow.phase.borrow() == FlowPhase::Running && !self.inbox.reload.is_pending()
+    }
+}
+
+/// Runs a node, and restarts its loop with the new plan after each reload.
+async fn run_to_end(node: &Mutex<NodeTask>) -> Result<Outputs> {
+    if let Some(outputs) = node.lock().await.prepare().await? {
+        return Ok(outputs);
+    }
+    loop {
+        let exit = run_loop(node).await;
+        let mut node = node.lock().await;
+        if exit.is_err() || !node.reload() {
+            return node.conclude(exit).await;
+        }
+    }
+}
+
+/// Runs the loop for the node's kind of body.
+async fn run_loop(shared: &Mutex<NodeTask>) -> Result<NodeExit> {
+    let mut node = shared.lock().await;
+    node.settle_shape()?;
+
+    let plan = &*Arc::clone(&node.plan);
+    match (&plan.form, AdaptedBody::of(plan)) {
+        (Some(StreamForm::Native(Streaming::Source(factory))), _) => node.run_source(plan, &**factory).await,
+        (Some(StreamForm::Native(Streaming::Stage(factory))), _) => node.run_stage(plan, &**factory).await,
+        (_, Some(adapted)) if plan.suspends => node.run_suspending(&adapted).await,
+        (_, Some(adapted)) if is_quick_and_pure(plan) => {
+            drop(node);
+            run_pure(shared, &adapted).await
+        }
+        (_, Some(adapted)) => node.run_adapted(&adapted).await,
+        (_, None) => Err(Error::internal("the node runs in another process")),
     }
 }
 

@@ -48,6 +48,8 @@ pub(in crate::flow) struct Outbox {
     /// Which outputs have durable links, and the items that they emitted since the last checkpoint.
     durable: Vec<bool>,
     uncommitted: Vec<(usize, Item)>,
+    /// The results of calls that are counted and not yet sent, by output.
+    gathered: Vec<Vec<Item>>,
     errors: Arc<ErrorHandler>,
     clock: Arc<dyn Clock>,
     /// The id for the next item that has no origin.
@@ -92,6 +94,7 @@ impl Outbox {
         let clock = Arc::clone(clock);
         Self {
             links,
+            gathered: vec![Vec::new(); durable.len()],
             durable,
             uncommitted: Vec::new(),
             errors,
@@ -192,14 +195,37 @@ impl Outbox {
         self.send_error(item, &error).await
     }
 
-    /// Emits the `outputs` of one call, by port. They count as one item, or as many as the longest holds.
-    pub(super) async fn emit_call(&mut self, outputs: &mut [Vec<Item>]) -> Result<()> {
-        outputs.iter_mut().enumerate().for_each(|(port, items)| self.split(port, items));
-        self.errors.counters.record_emitted(outputs.iter().map(Vec::len).max().unwrap_or(0));
-        for (port, items) in outputs.iter_mut().enumerate().filter(|(_, items)| !items.is_empty()) {
-            self.send(port, std::mem::take(items)).await?;
+    /// Takes the `outputs` of a call, by port. Returns as how many items they count: as many as the longest holds.
+    pub(super) fn gather(&mut self, outputs: &mut [Vec<Item>]) -> usize {
+        let mut count = 0;
+        for (port, items) in outputs.iter_mut().enumerate() {
+            self.split(port, items);
+            count = count.max(items.len());
+            self.gathered[port].append(items);
+        }
+        self.errors.counters.record_emitted(count);
+        count
+    }
+
+    pub(super) fn gathered_len(&self, port: usize) -> usize {
+        self.gathered[port].len()
+    }
+
+    pub(super) async fn send_gathered(&mut self) -> Result<()> {
+        for port in 0..self.gathered.len() {
+            let items = std::mem::take(&mut self.gathered[port]);
+            if !items.is_empty() {
+                self.send(port, items).await?;
+            }
         }
         Ok(())
+    }
+
+    /// Emits the gathered items of `port` to the caller instead of the links.
+    pub(super) fn publish_gathered(&mut self, port: usize) -> Vec<Item> {
+        let mut items = std::mem::take(&mut self.gathered[port]);
+        self.publish(port, &mut items);
+        items
     }
 
     /// Replaces each list with its elements, if the links of `port` take those.
@@ -213,22 +239,33 @@ impl Outbox {
         }
     }
 
-    /// Sends items over all links of `port`.
     async fn send(&mut self, port: usize, mut items: Vec<Item>) -> Result<()> {
-        if let Some(observe) = &self.observer {
-            observe(&self.errors.node, port, &items);
-        }
         if let Some(ticket) = &self.ticket {
             ticket.wait_until_first().await;
         }
-        self.assign_origins(&mut items);
-        self.errors.counters.first_items.record(port, &items);
-        self.errors.counters.recent_items.record(port, &items, &*self.clock);
-        self.errors.counters.taps.offer(port, &items, || self.clock.now());
-        if self.durable.get(port) == Some(&true) {
-            self.uncommitted.extend(items.iter().map(|item| (port, item.clone())));
+        self.publish(port, &mut items);
+        self.deliver(port, items).await
+    }
+
+    /// Gives new items their identity, and shows them to all who watch the node.
+    fn publish(&mut self, port: usize, items: &mut [Item]) {
+        if let Some(observe) = &self.observer {
+            observe(&self.errors.node, port, items);
         }
+        self.assign_origins(items);
+        self.errors.counters.first_items.record(port, items);
+        self.errors.counters.recent_items.record(port, items, &*self.clock);
+        self.errors.counters.taps.offer(port, items, || self.clock.now());
+    }
+
+    /// Sends published items over all links of `port`.
+    pub(super) async fn deliver(&mut self, port: usize, mut items: Vec<Item>) -> Result<()> {
         let last = self.links.iter().rposition(|link| link.output == port);
+        if self.durable.get(port) == Some(&true) {
+            let stored = if last.is_some() { items.clone() } else { std::mem::take(&mut items) };
+            self.uncommitted.extend(stored.into_iter().map(|item| (port, item)));
+        }
+
         for (index, link) in self.links.iter().enumerate().filter(|(_, link)| link.output == port) {
             let batch = if Some(index) == last { std::mem::take(&mut items) } else { items.clone() };
             let projected = link.project(batch);

@@ -12,7 +12,7 @@ use kailash_core::{
     Error, ErrorKind, Result, Text,
     exec::{Clock, Timestamp},
     locks::MutexExt,
-    node::Item,
+    node::Origin,
 };
 use serde::{Deserialize, Serialize};
 
@@ -145,23 +145,23 @@ impl NodeCounters {
         }
     }
 
-    /// Counts `items` as received at `now`, and `dropped` items before them as dropped. Only those whose origin lies
-    /// after `ageless_until` have an age.
+    /// Counts the items with these `origins` as received at `now`. Only those whose origin lies after `ageless_until` have
+    /// an age.
     pub(in crate::flow) fn record_received(
         &self,
-        items: &[Item],
-        dropped: u64,
+        origins: impl ExactSizeIterator<Item = Option<Origin>>,
         now: Timestamp,
         ageless_until: i64,
     ) {
-        self.received.fetch_add(items.len() as u64, Relaxed);
-        self.dropped.fetch_add(dropped, Relaxed);
-        for origin in items
-            .iter()
-            .filter_map(|item| item.origin)
-            .filter(|origin| origin.at.unix_micros() > ageless_until)
-        {
-            self.ages.record(now.saturating_since(origin.at));
+        self.received.fetch_add(origins.len() as u64, Relaxed);
+
+        // The items of one pull have the same time, and are counted at once.
+        let mut times = origins.flatten().map(|origin| origin.at).peekable();
+        while let Some(at) = times.next() {
+            let count = 1 + std::iter::from_fn(|| times.next_if_eq(&at)).count();
+            if at.unix_micros() > ageless_until {
+                self.ages.record(now.saturating_since(at), count as u64);
+            }
         }
     }
 
@@ -286,9 +286,9 @@ impl Default for AgeHistogram {
 }
 
 impl AgeHistogram {
-    fn record(&self, age: Duration) {
+    fn record(&self, age: Duration, items: u64) {
         let micros = u64::try_from(age.as_micros()).unwrap_or(u64::MAX);
-        self.0[bucket_of(micros).min(BUCKETS - 1)].fetch_add(1, Relaxed);
+        self.0[bucket_of(micros).min(BUCKETS - 1)].fetch_add(items, Relaxed);
     }
 
     fn snapshot(&self) -> ItemAges {
@@ -368,7 +368,7 @@ mod tests {
         let ages = AgeHistogram::default();
         assert_eq!(ages.snapshot().quantile(0.5), Duration::ZERO);
         for millis in 1..=100 {
-            ages.record(Duration::from_millis(millis));
+            ages.record(Duration::from_millis(millis), 1);
         }
         let [p50, p99] = [0.5, 0.99].map(|quantile| ages.snapshot().quantile(quantile).as_millis());
         assert!((50..=63).contains(&p50) && (99..=124).contains(&p99), "{p50} {p99}");
@@ -377,10 +377,10 @@ mod tests {
     #[test]
     fn ages_since_a_snapshot_leave_out_earlier_items_unless_the_node_has_restarted() {
         let [ages, restarted] = [(); 2].map(|()| AgeHistogram::default());
-        ages.record(Duration::from_secs(1));
+        ages.record(Duration::from_secs(1), 1);
         let earlier = ages.snapshot();
         for histogram in [&ages, &restarted] {
-            histogram.record(Duration::from_micros(3));
+            histogram.record(Duration::from_micros(3), 1);
             assert_eq!(histogram.snapshot().since(&earlier).quantile(1.0), Duration::from_micros(3));
         }
     }

@@ -205,6 +205,10 @@ impl Taps {
         self.feeds.locked().clear();
     }
 
+    pub(super) fn has_feeds(&self) -> bool {
+        self.has_feeds.load(Relaxed)
+    }
+
     pub(in crate::flow) fn offer(&self, port: usize, items: &[Item], now: impl Fn() -> Timestamp) {
         if !self.has_feeds.load(Relaxed) {
             return;

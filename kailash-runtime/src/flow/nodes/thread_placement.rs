@@ -50,22 +50,17 @@ pub(in crate::flow) struct CallCost {
 }
 
 impl CallCost {
-    /// Records a call that has just ended, and lets [`run_bounded`] move the node if necessary.
-    pub(in crate::flow) async fn record(&self, started: Instant) {
+    fn record(&self, started: Instant, calls: usize) {
         let ended = Instant::now();
         let pause =
             started.saturating_duration_since(self.last_end.locked().replace(ended).unwrap_or(started));
-        if self.add(ended.saturating_duration_since(started), pause) {
-            yield_now().await;
-        } else {
-            consume_budget().await;
-        }
+        self.add(ended.saturating_duration_since(started), pause, calls.max(1) as u64);
     }
 
     /// Returns whether the node has to move.
-    fn add(&self, elapsed: Duration, pause: Duration) -> bool {
+    fn add(&self, elapsed: Duration, pause: Duration, calls: u64) -> bool {
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        let budget = (micros(pause) / 10).clamp(CALL_BUDGET_US, MAX_BUDGET_AFTER_PAUSE_US);
+        let budget = (micros(pause) / 10).min(MAX_BUDGET_AFTER_PAUSE_US).max(calls * CALL_BUDGET_US);
         let excess = self.excess_us.load(Relaxed).saturating_add(micros(elapsed)).saturating_sub(budget);
         self.excess_us.store(excess.min(EXCESS_CAP_US), Relaxed);
         let was_slow = self.is_slow.load(Relaxed);
@@ -81,6 +76,29 @@ impl CallCost {
             false => Poll::Ready(None),
         })
         .await
+    }
+}
+
+impl NodeTask {
+    /// Records `calls` that have just ended.
+    pub(super) fn record_cost(&self, started: Instant, calls: usize) {
+        if let Some(cost) = &self.cost {
+            cost.record(started, calls);
+        }
+    }
+
+    /// Whether its calls take so long that the node needs a thread.
+    pub(super) fn is_slow(&self) -> bool {
+        self.cost.as_ref().is_some_and(|cost| cost.is_slow.load(Relaxed))
+    }
+
+    /// Lets [`run_bounded`] move the node if its last calls have changed whether it is slow.
+    pub(super) async fn yield_to_move(&mut self, was_slow: bool) {
+        if self.is_slow() == was_slow {
+            consume_budget().await;
+        } else {
+            yield_now().await;
+        }
     }
 }
 
@@ -147,13 +165,13 @@ mod tests {
     fn a_node_moves_when_its_calls_are_slow_on_average() {
         let cost = CallCost::default();
         let calls_until_move =
-            |micros| (1..100_000).find(|_| cost.add(Duration::from_micros(micros), Duration::ZERO));
+            |micros| (1..100_000).find(|_| cost.add(Duration::from_micros(micros), Duration::ZERO, 1));
         assert_eq!(calls_until_move(CALL_BUDGET_US), None);
-        assert!(!cost.add(Duration::from_millis(4), Duration::ZERO), "one preemption");
+        assert!(!cost.add(Duration::from_millis(4), Duration::ZERO, 1), "one preemption");
         assert_eq!(calls_until_move(0), None);
         assert_eq!(calls_until_move(CALL_BUDGET_US + 100), Some(51));
         assert_eq!(calls_until_move(CALL_BUDGET_US - 10), Some(510));
-        assert!(cost.add(Duration::from_secs(3600), Duration::ZERO));
+        assert!(cost.add(Duration::from_secs(3600), Duration::ZERO, 1));
         assert_eq!(calls_until_move(0), Some(50_000));
     }
 
@@ -161,7 +179,8 @@ mod tests {
     fn rare_calls_move_a_node_only_if_they_would_hold_up_the_executor() {
         let cost = CallCost::default();
         let pause = Duration::from_millis(100);
-        let calls_until_move = |micros| (1..100_000).find(|_| cost.add(Duration::from_micros(micros), pause));
+        let calls_until_move =
+            |micros| (1..100_000).find(|_| cost.add(Duration::from_micros(micros), pause, 1));
 
         assert_eq!(calls_until_move(200), None);
         assert_eq!(calls_until_move(2000), Some(6));

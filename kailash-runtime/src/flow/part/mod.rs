@@ -1,4 +1,5 @@
 //! A running part: the nodes of a flow that run in this process, their wiring, and the handles to them.
 
 pub(super) mod handle;
+mod rows;
 pub(super) mod wiring;

@@ -179,6 +179,7 @@ impl FlowWiring {
                 wiring.add_node(&probes, index, &errors, slots, endpoints);
             }
         }
+        super::rows::connect_rows(flow, &mut wiring.nodes);
         Ok(wiring)
     }
 
@@ -212,7 +213,6 @@ impl FlowWiring {
             inbox.cycle = cycle_member;
             inbox.progress = progress;
             inbox.ticket = ticket.clone();
-            inbox.counters = Some(Arc::clone(&errors.counters));
             inbox.is_drain_over = Arc::clone(&flow.is_drain_over);
             reloads.push(Arc::clone(&inbox.reload));
             mailboxes.push(Arc::clone(&inbox.mailbox));
@@ -255,6 +255,8 @@ impl FlowWiring {
                 dedup: dedup.clone(),
                 parked,
                 is_starting: true,
+                seat: Arc::default(),
+                row_link: None,
             });
         }
         self.reloaders.push(NodeReloader::new(index, plan, wakeup, reloads, mailboxes, partition_key));

@@ -1,12 +1,12 @@
 //! `Filter`: keeps the items of a list that satisfy a comparison or a condition.
 
 use kailash_core::{
-    Error, Kind, Result, Value,
+    Kind, Result, Value,
     columns::{Columns, segments},
     comparison::Comparison,
     import::SdkNode,
     node::{
-        Body, BuildContext, Context, Inputs, NodeType, Outcome, Outputs, Role, Run, Setup, Spec,
+        Body, BuildContext, Context, Inputs, ItemBatch, NodeType, Outcome, Outputs, Role, Run, Setup, Spec,
         StreamAdapter,
     },
     ports,
@@ -105,18 +105,25 @@ struct FilterBody {
 }
 
 impl FilterBody {
-    /// Like [`select`], and fails if the items lack the compared field.
-    fn check_and_select(
-        &self,
-        items: &[Value],
-        predicate: &FilterPredicate<'_>,
-        cx: &Context,
-    ) -> Result<Vec<Value>> {
-        if let Some(field) = predicate.field.as_ref().filter(|_| !self.optional && !predicate.is_null_check())
-        {
-            field.check_present(items, cx)?;
+    /// Fails if the items lack the compared field.
+    fn check_field(&self, items: &[Value], predicate: &FilterPredicate<'_>, cx: &Context) -> Result<()> {
+        match &predicate.field {
+            Some(field) if !self.optional && !predicate.is_null_check() => field.check_present(items, cx),
+            _ => Ok(()),
         }
-        select(items, predicate, cx)
+    }
+
+    fn filter_batch(&self, batch: &mut ItemBatch, inputs: &Inputs, cx: &Context) -> Result<()> {
+        let predicate = FilterPredicate::new(inputs, self.condition.as_ref(), self.compare)?;
+        let is_selected = |item: &mut Value, index| {
+            self.check_field(std::slice::from_ref(item), &predicate, cx)?;
+            let is_match = predicate.test(item, index, cx)?;
+            if is_match {
+                total_rows::warn(std::iter::once(&*item), cx);
+            }
+            Ok(is_match)
+        };
+        comparing(predicate.only_field(), cx, || batch.retain(cx, is_selected))
     }
 }
 
@@ -126,15 +133,17 @@ impl Run for FilterBody {
         let predicate = FilterPredicate::new(&inputs, self.condition.as_ref(), self.compare)?;
 
         let selected = match data {
-            Value::List(items) => self.check_and_select(&items, &predicate, cx)?,
+            Value::List(items) => {
+                self.check_field(&items, &predicate, cx)?;
+                select(&items, &predicate, cx)?
+            }
             other => select(&Inputs::from_iter([Some(other)]).list(0)?, &predicate, cx)?,
         };
         Ok(Outcome::Done(Outputs::one(selected)))
     }
 
-    fn run_item(&self, item: &Value, inputs: &Inputs, cx: &Context) -> Option<Result<Vec<Value>>> {
-        let predicate = FilterPredicate::new(inputs, self.condition.as_ref(), self.compare).ok()?;
-        Some(self.check_and_select(std::slice::from_ref(item), &predicate, cx))
+    fn run_items(&self, batch: &mut ItemBatch, inputs: &Inputs, cx: &Context) -> Option<Result<()>> {
+        Some(self.filter_batch(batch, inputs, cx))
     }
 
     fn run_columns(&self, columns: &Columns, inputs: Inputs, cx: &Context) -> Option<Columns> {
@@ -178,34 +187,17 @@ fn filter_list(items: &[Value], predicate: &FilterPredicate<'_>, cx: &Context) -
                     items.filter(|(_, row)| passed.next_if_eq(*row).is_some()).map(|(item, _)| item.clone()),
                 );
             }
-            None => filter_items(segment.items, first, predicate, cx, &mut selected)?,
+            None => {
+                for (index, item) in (first..).zip(segment.items) {
+                    if predicate.test(item, index, cx)? {
+                        selected.push(item.clone());
+                    }
+                }
+            }
         }
         first += segment.items.len();
     }
     Ok(selected)
-}
-
-/// Appends the `items` that satisfy `predicate` to `selected`. `first` is the index of the first item.
-fn filter_items(
-    items: &[Value],
-    first: usize,
-    predicate: &FilterPredicate<'_>,
-    cx: &Context,
-    selected: &mut Vec<Value>,
-) -> Result<()> {
-    for (index, item) in (first..).zip(items) {
-        if index.is_multiple_of(CANCEL_CHECK_ITEMS) {
-            cx.check()?;
-        }
-        let with_location = |error: Error| {
-            let error = if error.place().is_some() { error } else { at_item(error, index) };
-            with_streamed_item(error, item, cx)
-        };
-        if predicate.matches(item, index).map_err(with_location)? {
-            selected.push(item.clone());
-        }
-    }
-    Ok(())
 }
 
 struct FilterPredicate<'a> {
@@ -238,6 +230,17 @@ impl<'a> FilterPredicate<'a> {
     /// Returns whether the predicate has no comparison or only tests for null.
     fn is_null_check(&self) -> bool {
         matches!(self.comparison, None | Some((Operator::IsNull | Operator::NotNull, _)))
+    }
+
+    /// Returns whether the `item` at `index` matches. An error names that item.
+    fn test(&self, item: &Value, index: usize, cx: &Context) -> Result<bool> {
+        if index.is_multiple_of(CANCEL_CHECK_ITEMS) {
+            cx.check()?;
+        }
+        self.matches(item, index).map_err(|error| {
+            let error = if error.place().is_some() { error } else { at_item(error, index) };
+            with_streamed_item(error, item, cx)
+        })
     }
 
     fn matches(&self, item: &Value, index: usize) -> Result<bool> {

@@ -6,7 +6,7 @@ use kailash_core::{
     comparison::not_a_number,
     data_warnings::reporting,
     node::{
-        Body, BuildContext, Context, Inputs, NodeType, Outcome, Outputs, Role, Run, Setup, Spec,
+        Body, BuildContext, Context, Inputs, ItemBatch, NodeType, Outcome, Outputs, Role, Run, Setup, Spec,
         StreamAdapter,
     },
     ports,
@@ -88,11 +88,29 @@ struct MapBody {
 }
 
 impl MapBody {
+    /// Fails if the items lack the field that the operation reads.
+    fn check_field(&self, items: &[Value], transform: &MapTransform<'_>, cx: &Context) -> Result<()> {
+        match &transform.field {
+            Some(field) if !self.optional && transform.expression.is_none() => field.check_present(items, cx),
+            _ => Ok(()),
+        }
+    }
+
+    fn map_batch(&self, batch: &mut ItemBatch, inputs: &Inputs, cx: &Context) -> Result<()> {
+        let transform = MapTransform::new(&mut inputs.clone(), self.expression.as_ref())?;
+        let limit = cx.max_value_bytes();
+        batch.retain(cx, |item, index| {
+            self.check_field(std::slice::from_ref(item), &transform, cx)?;
+            transform.apply(item, index, limit, cx)?;
+            Ok(true)
+        })
+    }
+
     fn map_list(&self, mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
         let mut items = inputs.list(In::DATA)?;
         let transform = MapTransform::new(&mut inputs, self.expression.as_ref())?;
-        let required = transform.field.as_ref().filter(|_| !self.optional && transform.expression.is_none());
-        required.map_or(Ok(()), |field| field.check_present(&items, cx))?;
+        self.check_field(&items, &transform, cx)?;
+
         let first = cx.first_index(items.len());
         let limit = cx.max_value_bytes();
         let mut bytes = 0_u64;
@@ -113,15 +131,7 @@ impl MapBody {
                 continue;
             }
             for index in positions {
-                if (first + index).is_multiple_of(CANCEL_CHECK_ITEMS) {
-                    cx.check()?;
-                }
-                let applied = transform.apply(&mut items[index], first + index, limit);
-                bytes = bytes
-                    .saturating_add(applied.map_err(|error| with_streamed_item(error, &items[index], cx))?);
-                if bytes > limit {
-                    return Err(Size::exceeded("the mapped items", limit));
-                }
+                bytes += transform.apply(&mut items[index], first + index, limit - bytes, cx)?;
             }
         }
         Ok(Outcome::Done(Outputs::one(items)))
@@ -131,6 +141,10 @@ impl MapBody {
 impl Run for MapBody {
     fn run(&self, inputs: Inputs, cx: &Context) -> Result<Outcome> {
         reporting(cx, || self.map_list(inputs, cx))
+    }
+
+    fn run_items(&self, batch: &mut ItemBatch, inputs: &Inputs, cx: &Context) -> Option<Result<()>> {
+        Some(reporting(cx, || self.map_batch(batch, inputs, cx)))
     }
 
     fn run_columns(&self, columns: &Columns, mut inputs: Inputs, cx: &Context) -> Option<Columns> {
@@ -163,20 +177,30 @@ impl<'a> MapTransform<'a> {
         Ok(Self { field, target, operation, value, expression })
     }
 
-    /// Transforms `item` in place and returns the size of the new value in bytes. Measuring stops above `limit`.
-    fn apply(&self, item: &mut Value, index: usize, limit: u64) -> Result<u64> {
-        let result = match (self.expression, &self.field) {
-            (Some(expression), _) => expression.eval(item, index)?,
-            (None, None) if item.as_map().is_some() => return Ok(0),
-            (None, field) => {
-                let input = match field {
-                    Some(field) if item.as_map().is_some() => field.get(item).unwrap_or_default(),
-                    _ => item.clone(),
-                };
-                self.operation.apply(input, &self.value).map_err(|error| at_item(error, index))?
-            }
+    /// Returns the new value for the `item` at `index`, or `None` if it stays as it is.
+    fn compute(&self, item: &Value, index: usize) -> Result<Option<Value>> {
+        let input = match (self.expression, &self.field) {
+            (Some(expression), _) => return expression.eval(item, index).map(Some),
+            (None, None) if item.as_map().is_some() => return Ok(None),
+            (None, Some(field)) if item.as_map().is_some() => field.get(item).unwrap_or_default(),
+            (None, _) => item.clone(),
         };
-        let bytes = Size::of(&result, limit).bytes;
+        self.operation.apply(input, &self.value).map(Some).map_err(|error| at_item(error, index))
+    }
+
+    /// Transforms `item` in place, and returns the size of the new value, which must fit into `room` bytes. An error
+    /// leaves the item as it was.
+    fn apply(&self, item: &mut Value, index: usize, room: u64, cx: &Context) -> Result<u64> {
+        if index.is_multiple_of(CANCEL_CHECK_ITEMS) {
+            cx.check()?;
+        }
+        let computed = self.compute(item, index).map_err(|error| with_streamed_item(error, item, cx))?;
+        let Some(result) = computed else { return Ok(0) };
+
+        let bytes = Size::of(&result, room).bytes;
+        if bytes > room {
+            return Err(Size::exceeded("the mapped items", cx.max_value_bytes()));
+        }
         match (item, &self.target) {
             (Value::Map(map), Some(target)) => {
                 std::sync::Arc::make_mut(map).insert(target, result);

@@ -346,7 +346,7 @@ impl NodeTask {
                         self.flow.ageless_until.fetch_max(origin.at.unix_micros(), Relaxed);
                     }
                     let now = self.flow.clock.now();
-                    self.errors.counters.record_received(std::slice::from_ref(&item), 0, now, i64::MAX);
+                    self.errors.counters.record_received([item.origin].into_iter(), now, i64::MAX);
                     self.next_call(None);
                     return Ok(Some((input, vec![item])));
                 }

@@ -296,8 +296,26 @@ impl CheckpointWriter {
         links: impl Iterator<Item = &'s mut LedgerSubscription>,
         items: Vec<(usize, Item)>,
         final_outputs: Option<&Outputs>,
-        mut reject: impl FnMut(&Error) -> Result<()>,
+        reject: impl FnMut(&Error) -> Result<()>,
     ) -> Result<()> {
+        match self.encode(links, items, final_outputs, reject)? {
+            Some(checkpoint) => checkpoint.append(),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the checkpoint that [`commit`](Self::commit) would write, unless nothing has changed. It must be appended
+    /// before the next one.
+    ///
+    /// # Errors
+    /// The error of `reject`.
+    pub(in crate::flow) fn encode<'s>(
+        &mut self,
+        links: impl Iterator<Item = &'s mut LedgerSubscription>,
+        items: Vec<(usize, Item)>,
+        final_outputs: Option<&Outputs>,
+        mut reject: impl FnMut(&Error) -> Result<()>,
+    ) -> Result<Option<EncodedCheckpoint>> {
         let mut offsets = Vec::new();
         let mut acks = Vec::new();
         let mut moved = false;
@@ -317,7 +335,7 @@ impl CheckpointWriter {
             && self.unwritten_admitted == 0
             && final_outputs.is_none()
         {
-            return Ok(());
+            return Ok(None);
         }
 
         let is_position = moved && items.is_empty() && final_outputs.is_none();
@@ -362,14 +380,15 @@ impl CheckpointWriter {
             final_outputs.as_ref().map(|outputs| (outputs, &self.inputs_hash)),
         )?;
         self.count(&records);
-        self.ledger.append(EncodedCheckpoint {
+        Ok(Some(EncodedCheckpoint {
+            ledger: Arc::clone(&self.ledger),
             records,
             snapshot_record: self.snapshot_record,
             ended: final_outputs.is_some(),
             acks,
             urgency,
             may_overtake: is_position && !reads_early,
-        })
+        }))
     }
 
     /// Writes a checkpoint that differs from the last only in one entry of the state. Does not wait for the disk.
@@ -392,14 +411,16 @@ impl CheckpointWriter {
         }
         let records = encoder.finish(self.snapshot_record, self.offsets.clone(), Vec::new(), None)?;
         self.count(&records);
-        self.ledger.append(EncodedCheckpoint {
+        let checkpoint = EncodedCheckpoint {
+            ledger: Arc::clone(&self.ledger),
             records,
             snapshot_record: self.snapshot_record,
             ended: false,
             acks: Vec::new(),
             urgency: Urgency::AtOnce,
             may_overtake: false,
-        })
+        };
+        checkpoint.append()
     }
 
     fn encoder(&self) -> RecordEncoder {

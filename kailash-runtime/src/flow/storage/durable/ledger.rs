@@ -18,6 +18,7 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId,
     log::{Folder, Preallocation, SegmentLog, WriteMeter},
 };
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use super::{
@@ -55,7 +56,9 @@ enum WriteRoute {
 }
 
 /// A checkpoint that is ready to be appended.
-pub(super) struct EncodedCheckpoint {
+#[must_use]
+pub(in crate::flow) struct EncodedCheckpoint {
+    pub(super) ledger: Arc<Ledger>,
     pub(super) records: Vec<EncodedRecord>,
     pub(super) snapshot_record: u64,
     pub(super) ended: bool,
@@ -64,6 +67,72 @@ pub(super) struct EncodedCheckpoint {
     pub(super) urgency: Urgency,
     /// Whether it has no items, and its node has read nothing that is not on disk.
     pub(super) may_overtake: bool,
+}
+
+impl EncodedCheckpoint {
+    /// Appends it to its ledger. Once it is on disk, all readers can consume its items, and its `acks` are sent.
+    ///
+    /// # Errors
+    /// The error that failed the log.
+    pub(in crate::flow) fn append(self) -> Result<()> {
+        Self::append_together([self])
+    }
+
+    /// Appends checkpoints of different ledgers of one flow. With a commit log, a crash leaves all of them or none.
+    ///
+    /// # Errors
+    /// The error that failed a log.
+    pub(in crate::flow) fn append_together(checkpoints: impl IntoIterator<Item = Self>) -> Result<()> {
+        let mut to_queue = Vec::new();
+        let mut queued = SmallVec::<[_; 2]>::new();
+        for checkpoint in checkpoints {
+            let ledger = Arc::clone(&checkpoint.ledger);
+            let acks = checkpoint.acks.clone();
+            let records = checkpoint.begin()?;
+            if ledger.tail().is_some() {
+                to_queue.push(records);
+                queued.push((ledger, acks));
+            } else {
+                // Fail the ledger, because no later checkpoint contains the changes of this one.
+                ledger.write(records).inspect_err(|error| ledger.index.fail(error))?;
+            }
+        }
+
+        let Some(commits) = queued.first().and_then(|(ledger, _)| ledger.commits()) else { return Ok(()) };
+        let appended = commits.append(to_queue);
+        for (ledger, acks) in &queued {
+            match &appended {
+                Ok(()) => {
+                    ledger.index.show_queued();
+                    acks.iter().for_each(OffsetAck::announce);
+                }
+                Err(error) => ledger.index.fail(error),
+            }
+        }
+        appended
+    }
+
+    /// Gives the records their place in the ledger.
+    fn begin(self) -> Result<CheckpointRecords> {
+        let Self { ledger, records, snapshot_record, ended, acks, urgency, may_overtake } = self;
+        let payloads: Vec<Bytes> = records.iter().map(|record| record.bytes.clone()).collect();
+        let bytes = payloads.iter().map(Bytes::len).sum();
+        let summary = AppendSummary { records: payloads.len() as u64, bytes, snapshot_record, ended };
+        let begun = ledger.index.begin_append(records)?;
+        if ledger.tail().is_none() {
+            ledger.purge(begun.first_needed);
+        }
+
+        Ok(CheckpointRecords {
+            ledger_name: ledger.tail().map(|tail| tail.name.clone()).unwrap_or_default(),
+            first: begun.first,
+            records: payloads,
+            urgency: if begun.is_awaited { Urgency::AtOnce } else { urgency },
+            may_overtake,
+            on_written: ledger.completion(summary, acks),
+            ledger,
+        })
+    }
 }
 
 /// The code of the error for a link whose ends disagree about its items.
@@ -298,45 +367,13 @@ impl Ledger {
         Ok(LedgerOffset { flow: Some(self.flow), record, item: 0, consumed, checksum: None })
     }
 
-    /// Appends a checkpoint. Once it is on disk, all readers can consume its items, and its `acks` are sent.
-    ///
-    /// # Errors
-    /// The error that failed the log.
-    pub(super) fn append(self: &Arc<Self>, checkpoint: EncodedCheckpoint) -> Result<()> {
-        let EncodedCheckpoint { records, snapshot_record, ended, acks, urgency, may_overtake } = checkpoint;
-        let payloads: Vec<Bytes> = records.iter().map(|record| record.bytes.clone()).collect();
-        let bytes = payloads.iter().map(Bytes::len).sum();
-        let summary = AppendSummary { records: payloads.len() as u64, bytes, snapshot_record, ended };
-        let begun = self.index.begin_append(records)?;
-
-        let appended = match &self.route {
-            WriteRoute::Direct | WriteRoute::Gated(_) => {
-                self.purge(begun.first_needed);
-                let on_written = self.completion(summary, acks);
-                let on_written = Box::new(move |first: Result<u64>| on_written(first.map(drop)));
-                match &self.route {
-                    WriteRoute::Gated(gate) => gate.append(&self.log, payloads, on_written),
-                    _ => self.log.append_with(payloads, on_written),
-                }
-            }
-            WriteRoute::Committed(tail) => {
-                let urgency = if begun.is_awaited { Urgency::AtOnce } else { urgency };
-                let on_written = self.completion(summary, acks.clone());
-                let records = CheckpointRecords {
-                    ledger_name: tail.name.clone(),
-                    first: begun.first,
-                    records: payloads,
-                    urgency,
-                    may_overtake,
-                };
-                tail.commits.append(self, records, on_written).inspect(|()| {
-                    self.index.show_queued();
-                    acks.iter().for_each(OffsetAck::announce);
-                })
-            }
-        };
-        // Fail the ledger, because no later checkpoint contains the changes of this one.
-        appended.inspect_err(|error| self.index.fail(error))
+    /// Writes and syncs the records of a ledger that uses no commit log.
+    fn write(&self, checkpoint: CheckpointRecords) -> Result<()> {
+        let on_written = Box::new(move |first: Result<u64>| (checkpoint.on_written)(first.map(drop)));
+        match &self.route {
+            WriteRoute::Gated(gate) => gate.append(&self.log, checkpoint.records, on_written),
+            _ => self.log.append_with(checkpoint.records, on_written),
+        }
     }
 
     /// Returns what happens when a checkpoint is on disk, or its write has failed.

@@ -37,7 +37,7 @@ pub use commit_log::COMMITS_FOLDER;
 pub(in crate::flow) use commit_log::{CommitSettings, FlowCommits};
 pub(in crate::flow) use index::{Delivery, LedgerIndex};
 pub(in crate::flow) use item_filter::ItemFilter;
-pub(in crate::flow) use ledger::{Ledger, STATE_LOST, state_lost};
+pub(in crate::flow) use ledger::{EncodedCheckpoint, Ledger, STATE_LOST, state_lost};
 pub(in crate::flow) use ledger_source::LedgerSource;
 pub(in crate::flow) use record::{DurableLinkId, LedgerOffset, RecordId, decode as decode_record};
 pub(in crate::flow) use recovery::{

@@ -307,8 +307,8 @@ impl RecordEncoder {
         admitted: Vec<DedupEntry>,
         final_outputs: Option<(&Outputs, &Text)>,
     ) -> Result<Vec<EncodedRecord>> {
-        // Fingerprints and outputs can make a header of several megabytes.
-        if self.bytes.len() >= SPLIT_THRESHOLD_BYTES && (final_outputs.is_some() || !admitted.is_empty()) {
+        // Fingerprints and outputs can make a header of several megabytes, and the last record may have to share a commit.
+        if self.bytes.len() >= SPLIT_THRESHOLD_BYTES {
             self.close_record(true)?;
         }
         self.header.admitted = admitted;

@@ -203,6 +203,11 @@ impl LedgerSubscription {
         if items.is_empty() && !needs_checkpoint { LedgerPoll::Pending } else { LedgerPoll::Items(items) }
     }
 
+    /// Whether a ledger in this process has no item that the consumer has yet to commit.
+    pub(in crate::flow) fn is_empty(&self) -> bool {
+        matches!(&self.source, LedgerSource::Local(ledger, reader) if ledger.index().waiting(*reader) == 0)
+    }
+
     /// Whether the upstream node has ended and all its items were consumed.
     pub(in crate::flow) fn has_ended(&self) -> bool {
         self.source.has_ended_at(self.offset)

@@ -30,7 +30,7 @@ pub(in crate::flow) struct CommitSettings {
 }
 
 /// How soon a checkpoint must be on disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::flow) enum Urgency {
     /// It holds only what its node would compute again from its durable links, so it can wait for another commit.
     Position,
@@ -41,7 +41,8 @@ pub(in crate::flow) enum Urgency {
 
 /// The records of one checkpoint.
 pub(in crate::flow::storage::durable) struct CheckpointRecords {
-    /// The name of their ledger's folder.
+    pub(in crate::flow::storage::durable) ledger: Arc<Ledger>,
+    /// The name of its folder.
     pub(in crate::flow::storage::durable) ledger_name: Bytes,
     /// The index of the first record in that ledger.
     pub(in crate::flow::storage::durable) first: u64,
@@ -49,6 +50,7 @@ pub(in crate::flow::storage::durable) struct CheckpointRecords {
     pub(in crate::flow::storage::durable) urgency: Urgency,
     /// Whether they hold no items and depend only on what is on disk, so that they may pass the records of other ledgers.
     pub(in crate::flow::storage::durable) may_overtake: bool,
+    pub(in crate::flow::storage::durable) on_written: OnWritten,
 }
 
 pub(in crate::flow) struct FlowCommits {
@@ -111,24 +113,34 @@ impl FlowCommits {
         self.shared.count_ledgers(1);
     }
 
-    /// Queues a checkpoint of `ledger`.
+    /// Queues `checkpoints` of different ledgers. Only its last record completes a checkpoint, so those records come last,
+    /// and go into one commit.
     ///
     /// # Errors
-    /// The error that has failed the log. `on_written` is then not called.
+    /// The error that has failed the log. No `on_written` is then called.
     pub(in crate::flow::storage::durable) fn append(
         &self,
-        ledger: &Arc<Ledger>,
-        CheckpointRecords { ledger_name, first, records, urgency, may_overtake }: CheckpointRecords,
-        on_written: OnWritten,
+        checkpoints: Vec<CheckpointRecords>,
     ) -> Result<()> {
-        let mut queued = Vec::with_capacity(records.len());
-        for (index, record) in (first..).zip(records) {
-            let entry = CommitEntry { start: self.mark.start, ledger: ledger_name.clone(), index, record };
-            queued.push(QueuedRecord { entry, ledger: Arc::clone(ledger), may_overtake, on_written: None });
+        let urgency =
+            checkpoints.iter().map(|checkpoint| checkpoint.urgency).max().unwrap_or(Urgency::Position);
+        let may_overtake = matches!(&checkpoints[..], [only] if only.may_overtake);
+
+        let mut queued = Vec::new();
+        let mut last_records = Vec::new();
+        for CheckpointRecords { ledger, ledger_name, first, records, on_written, .. } in checkpoints {
+            for (index, record) in (first..).zip(records) {
+                let entry =
+                    CommitEntry { start: self.mark.start, ledger: ledger_name.clone(), index, record };
+                let ledger = Arc::clone(&ledger);
+                queued.push(QueuedRecord { entry, ledger, may_overtake, is_tied: false, on_written: None });
+            }
+            if let Some(last) = queued.pop() {
+                let is_tied = !last_records.is_empty();
+                last_records.push(QueuedRecord { is_tied, on_written: Some(on_written), ..last });
+            }
         }
-        if let Some(last) = queued.last_mut() {
-            last.on_written = Some(on_written);
-        }
+        queued.append(&mut last_records);
 
         let deadline = match urgency {
             _ if self.is_stopping.load(Relaxed) => Deadline::NOW,

@@ -34,6 +34,8 @@ pub(super) struct QueuedRecord {
     pub(super) ledger: Arc<Ledger>,
     /// Whether it holds no items and depends only on what is on disk, so that it may pass the records of other ledgers.
     pub(super) may_overtake: bool,
+    /// Whether it must be in the same commit as the record before it.
+    pub(super) is_tied: bool,
     /// Set for the last record of a checkpoint.
     pub(super) on_written: Option<OnWritten>,
 }
@@ -106,7 +108,7 @@ impl CommitQueue {
         self.state.locked().gathering.join(start, Instant::now())
     }
 
-    /// Adds the `records` of one checkpoint.
+    /// Adds the `records` of complete checkpoints.
     ///
     /// # Errors
     /// The error that has failed the log; kind `Cancelled` if their flow has left it.
@@ -295,10 +297,14 @@ impl QueueState {
 
         let mut shares = HashMap::<u32, usize>::new();
         let mut total = 0;
+        let mut is_taken = false;
         self.remove(|record| {
             let bytes = record.entry.stored_bytes();
             let share = shares.entry(record.entry.start).or_default();
-            if *share >= FLOW_SHARE_BYTES || !fits_into_commit(total, bytes) {
+            if !record.is_tied {
+                is_taken = *share < FLOW_SHARE_BYTES && fits_into_commit(total, bytes);
+            }
+            if !is_taken {
                 // No later record of this flow may pass this one.
                 *share = FLOW_SHARE_BYTES;
                 return false;
@@ -350,32 +356,39 @@ mod tests {
     use super::*;
     use crate::flow::storage::durable::RecoveredCheckpoint;
 
-    #[test]
-    fn large_snapshot_takes_several_commits_and_another_flow_joins_the_first() {
+    /// Queues records, each given as its start, its size and whether it is tied. Returns their positions by commit.
+    fn commits_of(records: &[(u32, usize, bool)]) -> Vec<Vec<u64>> {
         let folder = tempfile::tempdir().unwrap();
         let (ledger, _) =
             Ledger::open(folder.path(), (RunId::generate(), 0), RecoveredCheckpoint::default(), None)
                 .unwrap();
         let queue = CommitQueue::new();
-        for (start, count, bytes) in [(1, 3, FLOW_SHARE_BYTES), (2, 1, 100)] {
-            let record = |index| QueuedRecord {
+        for (index, &(start, bytes, is_tied)) in (0..).zip(records) {
+            let record = QueuedRecord {
                 entry: CommitEntry { start, ledger: Bytes::new(), index, record: vec![0; bytes].into() },
                 ledger: Arc::clone(&ledger),
                 may_overtake: false,
+                is_tied,
                 on_written: None,
             };
             queue.admit(start);
-            queue.push(start, (0..count).map(record).collect(), Deadline::NOW).unwrap();
+            queue.push(start, vec![record], Deadline::NOW).unwrap();
         }
 
-        let next_commit = || {
-            Vec::from_iter(
-                queue.begin_commit(true).iter().map(|record| (record.entry.start, record.entry.index)),
-            )
-        };
+        let next_commit = || Vec::from_iter(queue.begin_commit(true).iter().map(|record| record.entry.index));
+        std::iter::repeat_with(next_commit).take_while(|commit| !commit.is_empty()).collect()
+    }
 
-        assert_eq!(next_commit(), [(1, 0), (2, 0)]);
-        assert_eq!(next_commit(), [(1, 1)]);
-        assert_eq!(next_commit(), [(1, 2)]);
+    #[test]
+    fn large_snapshot_takes_several_commits_and_another_flow_joins_the_first() {
+        let large = (1, FLOW_SHARE_BYTES, false);
+        assert_eq!(commits_of(&[large, large, large, (2, 100, false)]), [vec![0, 3], vec![1], vec![2]]);
+    }
+
+    #[test]
+    fn tied_record_is_in_the_commit_of_the_record_before_it() {
+        let large = (1, FLOW_SHARE_BYTES, false);
+        let tied = (1, 100, true);
+        assert_eq!(commits_of(&[large, tied, large, tied, tied]), [vec![0, 1], vec![2, 3, 4]]);
     }
 }

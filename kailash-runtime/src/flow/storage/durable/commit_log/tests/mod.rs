@@ -61,8 +61,11 @@ async fn after_power_loss() -> (Plant, Arc<TestMachine>) {
 
 /// Cuts the power at every step of a flow, and checks what the sinks have got when it has run to its end afterwards.
 async fn lose_power_at_every_step(sync_interval: Duration, max_repeats: usize) {
+    lose_power_of(Plant::new(9, 25_000), sync_interval, max_repeats).await;
+}
+
+async fn lose_power_of(plant: Plant, sync_interval: Duration, max_repeats: usize) {
     let machine = TestMachine::new();
-    let plant = Plant::new(9, 25_000);
     let losses = Arc::new(Mutex::new(Vec::new()));
     machine.lose_power_at_every_step({
         let losses = Arc::clone(&losses);
@@ -105,6 +108,13 @@ async fn power_loss_at_any_step_loses_nothing_and_repeats_one_item_at_most() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn power_loss_with_a_sync_interval_loses_nothing_that_was_acknowledged() {
     lose_power_at_every_step(Duration::from_millis(20), 9).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn power_loss_at_any_step_of_a_row_neither_loses_nor_doubles_an_item() {
+    let mut plant = Plant::new(9, 25_000);
+    plant.has_row = true;
+    lose_power_of(plant, Duration::ZERO, 1).await;
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use async_trait::async_trait;
 use kailash_core::{
     Result, Value,
     locks::MutexExt,
-    node::{Context, Emit, Inputs, Item, Outputs, Progress, Source, Stage, StageState},
+    node::{Body, Context, Emit, Inputs, Item, Outputs, Progress, Source, Stage, StageState},
     value,
     workflow::{Link, Params, Qos},
 };
@@ -55,6 +55,8 @@ pub(super) struct Plant {
     pub(super) sinks_answer: watch::Sender<bool>,
     /// Whether the meter waits for each reading to be on disk.
     pub(super) acknowledges: bool,
+    /// Whether the readings pass a row of pure nodes on their way to `sum`.
+    pub(super) has_row: bool,
     starts: Arc<Mutex<i64>>,
     pub(super) seen: Arc<Mutex<Observations>>,
 }
@@ -67,6 +69,7 @@ impl Plant {
             available: watch::Sender::new(0),
             sinks_answer: watch::Sender::new(true),
             acknowledges: true,
+            has_row: false,
             starts: Arc::default(),
             seen: Arc::default(),
         }
@@ -75,8 +78,12 @@ impl Plant {
     /// Returns a plant with all readings, that continues after a power loss at which `seen` had been seen.
     pub(super) fn after(&self, seen: Observations) -> Self {
         let starts = Arc::new(Mutex::new(*self.starts.locked()));
-        let plant =
-            Self { starts, seen: Arc::new(Mutex::new(seen)), ..Self::new(self.readings, self.padding) };
+        let plant = Self {
+            starts,
+            seen: Arc::new(Mutex::new(seen)),
+            has_row: self.has_row,
+            ..Self::new(self.readings, self.padding)
+        };
         plant.offer(self.readings);
         plant
     }
@@ -105,7 +112,16 @@ impl Plant {
         flow.node("meter", meter).node("sum", sum);
         flow.node("sums", self.sink(|seen| &mut seen.sums))
             .node("readings", self.sink(|seen| &mut seen.readings));
-        for (from, to) in [("meter.out", "sum.items"), ("sum.out", "sums.x"), ("meter.out", "readings.x")] {
+
+        let mut links = vec![("meter.out", "sum.items")];
+        if self.has_row {
+            for id in ["a", "b", "c"] {
+                let pass = Body::compute(|inputs: Inputs, _: &Context| one(inputs.get(0).unwrap().clone()));
+                flow.node(id, TestNode::from_body(pass.bounded()).required(&["x"]));
+            }
+            links = vec![("meter.out", "a.x"), ("a.out", "b.x"), ("b.out", "c.x"), ("c.out", "sum.items")];
+        }
+        for (from, to) in links.into_iter().chain([("sum.out", "sums.x"), ("meter.out", "readings.x")]) {
             flow.builder.connect(from, to).link(Link { qos: Qos::Durable, capacity: None });
         }
         flow
