@@ -4,7 +4,7 @@ use std::{io, path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{
-    Map, RunId, Text, Value, Workflow,
+    Map, Registry, RunId, Text, Value, Workflow, WorkflowBuilder,
     exec::{FlowOptions, NodeOptions},
     value,
     workflow::Params,
@@ -102,6 +102,59 @@ async fn plan_names_the_states_that_were_set_aside_and_are_deleted() {
         planned(&reusing, folder.path(), "line5"),
         "line5: new; the state that was set aside for its id is deleted"
     );
+}
+
+/// Returns a flow in which one source feeds `count` sums, and these feed one more.
+fn instances(count: usize) -> TestWorkflow {
+    let mut flow = TestWorkflow::new();
+    flow.node("steps", steps(1));
+    flow.node("total", sums(-1));
+    for number in 0..count {
+        let id = format!("line{number}");
+        flow.node(&id, sums(-1));
+        flow.builder.connect("steps.out", &format!("{id}.items")).link(DURABLE);
+        flow.builder.connect(&format!("{id}.out"), "total.items").link(DURABLE);
+    }
+    flow
+}
+
+#[tokio::test]
+async fn one_more_instance_leaves_all_others_as_they_are() {
+    let folder = tempfile::tempdir().expect("a folder");
+    run_and_keep(&instances(20), folder.path()).await;
+
+    let next = instances(21);
+    let change =
+        runtime(&next, folder.path()).plan_change(&with_writers(&next), &Params::new()).expect("it fits");
+
+    let changed: Vec<String> =
+        change.nodes.iter().map(ToString::to_string).filter(|line| !line.ends_with(": kept")).collect();
+    assert_eq!(changed, ["line20: new"]);
+    assert!(change.changes_links);
+}
+
+#[test]
+fn former_id_belongs_to_one_node_and_is_no_longer_in_use() {
+    for (former_ids, expected) in [
+        (["steps", "gone"], "the node `steps` still exists"),
+        (["gone", "gone"], "the node `first` has the same former id, `gone`"),
+    ] {
+        let mut builder = WorkflowBuilder::new("renamed");
+        let mut registry = Registry::new();
+        registry.function("Double", |item: i64| item * 2).expect("a new type");
+        builder.add_node("Double", "steps", Map::new());
+        for (id, former_id) in ["first", "second"].into_iter().zip(former_ids) {
+            let flow = FlowOptions { former_id: Some(former_id.into()), ..FlowOptions::default() };
+            builder
+                .add_node("Double", id, Map::new())
+                .options(NodeOptions { flow: Some(flow), ..NodeOptions::default() });
+        }
+
+        let issues = builder.build(&registry).expect_err("it is refused");
+
+        let messages: Vec<_> = issues.errors().map(|issue| issue.message.as_str()).collect();
+        assert_eq!(messages, [expected]);
+    }
 }
 
 #[tokio::test]

@@ -4,7 +4,10 @@ use std::{cell::RefCell, collections::HashMap, rc::Rc};
 
 use kailash_core::{Result, Text, node::is_runtime_entry};
 
-use super::layout::{FlowLayout, LinkFeed, LinkLayout, NodeLayout};
+use super::{
+    layout::{LinkFeed, LinkLayout, NodeLayout},
+    layout_index::LayoutIndex,
+};
 use crate::flow::{
     links::partitioning::PartitionRule,
     nodes::{health::NodeHealth, stats::NodeStats},
@@ -23,7 +26,7 @@ pub(super) trait Census {
     fn end_of(&self, node: &NodeLayout) -> Result<Option<Text>>;
 
     /// Returns the number of items that wait for `node`.
-    fn waiting(&self, layout: &FlowLayout, node: &NodeLayout) -> Result<u64>;
+    fn waiting(&self, layout: &LayoutIndex<'_>, node: &NodeLayout) -> Result<u64>;
 
     /// Returns the states of the replicas of `node`, if they follow [`PartitionRule::Spelling`] and this start may change
     /// that.
@@ -36,13 +39,16 @@ pub(super) trait Census {
 }
 
 /// The census of a flow that runs, from its statistics. A node without any is taken to hold state.
-pub(super) struct LiveCensus<'n>(pub(super) &'n [(NodeStats, NodeHealth)]);
+#[derive(Default)]
+pub(super) struct LiveCensus<'n>(HashMap<&'n Text, &'n (NodeStats, NodeHealth)>);
 
-impl LiveCensus<'_> {
-    pub(super) const UNKNOWN: Self = Self(&[]);
+impl<'n> LiveCensus<'n> {
+    pub(super) fn new(nodes: &'n [(NodeStats, NodeHealth)]) -> Self {
+        Self(nodes.iter().map(|node| (&node.0.node, node)).collect())
+    }
 
     fn find(&self, node: &NodeLayout) -> Option<&(NodeStats, NodeHealth)> {
-        self.0.iter().find(|(stats, _)| stats.node == node.id)
+        self.0.get(&node.id).copied()
     }
 }
 
@@ -56,7 +62,7 @@ impl Census for LiveCensus<'_> {
         Ok(None)
     }
 
-    fn waiting(&self, _: &FlowLayout, node: &NodeLayout) -> Result<u64> {
+    fn waiting(&self, _: &LayoutIndex<'_>, node: &NodeLayout) -> Result<u64> {
         Ok(self.find(node).map_or(0, |(stats, _)| stats.waiting as u64))
     }
 
@@ -166,8 +172,8 @@ impl Census for StoredCensus<'_> {
         Ok(None)
     }
 
-    fn waiting(&self, layout: &FlowLayout, node: &NodeLayout) -> Result<u64> {
-        layout.inputs_of(&node.id).map(|link| self.waiting_in(link, node)).sum()
+    fn waiting(&self, layout: &LayoutIndex<'_>, node: &NodeLayout) -> Result<u64> {
+        layout.inputs_of(&node.id).iter().map(|link| self.waiting_in(link, node)).sum()
     }
 
     fn states_by_spelling(&self, node: &NodeLayout) -> Result<Option<Vec<SavedState>>> {

@@ -3,17 +3,13 @@
 //! It is a start of that version which is stopping from its first moment. Only the consumers of those links run, with
 //! the nodes that they feed through links in memory. A node that exits closes its ledger, so its consumers end too.
 
-use std::{future::Future, pin::pin, time::Duration};
+use std::{collections::HashSet, future::Future, pin::pin, time::Duration};
 
-use kailash_core::{
-    Map, Registry, Result, Text, Workflow,
-    validate::Issues,
-    workflow::{Params, Qos},
-};
+use kailash_core::{Map, Registry, Result, Text, Workflow, validate::Issues, workflow::Params};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
-use super::{census::StoredCensus, transition::Transition};
+use super::{census::StoredCensus, layout_index::LayoutIndex, transition::Transition};
 use crate::{
     flow::{nodes::stats::NodeStats, operations::runtime::FlowRuntime, storage::durable::DurableLinkId},
     task,
@@ -28,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// What runs during a drain.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::flow) struct DrainPlan {
-    nodes: Vec<Text>,
+    nodes: HashSet<Text>,
     /// The links that are read, each with its consumer.
     links: Vec<(Text, DurableLinkId)>,
 }
@@ -123,11 +119,11 @@ impl FlowRuntime {
         let census = StoredCensus::new(&store);
         let plan;
         let links = match goal {
-            DrainGoal::AllLinks => layout
-                .nodes
-                .iter()
-                .flat_map(|node| layout.inputs_of(&node.id).map(move |link| (link, node)))
-                .collect(),
+            DrainGoal::AllLinks => {
+                let index = LayoutIndex::new(&layout);
+                let inputs = layout.links.iter().chain(&layout.backlogs);
+                inputs.filter_map(|link| Some((link, index.node(&link.to)?))).collect()
+            }
             DrainGoal::Change(workflow, params) if layout.is_version(workflow, params) => return Ok(None),
             DrainGoal::Change(workflow, params) => {
                 plan = self.plan(workflow, params)?;
@@ -142,7 +138,7 @@ impl FlowRuntime {
                 continue;
             }
             waiting += census.waiting_in(link, consumer)?;
-            drain.nodes.push(consumer.id.clone());
+            drain.nodes.insert(consumer.id.clone());
             drain.links.extend(link.feeds.iter().map(|feed| (consumer.id.clone(), feed.id.clone())));
         }
         if waiting == 0 {
@@ -166,15 +162,13 @@ impl FlowRuntime {
         params: &Params,
     ) -> Result<()> {
         let plan = self.plan_without_bodies(workflow, params)?;
-        let mut visited = 0;
-        while let Some(node) = drain.nodes.get(visited).cloned() {
-            for link in plan.links.iter().filter(|link| link.link.qos != Qos::Durable) {
-                let consumer = &plan.members[link.to].id;
-                if plan.members[link.from].id == node && !drain.runs(consumer) {
-                    drain.nodes.push(consumer.clone());
+        let mut pending: Vec<usize> = drain.nodes.iter().filter_map(|node| plan.position(node)).collect();
+        while let Some(index) = pending.pop() {
+            for link in plan.links.outgoing(index).filter(|link| !link.is_durable()) {
+                if drain.nodes.insert(plan.members[link.to].id.clone()) {
+                    pending.push(link.to);
                 }
             }
-            visited += 1;
         }
         Ok(())
     }

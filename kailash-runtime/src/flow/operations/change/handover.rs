@@ -4,7 +4,7 @@
 //! that has a peer stays connected to it.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{Arc, Mutex},
 };
 
@@ -27,9 +27,9 @@ pub(in crate::flow) struct Handover {
     /// The nodes that the successor takes over, each with its id there.
     wanted: Mutex<HashMap<Text, Text>>,
     /// The sources that stay open for it.
-    kept_open: Mutex<Vec<Text>>,
+    kept_open: Mutex<HashSet<Text>>,
     /// The nodes that had lost their peer at the stop, so that a drain would wait for them in vain.
-    cut_off: Mutex<Vec<Text>>,
+    cut_off: Mutex<HashSet<Text>>,
     /// By the successor's id of the node, and the replica.
     parked: Mutex<HashMap<(Text, usize), ParkedNode>>,
     /// All versions have one budget, because the nodes that continue keep their reservations.
@@ -126,12 +126,12 @@ impl FlowControl {
     /// [succeeds](crate::FlowRuntime::succeeding) this flow.
     pub fn stop_for(&self, change: &FlowChange) {
         *self.scope.handover.wanted.locked() = change.handed_over.iter().cloned().collect();
-        self.scope.handover.kept_open.locked().clone_from(&change.kept_open);
+        *self.scope.handover.kept_open.locked() = change.kept_open.iter().cloned().collect();
 
-        let mut cut_off = Vec::new();
+        let mut cut_off = HashSet::new();
         for (member, counters) in self.scope.plan.members.iter().zip(&self.scope.counters) {
             if counters.peer.locked().loss().is_some() {
-                cut_off.push(member.id.clone());
+                cut_off.insert(member.id.clone());
             }
         }
         *self.scope.handover.cut_off.locked() = cut_off;

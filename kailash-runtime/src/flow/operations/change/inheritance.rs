@@ -8,18 +8,24 @@
 //! The former deployment has stopped, and is only read. Every link of the new one starts empty, so its parts can inherit
 //! independently of each other, each on its own host.
 
-use std::{cell::RefCell, collections::HashMap, path::Path, rc::Rc};
+use std::{
+    cell::RefCell,
+    collections::{HashMap, HashSet},
+    path::Path,
+    rc::Rc,
+};
 
 use kailash_core::{Result, Text, exec::Timestamp};
 
 use super::{
     census::Census,
     layout::{FlowLayout, LinkLayout, NodeLayout},
+    layout_index::LayoutIndex,
     leftovers::removed_error,
     migration::converted_states,
     report::FlowChange,
     set_aside::{SetAsideNode, carrier_of, is_worth_keeping, put_into, take_from},
-    transition::Transition,
+    transition::{NodeStep, Transition},
     waiting_items::{FeedReader, WaitingItem},
 };
 use crate::{
@@ -69,12 +75,12 @@ impl Inheritance<'_> {
     /// As [`Transition::between`]; a former ledger cannot be read; storage errors.
     pub(in crate::flow) fn write(&self) -> Result<FlowChange> {
         let mut census = FormerCensus {
-            layout: self.former_layout,
+            layout: LayoutIndex::new(self.former_layout),
             ledgers: self.former_ledgers,
             last_records: RefCell::default(),
             set_aside: Vec::new(),
         };
-        if self.needs_set_aside() {
+        if self.needs_set_aside(&census.layout) {
             census.fetch_set_aside()?;
         }
 
@@ -83,27 +89,35 @@ impl Inheritance<'_> {
         let transition = Transition::between(&former, self.plan, &census, true)?;
         let mut change = transition.describe_fates();
 
+        let own: HashSet<&Text> = self.nodes.iter().collect();
+        let next = LayoutIndex::new(self.layout);
+        let mut closed: HashMap<&Text, Vec<&LinkLayout>> = HashMap::new();
+        for (link, consumer) in transition.closed_links() {
+            closed.entry(&consumer.id).or_default().push(link);
+        }
+
         let mut renamed = Vec::new();
         for (index, step) in transition.steps.iter().enumerate() {
-            if !self.nodes.contains(&step.next.id) {
+            if !own.contains(&step.next.id) {
                 continue;
             }
             self.write_states(&transition, index, &census)?;
-            change.nodes[index].left_waiting = self.write_backlogs(&transition, index, &census)?;
+            let closed = step.earlier.and_then(|earlier| closed.remove(&earlier.id)).unwrap_or_default();
+            change.nodes[index].left_waiting = self.write_backlogs(step, &closed, &next, &census)?;
             if let Some(earlier) = step.earlier.filter(|earlier| earlier.id != step.next.id) {
                 renamed.push((earlier.id.clone(), step.next.id.clone()));
             }
         }
 
-        self.write_letters(&transition, &census, &mut change)?;
+        self.write_letters(&transition, (&own, &next), &census, &mut change)?;
         stage_renamings(self.staged_letters, &renamed)?;
         Ok(change)
     }
 
     /// Returns whether the part carries the states of removed nodes, or has a node that may be one of them.
-    fn needs_set_aside(&self) -> bool {
+    fn needs_set_aside(&self, former: &LayoutIndex<'_>) -> bool {
         let carrier = carrier_of(self.layout).map(|node| &node.id);
-        self.nodes.iter().any(|id| carrier == Some(id) || self.former_layout.node(id).is_none())
+        self.nodes.iter().any(|id| carrier == Some(id) || former.node(id).is_none())
     }
 
     fn write_states(
@@ -137,27 +151,30 @@ impl Inheritance<'_> {
         Ok(())
     }
 
-    /// Writes the backlogs of the node at `index`. Returns how many of their items come from links that have closed.
+    /// Writes the backlogs that the node of `step` has in `next`. Returns how many of their items come from its `closed`
+    /// links.
     fn write_backlogs(
         &self,
-        transition: &Transition<'_>,
-        index: usize,
+        step: &NodeStep<'_>,
+        closed: &[&LinkLayout],
+        next: &LayoutIndex<'_>,
         census: &FormerCensus<'_>,
     ) -> Result<u64> {
-        let step = &transition.steps[index];
-        let closed_links = transition.closed_links();
         let mut of_closed_links = 0;
-
-        for backlog in self.layout.backlogs.iter().filter(|backlog| backlog.to == step.next.id) {
+        for backlog in backlogs_of(next, &step.next.id) {
             let mut writer = BacklogWriter::new(self.store, &backlog.feeds[0].ledger)?;
-            for (link, consumer) in self.former_inputs() {
-                if self.backlog_for(transition, link) != Some(backlog) {
-                    continue;
-                }
-                let count =
-                    census.for_each_waiting(link, consumer, |waiting| writer.push(waiting.with_key()))?;
-                if closed_links.iter().any(|(closed, _)| *closed == link) {
-                    of_closed_links += count;
+            if let Some(consumer) = step.earlier.filter(|_| !step.is_returning) {
+                let mut links = census.layout.inputs_of(&consumer.id).to_vec();
+                links.retain(|link| step.input_for(link) == Some(&backlog.input));
+                // The former backlogs are first, because their items are older.
+                links.sort_by_key(|link| link.from.is_some());
+
+                for link in links {
+                    let count =
+                        census.for_each_waiting(link, consumer, |waiting| writer.push(waiting.with_key()))?;
+                    if count > 0 && closed.contains(&link) {
+                        of_closed_links += count;
+                    }
                 }
             }
             writer.finish()?;
@@ -169,6 +186,7 @@ impl Inheritance<'_> {
     fn write_letters(
         &self,
         transition: &Transition<'_>,
+        (own, next): (&HashSet<&Text>, &LayoutIndex<'_>),
         census: &FormerCensus<'_>,
         change: &mut FlowChange,
     ) -> Result<()> {
@@ -176,12 +194,12 @@ impl Inheritance<'_> {
         let mut letters = LetterBatch::new(self.staged_letters.to_owned(), &identity);
         let error = removed_error();
 
-        for (link, consumer) in self.former_inputs() {
+        let former = self.former_layout;
+        for link in former.backlogs.iter().chain(&former.links) {
+            let Some(consumer) = census.layout.node(&link.to) else { continue };
             let successor = transition.successor(&consumer.id).map(|index| &self.layout.nodes[index].id);
             let keeper = successor.or(self.layout.nodes.first().map(|node| &node.id));
-            if keeper.is_none_or(|id| !self.nodes.contains(id))
-                || self.backlog_for(transition, link).is_some()
-            {
+            if keeper.is_none_or(|id| !own.contains(id)) || has_backlog(transition, next, link) {
                 continue;
             }
 
@@ -189,30 +207,32 @@ impl Inheritance<'_> {
             let add =
                 |waiting: WaitingItem| letters.add((owner, &link.input), &waiting.item, &error, self.now);
             let count = census.for_each_waiting(link, consumer, add)?;
-            if let Some(node) = change.nodes.iter_mut().find(|node| node.node == *owner) {
+            if count > 0
+                && let Some(node) = change.nodes.iter_mut().find(|node| node.node == *owner)
+            {
                 node.dead_letters += count;
             }
         }
         letters.sync()
     }
+}
 
-    /// Returns the former backlogs and links with their consumers. The backlogs are first, because their items are older.
-    fn former_inputs(&self) -> impl Iterator<Item = (&LinkLayout, &NodeLayout)> {
-        let former = self.former_layout;
-        former.backlogs.iter().chain(&former.links).filter_map(|link| Some((link, former.node(&link.to)?)))
-    }
+fn backlogs_of<'l>(layout: &LayoutIndex<'l>, id: &str) -> impl Iterator<Item = &'l LinkLayout> {
+    // They follow the links, of which a node may have thousands.
+    let inputs = layout.inputs_of(id);
+    inputs[inputs.partition_point(|input| input.from.is_some())..].iter().copied()
+}
 
-    /// Returns the backlog that takes the items of a former `link`.
-    fn backlog_for(&self, transition: &Transition<'_>, link: &LinkLayout) -> Option<&LinkLayout> {
-        let step = &transition.steps[transition.successor(&link.to)?];
-        let input = step.input_for(link)?;
-        self.layout.backlogs.iter().find(|backlog| backlog.to == step.next.id && backlog.input == *input)
-    }
+/// Returns whether a backlog of `next` takes the items of a former `link`.
+fn has_backlog(transition: &Transition<'_>, next: &LayoutIndex<'_>, link: &LinkLayout) -> bool {
+    let Some(index) = transition.successor(&link.to) else { return false };
+    let step = &transition.steps[index];
+    backlogs_of(next, &step.next.id).any(|backlog| step.input_for(link) == Some(&backlog.input))
 }
 
 /// The census of the former deployment. It fetches what it is asked for.
 struct FormerCensus<'a> {
-    layout: &'a FlowLayout,
+    layout: LayoutIndex<'a>,
     ledgers: &'a dyn FormerLedgers,
     /// The last record of each ledger, which has its offsets and its end.
     last_records: RefCell<HashMap<Text, Rc<RecoveredCheckpoint>>>,
@@ -222,7 +242,7 @@ struct FormerCensus<'a> {
 
 impl FormerCensus<'_> {
     fn fetch_set_aside(&mut self) -> Result<()> {
-        let Some(carrier) = carrier_of(self.layout) else { return Ok(()) };
+        let Some(carrier) = carrier_of(self.layout.layout) else { return Ok(()) };
         let mut state = self.fetch(carrier, &carrier.ledgers[0], RecordRange::State)?.into_saved_state()?;
 
         self.set_aside = take_from(&mut state)?;
@@ -316,7 +336,7 @@ impl FormerCensus<'_> {
                 offsets.push(self.last_record(consumer, ledger)?.offset(&feed.id).unwrap_or(feed.start));
             }
 
-            let mut reader = FeedReader::new(self.layout, (link, feed), (consumer, rule), &offsets);
+            let mut reader = FeedReader::new(&self.layout, (link, feed), (consumer, rule), &offsets);
             let range = RecordRange::From(reader.first_record);
             self.ledgers
                 .read(holder, &feed.ledger, range, &mut |record, _| reader.read(record, &mut visit_part))?;
@@ -340,8 +360,8 @@ impl Census for FormerCensus<'_> {
         Ok(None)
     }
 
-    fn waiting(&self, layout: &FlowLayout, node: &NodeLayout) -> Result<u64> {
-        layout.inputs_of(&node.id).map(|link| self.for_each_waiting(link, node, |_| Ok(()))).sum()
+    fn waiting(&self, layout: &LayoutIndex<'_>, node: &NodeLayout) -> Result<u64> {
+        layout.inputs_of(&node.id).iter().map(|link| self.for_each_waiting(link, node, |_| Ok(()))).sum()
     }
 
     fn states_by_spelling(&self, node: &NodeLayout) -> Result<Option<Vec<SavedState>>> {

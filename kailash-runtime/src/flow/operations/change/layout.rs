@@ -3,6 +3,7 @@
 //! It is the file `layout` beside the ledgers, in MessagePack. Replacing that file is what makes a change atomic.
 
 use std::{
+    collections::HashSet,
     fs, io,
     path::{Path as FilePath, PathBuf},
 };
@@ -129,10 +130,11 @@ impl FlowLayout {
     /// has a backlog, so that every host knows the ledgers from the document alone.
     pub(in crate::flow) fn of_heir(plan: &FlowPlan) -> Self {
         let mut layout = Self::of_movable(plan);
+        let mut inputs = HashSet::new();
         for LinkLayout { to, input, .. } in &layout.links {
-            let backlog = LinkLayout::of_backlog(format!("\0backlog/{to}/{input}").into(), to, input, 0);
-            if !layout.backlogs.contains(&backlog) {
-                layout.backlogs.push(backlog);
+            if inputs.insert((to, input)) {
+                let ledger = format!("\0backlog/{to}/{input}").into();
+                layout.backlogs.push(LinkLayout::of_backlog(ledger, to, input, 0));
             }
         }
 
@@ -250,15 +252,6 @@ impl FlowLayout {
         Err(changed_error("the folder was opened for other nodes or links"))
     }
 
-    pub(super) fn node(&self, id: &str) -> Option<&NodeLayout> {
-        self.nodes.iter().find(|node| node.id == id)
-    }
-
-    /// Returns the durable links and the backlogs that lead to the node `id`.
-    pub(super) fn inputs_of<'l>(&'l self, id: &'l str) -> impl Iterator<Item = &'l LinkLayout> {
-        self.links.iter().chain(&self.backlogs).filter(move |link| link.to == id)
-    }
-
     /// Returns the names of all ledgers that are still needed.
     pub(super) fn ledgers(&self) -> impl Iterator<Item = &Text> {
         let of_nodes = self.nodes.iter().chain(&self.removed).flat_map(|node| &node.ledgers);
@@ -299,19 +292,13 @@ impl NodeLayout {
             replicas: member.replicas,
             partition_by: partition_key(member),
             inputs: member.ports.iter().map(|port| (*port, member.input_names[*port].clone())).collect(),
-            has_consumers: plan.links.iter().any(|link| link.from == index),
-            is_behind_durable_link: plan.durable_links().any(|link| link.to == index),
+            has_consumers: plan.links.outgoing(index).next().is_some(),
+            is_behind_durable_link: plan.links.incoming(index).any(FlowLink::is_durable),
             shape: StateShape::of(member),
             digest: hash_of(&member.logic_debug()).into(),
             file: member.file.clone(),
             has_whole_history: true,
         }
-    }
-
-    /// Returns whether the node takes dead letters again in `layout`: it reads a durable link, or is the source of one.
-    pub(in crate::flow) fn takes_letters(&self, layout: &FlowLayout) -> bool {
-        let is_producer = |link: &LinkLayout| link.from.as_ref().is_some_and(|(node, _)| *node == self.id);
-        layout.links.iter().any(|link| link.to == self.id || self.inputs.is_empty() && is_producer(link))
     }
 }
 

@@ -11,6 +11,7 @@ use kailash_core::{Error, Result, Text, exec::Timestamp};
 use super::{
     census::StoredCensus,
     layout::{FlowLayout, LinkFeed, LinkLayout, NodeLayout},
+    layout_index::LayoutIndex,
     report::FlowChange,
     transition::Transition,
     waiting_items::{FeedReader, WaitingItem},
@@ -38,12 +39,18 @@ struct Recipient {
 
 impl Leftovers<'_> {
     pub(super) fn write_all(&mut self) -> Result<()> {
-        for (link, consumer) in self.transition.closed_links() {
+        let closed = self.transition.closed_links();
+        // The version that returns would have received the items of removed nodes, had it never been replaced.
+        let is_undo = self.transition.old.layout.earlier_links == Some(self.next.links_hash());
+        let returning =
+            if is_undo { self.transition.returning_links(&closed) } else { vec![Vec::new(); closed.len()] };
+
+        for ((link, consumer), returning) in closed.into_iter().zip(returning) {
             if self.census.waiting_in(link, consumer)? == 0 {
                 continue;
             }
 
-            let recipients = self.recipients(link);
+            let recipients = self.recipients(link, &returning);
             for feed in &link.feeds {
                 for recipient in &recipients {
                     self.write_backlog(link, feed, consumer, recipient)?;
@@ -58,7 +65,7 @@ impl Leftovers<'_> {
 
     /// Calls `visit` with each item of `feed` that its replica of `consumer` has not taken, in the order of the link.
     fn for_each_waiting(
-        (census, layout): (&StoredCensus<'_>, &FlowLayout),
+        (census, layout): (&StoredCensus<'_>, &LayoutIndex<'_>),
         (link, feed): (&LinkLayout, &LinkFeed),
         consumer: &NodeLayout,
         mut visit: impl FnMut(WaitingItem) -> Result<()>,
@@ -71,8 +78,9 @@ impl Leftovers<'_> {
             .for_each_record(reader.first_record, |record| reader.read(record, &mut visit))
     }
 
-    fn recipients(&self, link: &LinkLayout) -> Vec<Recipient> {
-        let Transition { old, steps, links, .. } = self.transition;
+    /// `returning` holds the positions of the new links that return in place of the closed `link`.
+    fn recipients(&self, link: &LinkLayout, returning: &[usize]) -> Vec<Recipient> {
+        let steps = &self.transition.steps;
         let rank = if link.from.is_some() { 2 * self.transition.next_generation() } else { link.rank };
 
         if let Some(index) = self.transition.successor(&link.to) {
@@ -85,18 +93,11 @@ impl Leftovers<'_> {
             }];
         }
 
-        // The version that returns would have received these items, had it never been replaced.
-        if old.earlier_links != Some(self.next.links_hash()) {
-            return Vec::new();
-        }
-
         let mut recipients = Vec::new();
-        for ((planned, continued), layout) in links.iter().zip(&self.next.links) {
-            if continued.is_none() && self.transition.returns_in_place_of(planned, link) {
-                let LinkLayout { to, input, path, .. } = layout.clone();
-                // They are younger than the items that have already passed the removed node.
-                recipients.push(Recipient { node: to, input, path, rank: rank + 1 });
-            }
+        for position in returning {
+            let LinkLayout { to, input, path, .. } = self.next.links[*position].clone();
+            // They are younger than the items that have already passed the removed node.
+            recipients.push(Recipient { node: to, input, path, rank: rank + 1 });
         }
         recipients
     }
@@ -111,7 +112,7 @@ impl Leftovers<'_> {
         let name: Text = format!("\0backlog/{}/{}", self.next.generation, self.next.backlogs.len()).into();
         let mut writer = BacklogWriter::new(self.census.store, &name)?;
         let is_same_consumer = self.transition.successor(&consumer.id).is_some();
-        Self::for_each_waiting((self.census, self.transition.old), (link, feed), consumer, |waiting| {
+        Self::for_each_waiting((self.census, &self.transition.old), (link, feed), consumer, |waiting| {
             match waiting.part_at(recipient.path.as_deref()) {
                 Some(waiting) if is_same_consumer => writer.push(waiting.with_key()),
                 Some(waiting) => writer.push(waiting.item),
@@ -138,7 +139,7 @@ impl Leftovers<'_> {
         let error = removed_error();
 
         let mut count = 0;
-        Self::for_each_waiting((self.census, self.transition.old), (link, feed), consumer, |waiting| {
+        Self::for_each_waiting((self.census, &self.transition.old), (link, feed), consumer, |waiting| {
             let Some(WaitingItem { item, .. }) = waiting.part_at(link.path.as_deref()) else { return Ok(()) };
             count += 1;
             self.letters.add((owner, &link.input), &item, &error, self.now)

@@ -98,7 +98,7 @@ impl FlowRuntime {
     /// Returns the layout of `plan` if a running flow with the layout `current` can reload it without losing any state.
     pub(in crate::flow) fn layout_after_reload(current: &FlowLayout, plan: &FlowPlan) -> Option<FlowLayout> {
         let has_store = current.ledgers().next().is_some();
-        let transition = Transition::between(current, plan, &LiveCensus::UNKNOWN, has_store).ok()?;
+        let transition = Transition::between(current, plan, &LiveCensus::default(), has_store).ok()?;
         let resets = transition.steps.iter().any(|step| matches!(step.fit, StateFit::Reset(_)));
         (!resets && !transition.is_structural()).then(|| transition.next_layout())
     }
@@ -168,7 +168,8 @@ struct Migration<'a> {
 
 impl Migration<'_> {
     fn write(&self, next: &mut FlowLayout, change: &mut FlowChange, now: Timestamp) -> Result<()> {
-        let Transition { old, plan, steps, .. } = self.transition;
+        let Transition { plan, steps, .. } = self.transition;
+        let old = self.transition.old.layout;
         next.generation = self.transition.next_generation();
         if next.links_hash() != old.links_hash() {
             next.earlier_links = Some(old.links_hash());
@@ -249,9 +250,9 @@ impl Migration<'_> {
 
     /// Keeps the backlogs of earlier changes that continue and still have items.
     fn keep_backlogs(&self, next: &mut FlowLayout) -> Result<()> {
-        let old = self.transition.old;
+        let old = &self.transition.old;
         next.backlogs.clear();
-        for backlog in old.backlogs.iter().filter(|backlog| self.transition.keeps_backlog(backlog)) {
+        for backlog in old.layout.backlogs.iter().filter(|backlog| self.transition.keeps_backlog(backlog)) {
             let Some((consumer, index)) = old.node(&backlog.to).zip(self.transition.successor(&backlog.to))
             else {
                 continue;

@@ -15,6 +15,7 @@ mod drain;
 mod handover;
 mod inheritance;
 mod layout;
+mod layout_index;
 mod leftovers;
 mod migration;
 mod redistribution;
@@ -41,6 +42,7 @@ pub(in crate::flow) use self::{
     handover::{Handover, ParkedBody, ParkedNode},
     inheritance::{FormerLedgers, Inheritance},
     layout::{FlowLayout, LinkLayout},
+    layout_index::LayoutIndex,
     set_aside::set_aside_key,
     shape::SHAPE_KEY,
     source_scope::SourceScope,
@@ -69,13 +71,13 @@ impl FlowRuntime {
     pub fn plan_change(&self, workflow: &Workflow, params: &Params) -> Result<FlowChange, Issues> {
         let plan = self.plan(workflow, params)?;
         let Some(store) = self.find_store(&plan)? else {
-            return Ok(self.describe_change(&plan, &LiveCensus::UNKNOWN)?);
+            return Ok(self.describe_change(&plan, &LiveCensus::default())?);
         };
 
         match self.describe_change(&plan, &StoredCensus::for_start(&store, self)) {
             // Another process runs the flow, and only that one can read its ledgers.
             Err(error) if error.code() == "log.locked" => {
-                Ok(self.describe_change(&plan, &LiveCensus::UNKNOWN)?)
+                Ok(self.describe_change(&plan, &LiveCensus::default())?)
             }
             described => Ok(described?),
         }
@@ -91,7 +93,7 @@ impl FlowRuntime {
         workflow: &Workflow,
         params: &Params,
     ) -> Result<FlowChange, Issues> {
-        Ok(self.describe_change(&self.plan(workflow, params)?, &LiveCensus(nodes))?)
+        Ok(self.describe_change(&self.plan(workflow, params)?, &LiveCensus::new(nodes))?)
     }
 
     /// Returns what replacing `current` with `next` does to the state of each node of a placed flow. `nodes` holds
@@ -111,7 +113,7 @@ impl FlowRuntime {
         layout.removed = set_aside::reported_nodes(&layout, nodes)?;
 
         let plan = self.plan_without_bodies(next.0, next.1)?;
-        let census = LiveCensus(nodes);
+        let census = LiveCensus::new(nodes);
         let transition = Transition::between(&layout, &plan, &census, true)?;
         let mut change = transition.describe(&census, Restart::FromDisk)?;
 
@@ -148,8 +150,9 @@ impl FlowRuntime {
         };
 
         let census = StoredCensus::new(&store);
+        let index = LayoutIndex::new(&layout);
         for node in layout.nodes.iter().chain(&layout.removed) {
-            if census.waiting(&layout, node)? > 0 || census.may_hold_items(node)? {
+            if census.waiting(&index, node)? > 0 || census.may_hold_items(node)? {
                 return Ok(false);
             }
         }

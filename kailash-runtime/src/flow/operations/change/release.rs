@@ -11,7 +11,7 @@ use kailash_core::{
     node::{Context, RunScope, StageState, Streaming, UnitKey},
 };
 
-use super::census::StoredCensus;
+use super::{census::StoredCensus, layout_index::LayoutIndex};
 use crate::{
     flow::{
         nodes::node_task::catch_panic,
@@ -40,6 +40,7 @@ impl FlowRuntime {
     fn stopped_sources(&self, registry: &Registry) -> Result<Vec<StoppedSource>> {
         let Some((store, layout)) = self.stored_flow()? else { return Ok(Vec::new()) };
         let (workflow, params) = layout.build_version(registry)?;
+        let layout = LayoutIndex::new(&layout);
         let is_source = |id: &Text| layout.node(id).is_some_and(|node| node.inputs.is_empty());
         let plan = FlowPlan::new(&workflow, self.environment(), &params, is_source)?;
 

@@ -171,13 +171,13 @@ impl Transition<'_> {
         let earlier = self.steps.iter().map(|step| step.earlier.filter(|_| !step.is_returning));
         for (node, earlier) in change.nodes.iter_mut().zip(earlier.chain(self.removed_nodes().map(Some))) {
             let Some(earlier) = earlier else { continue };
-            node.waiting = census.waiting(self.old, earlier)?;
+            node.waiting = census.waiting(&self.old, earlier)?;
             if node.fate == NodeFate::Removed && earlier.shape.is_declared() && census.holds_state(earlier)? {
                 let is_saved = !earlier.ledgers.is_empty();
                 let detail = if is_saved { "its state is set aside" } else { "it emits what it holds" };
                 node.details.push(detail.to_owned());
             }
-            if earlier.takes_letters(self.old) && census.has_resent_letters(earlier)? {
+            if self.old.takes_letters(earlier) && census.has_resent_letters(earlier)? {
                 node.details.push("it takes its retried dead letters".to_owned());
             }
         }
@@ -201,7 +201,7 @@ impl Transition<'_> {
             {
                 node.details.push(format!("it may replace what is in `{file}`"));
             }
-            if !step.is_returning && self.old.removed.iter().any(|removed| removed.id == member.id) {
+            if !step.is_returning && self.old.removed_node(&member.id).is_some() {
                 node.details.push("the state that was set aside for its id is deleted".to_owned());
             }
             change.nodes.push(node);

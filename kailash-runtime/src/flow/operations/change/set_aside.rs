@@ -6,7 +6,10 @@
 use kailash_core::{Result, Text, Value, node::is_runtime_entry};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::layout::{FlowLayout, NodeLayout};
+use super::{
+    layout::{FlowLayout, NodeLayout},
+    layout_index::LayoutIndex,
+};
 use crate::flow::{
     nodes::{health::NodeHealth, node_task::NodeTask, stats::NodeStats},
     storage::{codec, durable::SavedState},
@@ -105,6 +108,7 @@ pub(super) fn reported_nodes(
         return Ok(Vec::new());
     };
     let reported: Vec<ReportedNode> = codec::decode(&mut &health.set_aside[..])?;
+    let layout = LayoutIndex::new(layout);
     Ok(reported
         .into_iter()
         .map(|removed| removed.node)

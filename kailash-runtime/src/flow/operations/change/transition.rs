@@ -3,11 +3,14 @@
 //! A node *keeps its ledgers* unless they must be rewritten, as for another number of replicas. A link continues only
 //! if both its ends do that. Every other stored link *closes*, and its items are handled by `drain` and `leftovers`.
 
-use kailash_core::{Result, Text, workflow::Qos};
+use std::collections::{HashMap, HashSet};
+
+use kailash_core::{Result, Text};
 
 use super::{
     census::Census,
     layout::{FlowLayout, LinkLayout, NodeLayout},
+    layout_index::LayoutIndex,
     redistribution::{KeyRouter, can_change_rule},
     shape::{StateFit, refusal},
 };
@@ -35,12 +38,14 @@ pub(super) struct NodeStep<'l> {
 }
 
 pub(super) struct Transition<'l> {
-    pub(super) old: &'l FlowLayout,
+    pub(super) old: LayoutIndex<'l>,
     pub(super) plan: &'l FlowPlan,
     /// One for each node of the plan.
     pub(super) steps: Vec<NodeStep<'l>>,
     /// Each durable link of the plan, with the position of the stored link that it continues.
     pub(super) links: Vec<(&'l FlowLink, Option<usize>)>,
+    /// The index in the plan of the node that continues each stored node, by the id of that.
+    successors: HashMap<&'l str, usize>,
 }
 
 impl NodeStep<'_> {
@@ -64,9 +69,17 @@ impl<'l> Transition<'l> {
         census: &dyn Census,
         has_store: bool,
     ) -> Result<Self> {
-        let mut this = Self { old, plan, steps: Vec::new(), links: Vec::new() };
-        for index in 0..plan.members.len() {
-            let step = this.step_of(index, census)?;
+        let renamed_back = renamed_back(old, plan);
+        let old = LayoutIndex::new(old);
+        let mut this = Self { old, plan, steps: Vec::new(), links: Vec::new(), successors: HashMap::new() };
+        for (index, member) in plan.members.iter().enumerate() {
+            let former = || this.old.node(member.flow.former_id.as_deref()?);
+            let predecessor = this.old.node(&member.id).or_else(former).or(renamed_back[index]);
+            if let Some(node) = predecessor {
+                this.successors.entry(&node.id).or_insert(index);
+            }
+
+            let step = this.step_of(index, predecessor, census)?;
             this.steps.push(step);
         }
 
@@ -82,10 +95,15 @@ impl<'l> Transition<'l> {
         Ok(this)
     }
 
-    fn step_of(&self, index: usize, census: &dyn Census) -> Result<NodeStep<'l>> {
+    fn step_of(
+        &self,
+        index: usize,
+        predecessor: Option<&'l NodeLayout>,
+        census: &dyn Census,
+    ) -> Result<NodeStep<'l>> {
         let member = &self.plan.members[index];
         let mut step = NodeStep {
-            earlier: self.predecessor(index),
+            earlier: predecessor,
             is_returning: false,
             fit: StateFit::Kept,
             is_revived: false,
@@ -132,7 +150,7 @@ impl<'l> Transition<'l> {
             // A reader that now follows its file continues at its position.
             step.is_revived = is_reset || member.is_endless;
         }
-        if earlier.takes_letters(self.old) && census.has_resent_letters(earlier)? {
+        if self.old.takes_letters(earlier) && census.has_resent_letters(earlier)? {
             step.is_revived |= census.end_of(earlier)?.is_some();
         }
 
@@ -143,29 +161,9 @@ impl<'l> Transition<'l> {
         Ok(step)
     }
 
-    /// Returns the stored node that has the id of the node at `index`, or its former id.
-    fn predecessor(&self, index: usize) -> Option<&'l NodeLayout> {
-        let member = &self.plan.members[index];
-        let former = || self.old.node(member.flow.former_id.as_deref()?);
-
-        // The version to which an undo returns does not know the later id.
-        let is_claimed = |id: &Text| {
-            let mut members = self.plan.members.iter();
-            members.any(|other| other.id == *id || other.flow.former_id.as_deref() == Some(id.as_str()))
-        };
-        let renamed_back = || {
-            self.old.nodes.iter().find(|node| {
-                node.former_id.as_ref() == Some(&member.id)
-                    && node.shape.type_name == member.spec_name
-                    && !is_claimed(&node.id)
-            })
-        };
-        self.old.node(&member.id).or_else(former).or_else(renamed_back)
-    }
-
     /// Returns the removed node whose state fits the node at `index`, which has the layout `next`.
     fn returning_node(&self, index: usize, next: &NodeLayout) -> Option<&'l NodeLayout> {
-        let node = self.old.removed.iter().find(|node| node.id == next.id)?;
+        let node = self.old.removed_node(&next.id)?;
         let fit = node.shape.fit(&self.plan.members[index], || Ok(true));
         let fits = matches!(fit, Ok(StateFit::Kept | StateFit::Converted(_)))
             && node.shape.type_name == next.shape.type_name
@@ -174,29 +172,42 @@ impl<'l> Transition<'l> {
     }
 
     fn match_links(&mut self) {
+        let stored = &self.old.layout.links;
+        // The positions of the stored links that nothing continues yet, by their producer and consumer.
+        let mut open: HashMap<(&Text, &Text), Vec<usize>> = HashMap::new();
+        for (position, link) in stored.iter().enumerate() {
+            if let Some((producer, _)) = &link.from {
+                open.entry((producer, &link.to)).or_default().push(position);
+            }
+        }
+
         self.links.clear();
         for link in self.plan.durable_links() {
-            let is_taken = |position| self.links.iter().any(|(_, continued)| *continued == Some(position));
-            let mut stored = self.old.links.iter().enumerate();
-            let found = stored.find(|(position, old)| !is_taken(*position) && self.continues(link, old));
-            self.links.push((link, found.map(|(position, _)| position)));
+            let ends = self.kept_id(link.from).zip(self.kept_id(link.to));
+            let mut continued = None;
+            if let Some(candidates) = ends.and_then(|ends| open.get_mut(&ends))
+                && let Some(found) = candidates.iter().position(|at| self.has_same_ports(link, &stored[*at]))
+            {
+                continued = Some(candidates.remove(found));
+            }
+            self.links.push((link, continued));
         }
     }
 
-    fn continues(&self, link: &FlowLink, old: &LinkLayout) -> bool {
-        let kept_id = |index: usize| {
-            let step = &self.steps[index];
-            step.earlier.filter(|_| step.keeps_ledgers && !step.is_returning).map(|node| &node.id)
-        };
-        let (Some(from), Some(to)) = (kept_id(link.from), kept_id(link.to)) else { return false };
+    /// Returns the stored id of the node at `index`, if it keeps its ledgers and thus can keep its links.
+    fn kept_id(&self, index: usize) -> Option<&'l Text> {
+        let step = &self.steps[index];
+        step.earlier.filter(|_| step.keeps_ledgers && !step.is_returning).map(|node| &node.id)
+    }
 
+    /// Returns whether `link` carries the same items as `old`, a stored link between the same nodes.
+    fn has_same_ports(&self, link: &FlowLink, old: &LinkLayout) -> bool {
         let next = LinkLayout::of(self.plan, link, &self.steps[link.from].next, 0);
         let output = &self.plan.members[link.from].outputs[link.output];
         // Another path would send waiting items to other replicas than before.
         let routes_alike = next.path == old.path || self.plan.members[link.to].replicas == 1;
-        old.from.as_ref().is_some_and(|(node, name)| node == from && name == output)
+        old.from.as_ref().is_some_and(|(_, name)| name == output)
             && old.output == link.output
-            && old.to == *to
             && old.input == next.input
             && routes_alike
     }
@@ -208,7 +219,7 @@ impl<'l> Transition<'l> {
             new_links.push(link);
         }
         // The layout has no links in memory. But no node ends before a producer that records its own end.
-        for link in self.plan.links.iter().filter(|link| link.link.qos != Qos::Durable) {
+        for link in self.plan.links.iter().filter(|link| !link.is_durable()) {
             if self.steps[link.from].earlier.is_none_or(|producer| !producer.ledgers.is_empty()) {
                 new_links.push(link);
             }
@@ -245,26 +256,24 @@ impl<'l> Transition<'l> {
     }
 
     pub(super) fn next_generation(&self) -> u32 {
-        self.old.generation + 1
+        self.old.layout.generation + 1
     }
 
     /// Returns the index in the plan of the node that continues the stored node `id`.
     pub(super) fn successor(&self, id: &str) -> Option<usize> {
-        self.steps
-            .iter()
-            .position(|step| !step.is_returning && step.earlier.is_some_and(|node| node.id == id))
+        self.successors.get(id).copied()
     }
 
     /// Returns the stored nodes that the plan does not continue.
     pub(super) fn removed_nodes(&self) -> impl Iterator<Item = &'l NodeLayout> {
-        self.old.nodes.iter().filter(|node| self.successor(&node.id).is_none())
+        self.old.layout.nodes.iter().filter(|node| self.successor(&node.id).is_none())
     }
 
     /// Returns the nodes that earlier changes have set aside and whose ids stay unused: first the oldest ones, which make
     /// room for the nodes that this change removes, and then those that stay.
     pub(super) fn set_aside_nodes(&self) -> (Vec<&'l NodeLayout>, Vec<&'l NodeLayout>) {
-        let is_unused = |node: &&NodeLayout| self.plan.members.iter().all(|member| member.id != node.id);
-        let mut oldest: Vec<_> = self.old.removed.iter().filter(is_unused).collect();
+        let is_unused = |node: &&NodeLayout| self.plan.position(&node.id).is_none();
+        let mut oldest: Vec<_> = self.old.layout.removed.iter().filter(is_unused).collect();
 
         let arriving = self.removed_nodes().filter(|node| !node.ledgers.is_empty()).count();
         // A change that has set aside more than the limit can still be undone.
@@ -275,9 +284,10 @@ impl<'l> Transition<'l> {
 
     /// Returns the stored links and backlogs that do not continue, each with its consumer.
     pub(super) fn closed_links(&self) -> Vec<(&'l LinkLayout, &'l NodeLayout)> {
-        let is_continued = |position| self.links.iter().any(|(_, continued)| *continued == Some(position));
-        let links = self.old.links.iter().enumerate().filter(|(position, _)| !is_continued(*position));
-        let backlogs = self.old.backlogs.iter().filter(|backlog| !self.keeps_backlog(backlog));
+        let continued: HashSet<usize> = self.links.iter().filter_map(|(_, continued)| *continued).collect();
+        let links =
+            self.old.layout.links.iter().enumerate().filter(|(position, _)| !continued.contains(position));
+        let backlogs = self.old.layout.backlogs.iter().filter(|backlog| !self.keeps_backlog(backlog));
 
         let closed = backlogs.chain(links.map(|(_, link)| link));
         closed.filter_map(|link| Some((link, self.old.node(&link.to)?))).collect()
@@ -303,19 +313,38 @@ impl<'l> Transition<'l> {
 
     /// Returns the next layout, without what only the ledgers tell: the starts of new links, and new backlogs.
     pub(super) fn next_layout(&self) -> FlowLayout {
-        let mut next = self.old.clone();
+        let mut next = self.old.layout.clone();
         next.nodes = self.steps.iter().map(|step| step.next.clone()).collect();
 
         next.links.clear();
         for (link, continued) in &self.links {
             let mut layout = LinkLayout::of(self.plan, link, &next.nodes[link.from], self.next_generation());
             if let Some(position) = continued {
-                layout.feeds.clone_from(&self.old.links[*position].feeds);
+                layout.feeds.clone_from(&self.old.layout.links[*position].feeds);
             }
             next.links.push(layout);
         }
         next
     }
+}
+
+/// Returns for each node of `plan` the stored node that names it as its former id. The version to which an undo returns
+/// does not know the later id.
+fn renamed_back<'l>(old: &'l FlowLayout, plan: &FlowPlan) -> Vec<Option<&'l NodeLayout>> {
+    let former_ids: HashSet<&str> =
+        plan.members.iter().filter_map(|member| member.flow.former_id.as_deref()).collect();
+
+    let mut found = vec![None; plan.members.len()];
+    for node in &old.nodes {
+        let is_claimed = plan.position(&node.id).is_some() || former_ids.contains(node.id.as_str());
+        if let Some(index) = node.former_id.as_ref().and_then(|id| plan.position(id))
+            && node.shape.type_name == plan.members[index].spec_name
+            && !is_claimed
+        {
+            found[index].get_or_insert(node);
+        }
+    }
+    found
 }
 
 fn has_same_partitions(one: &NodeLayout, other: &NodeLayout) -> bool {

@@ -7,38 +7,52 @@
 //! `count` would have got the items that wait for `filter`, so the link that returns takes them. It has got those that wait
 //! for `side` already, through `filter`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
-use super::{layout::LinkLayout, transition::Transition};
+use super::{
+    layout::{LinkLayout, NodeLayout},
+    transition::Transition,
+};
 use crate::plan::FlowLink;
 
 /// The nodes that both versions have, by their index in the plan.
 type LastingNodes = BTreeSet<usize>;
 
 impl Transition<'_> {
-    /// Returns whether the new link `returning` has missed exactly the items that wait in the `closed` one.
-    pub(super) fn returns_in_place_of(&self, returning: &FlowLink, closed: &LinkLayout) -> bool {
-        let output = &self.plan.members[returning.from].outputs[returning.output];
-        let has_same_output = |link: &LinkLayout| {
-            let Some((producer, name)) = &link.from else { return false };
-            self.successor(producer) == Some(returning.from) && name == output
-        };
-        if !has_same_output(closed) {
-            return false;
-        }
+    /// Returns for each of the `closed` links the new links that have missed exactly the items that wait in it, by their
+    /// position among the durable links of the plan.
+    pub(super) fn returning_links(&self, closed: &[(&LinkLayout, &NodeLayout)]) -> Vec<Vec<usize>> {
+        let reached: Vec<_> = closed.iter().map(|(link, _)| self.lasting_nodes_behind_stored(link)).collect();
 
-        let wanted = self.lasting_nodes_behind(returning);
-        let mut carriers = Vec::new();
-        for (link, _) in self.closed_links().into_iter().filter(|(link, _)| has_same_output(link)) {
-            let reached = self.lasting_nodes_behind_stored(link);
-            // A branch that ends in its own nodes stands in for another such branch.
-            if !reached.is_disjoint(&wanted) || reached.is_empty() && wanted.is_empty() {
-                carriers.push((link, reached));
+        // The closed links by their producer, their output and each of their goals.
+        let mut carriers: HashMap<_, Vec<usize>> = HashMap::new();
+        for (number, (link, _)) in closed.iter().enumerate() {
+            let Some((producer, output)) = &link.from else { continue };
+            let Some(producer) = self.successor(producer) else { continue };
+            for goal in goals(&reached[number]) {
+                carriers.entry((producer, output, goal)).or_default().push(number);
             }
         }
 
-        // With several durable ways, an item that waits on one may have arrived on another.
-        matches!(&carriers[..], [(only, reached)] if *only == closed && reached.is_superset(&wanted))
+        let mut returning = vec![Vec::new(); closed.len()];
+        for (position, (link, continued)) in self.links.iter().enumerate() {
+            if continued.is_some() {
+                continue;
+            }
+
+            let output = &self.plan.members[link.from].outputs[link.output];
+            let wanted = self.lasting_nodes_behind(link);
+            let mut found =
+                goals(&wanted).filter_map(|goal| carriers.get(&(link.from, output, goal))).flatten();
+            // With several durable ways, an item that waits on one may have arrived on another.
+            if let Some(only) = found.next()
+                && found.all(|other| other == only)
+                && reached[*only].is_superset(&wanted)
+            {
+                returning[*only].push(position);
+            }
+        }
+        returning
     }
 
     /// Returns the first lasting nodes that the items of a link of the plan reach.
@@ -51,7 +65,7 @@ impl Transition<'_> {
             if step.earlier.is_some() && !step.is_returning {
                 lasting.insert(index);
             } else if visited.insert(index) {
-                pending.extend(self.plan.links.iter().filter(|next| next.from == index).map(|next| next.to));
+                pending.extend(self.plan.links.outgoing(index).map(|next| next.to));
             }
         }
         lasting
@@ -66,11 +80,15 @@ impl Transition<'_> {
             if let Some(index) = self.successor(id) {
                 lasting.insert(index);
             } else if visited.insert(id) {
-                let leaves_it =
-                    |next: &&LinkLayout| next.from.as_ref().is_some_and(|(producer, _)| producer == id);
-                pending.extend(self.old.links.iter().filter(leaves_it).map(|next| &next.to));
+                pending.extend(self.old.outputs_of(id).iter().map(|next| &next.to));
             }
         }
         lasting
     }
+}
+
+/// Returns each of the `lasting` nodes of a branch. One that ends in its own nodes has the goal `None`, so that it stands
+/// in for another such branch.
+fn goals(lasting: &LastingNodes) -> impl Iterator<Item = Option<usize>> {
+    lasting.iter().copied().map(Some).chain(lasting.is_empty().then_some(None))
 }

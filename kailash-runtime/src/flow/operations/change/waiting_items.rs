@@ -7,7 +7,10 @@ use std::sync::Arc;
 
 use kailash_core::{Result, Step, Text, UnitId, Value, node::Item};
 
-use super::layout::{FlowLayout, LinkFeed, LinkLayout, NodeLayout, path_of};
+use super::{
+    layout::{LinkFeed, LinkLayout, NodeLayout, path_of},
+    layout_index::LayoutIndex,
+};
 use crate::{
     flow::{
         links::partitioning::{PartitionKey, PartitionRule},
@@ -71,7 +74,7 @@ impl FeedReader {
     /// Creates the reader of a `feed` of `link` in `layout`, whose `consumer` has its replicas at `offsets`. They have
     /// passed the items that `rule` gives them.
     pub(super) fn new(
-        layout: &FlowLayout,
+        layout: &LayoutIndex<'_>,
         (link, feed): (&LinkLayout, &LinkFeed),
         (consumer, rule): (&NodeLayout, PartitionRule),
         offsets: &[LedgerOffset],
@@ -92,7 +95,7 @@ impl FeedReader {
             });
         }
 
-        let feeds = layout.inputs_of(&consumer.id).flat_map(|input| &input.feeds);
+        let feeds = layout.inputs_of(&consumer.id).iter().flat_map(|input| &input.feeds);
         let number = (1..).zip(feeds).find(|(_, other)| *other == feed).map_or(0, |(number, _)| number);
         let first_record = offsets.iter().map(|offset| offset.record).min().unwrap_or(0);
         Self { output: link.output, number, replicas, first_record }

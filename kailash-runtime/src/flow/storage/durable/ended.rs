@@ -21,7 +21,10 @@ use super::{
     commit_log::CommitMark,
     store::{REMOVED_SUFFIX, folder_error, remove_atomically},
 };
-use crate::flow::{operations::change::FlowLayout, storage::dead_letters::DeadLetters};
+use crate::flow::{
+    operations::change::{FlowLayout, LayoutIndex},
+    storage::dead_letters::DeadLetters,
+};
 
 /// Takes the ledger `folder` of a flow that has ended out of its `root`.
 pub(super) fn retire(root: &Path, folder: &Path) -> Result<()> {
@@ -48,7 +51,8 @@ pub(super) fn find_with_letters(root: &Path) -> Result<Option<PathBuf>> {
         }
         let Some(layout) = FlowLayout::read(&folder)? else { continue };
 
-        for node in layout.nodes.iter().filter(|node| node.takes_letters(&layout)) {
+        let index = LayoutIndex::new(&layout);
+        for node in layout.nodes.iter().filter(|node| index.takes_letters(node)) {
             if letters.has_resent(&node.id)? {
                 return Ok(Some(folder));
             }
