@@ -18,6 +18,7 @@ mod reads;
 mod reload;
 mod remote_links;
 mod replicas;
+mod rows;
 mod shutdown;
 mod sources;
 mod stored_system;
