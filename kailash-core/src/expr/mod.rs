@@ -29,6 +29,7 @@ mod partial;
 mod path;
 mod program;
 mod rewrite;
+mod selector;
 mod sorting;
 mod syntax;
 mod template;
@@ -57,6 +58,8 @@ use minijinja::{Environment, Expression, UndefinedBehavior};
 pub(crate) use self::budget::steps_so_far;
 #[doc(hidden)]
 pub use self::pace::{EvaluationDeadline, on_long_evaluation};
+#[doc(hidden)]
+pub use self::selector::{KeyField, Selector};
 pub use self::{
     absent::{AbsentName, Names, absent_name},
     budget::MemoryCeiling,

@@ -15,7 +15,7 @@ use super::{
     Context, Inputs, ItemBatch, Outcome, Outputs, PeerCheck, Scope, SourceFactory, Stage, StageFactory,
     Warmup,
 };
-use crate::{Result, Text, Value, columns::Columns, exec::Timestamp};
+use crate::{Result, Text, Value, columns::Columns, exec::Timestamp, expr::Selector};
 
 /// A boxed future that is `Send`.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -45,6 +45,14 @@ pub trait Run: Send + Sync {
         None
     }
 
+    /// Returns the comparison with which a pure body that is adapted [per batch](StreamAdapter::PerBatch) begins, if it
+    /// has no output, error or warning for an item that fails it. A flow may then leave out such items, except for the
+    /// first that has the field. Not a stable interface.
+    #[doc(hidden)]
+    fn selector(&self, _inputs: &Inputs) -> Option<Selector> {
+        None
+    }
+
     /// Returns the hook that restores the body's changes to in-process state, if it makes any.
     fn restore(&self) -> Option<&dyn Restore> {
         None
@@ -70,6 +78,10 @@ impl Run for BoundedRun {
 
     fn run_columns(&self, columns: &Columns, inputs: Inputs, cx: &Context) -> Option<Columns> {
         self.0.run_columns(columns, inputs, cx)
+    }
+
+    fn selector(&self, inputs: &Inputs) -> Option<Selector> {
+        self.0.selector(inputs)
     }
 
     fn restore(&self) -> Option<&dyn Restore> {

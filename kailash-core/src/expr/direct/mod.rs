@@ -15,6 +15,7 @@ mod translate;
 
 pub use self::columns::ColumnExpr;
 use self::eval::ExprNode;
+pub(super) use self::translate::leading_equality;
 use crate::Text;
 
 /// A translated expression.

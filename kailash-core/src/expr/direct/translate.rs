@@ -255,6 +255,29 @@ impl Translator {
     }
 }
 
+/// Returns the variable with the keys behind it, and the constant, of a `condition` that is false at once if these differ.
+pub(in crate::expr) fn leading_equality(mut condition: &Expr<'_>) -> Option<(Vec<Text>, Value)> {
+    while let Expr::BinOp(op) = condition
+        && matches!(op.op, BinOpKind::And)
+    {
+        condition = &op.left;
+    }
+    let Expr::BinOp(op) = condition else { return None };
+    let (field, constant) = match (op.op, &op.left, &op.right) {
+        (BinOpKind::Eq, field, Expr::Const(constant)) | (BinOpKind::Eq, Expr::Const(constant), field) => {
+            (lookup_of(field)?, scalar(constant)?)
+        }
+        _ => return None,
+    };
+
+    let mut names = vec![field.variable];
+    for step in field.steps {
+        let Step::Key(key) = step else { return None };
+        names.push(key);
+    }
+    Some((names, constant))
+}
+
 /// Translates `a.b['c'][0]`.
 fn lookup_of(expr: &Expr<'_>) -> Option<Lookup> {
     let mut steps = Vec::new();

@@ -4,6 +4,7 @@ use kailash_core::{
     Kind, Result, Value,
     columns::{Columns, segments},
     comparison::Comparison,
+    expr::Selector,
     import::SdkNode,
     node::{
         Body, BuildContext, Context, Inputs, ItemBatch, NodeType, Outcome, Outputs, Role, Run, Setup, Spec,
@@ -144,6 +145,17 @@ impl Run for FilterBody {
 
     fn run_items(&self, batch: &mut ItemBatch, inputs: &Inputs, cx: &Context) -> Option<Result<()>> {
         Some(self.filter_batch(batch, inputs, cx))
+    }
+
+    fn selector(&self, inputs: &Inputs) -> Option<Selector> {
+        let predicate = FilterPredicate::new(inputs, self.condition.as_ref(), self.compare).ok()?;
+        match &predicate.comparison {
+            Some((Operator::Eq, value)) => {
+                Selector::of_field(predicate.field.as_ref().map(Field::name), value)
+            }
+            Some(_) => None,
+            None => predicate.condition?.selector(),
+        }
     }
 
     fn run_columns(&self, columns: &Columns, inputs: Inputs, cx: &Context) -> Option<Columns> {

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use kailash_core::{
     Result, Value,
     columns::{Cell, Columns},
-    expr::{ColumnExpr, Expr},
+    expr::{ColumnExpr, Expr, Selector},
     node::Context,
 };
 use kailash_nodes_kit::field::{CANCEL_CHECK_ITEMS, ITEM, eval};
@@ -25,6 +25,11 @@ impl ItemExpr {
     /// Evaluates the expression for the item at position `index`.
     pub(super) fn eval(&self, item: &Value, index: usize) -> Result<Value> {
         eval(&self.expr, item, index)
+    }
+
+    /// See [`Expr::selector`].
+    pub(super) fn selector(&self) -> Option<Selector> {
+        self.expr.selector(ITEM)
     }
 
     /// Calls `on_row` with each of `rows` and its value. Returns `None` if a row fails, `on_row` returns `None`, or the
