@@ -38,7 +38,8 @@
 //!    called for each item. `flow/part/wiring.rs` creates the links.
 //! 2. Each node is a task with a loop (`flow/nodes/node_task.rs`, `flow/nodes/source_loop.rs`, `flow/nodes/stage_loop.rs`). A node that
 //!    computes or blocks has its own thread; a `Body::bounded` one only while its calls are slow
-//!    (`flow/nodes/thread_placement.rs`).
+//!    (`flow/nodes/thread_placement.rs`). A pure bounded one takes whole batches (`flow/nodes/pure_loop.rs`), and calls
+//!    the like nodes behind it (`flow/nodes/row.rs`).
 //! 3. `flow/links/memory_link.rs` is a queue that applies backpressure or drops the oldest items. `flow/nodes/error_handling.rs`
 //!    retries a failed item, drops it, routes it to `error`, or ends the flow.
 //! 4. A node at a durable link has a *ledger* (`flow/storage/durable`): a segment log with one checkpoint record of input

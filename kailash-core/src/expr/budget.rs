@@ -4,7 +4,6 @@
 //! operands also spends steps. Fuel, steps and memory grow with the input, so that a pass over a large table fits.
 //! The budget is thread-local, because the engine passes no state to the objects that it reads. The first exceeded limit
 //! is sticky, so an operation that cannot return an error only has to stop early.
-//! reads. The first exceeded limit is sticky, so an operation that cannot return an error only has to stop early.
 
 use std::{
     cell::{Cell, RefCell},
