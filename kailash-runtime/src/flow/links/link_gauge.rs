@@ -11,13 +11,42 @@ use crate::{
 /// The gauge of a link, or of the part of a durable link between two replicas.
 pub(in crate::flow) struct LinkGauge {
     /// The index of the producer in the plan. A backlog has none.
-    pub(in crate::flow) from: Option<usize>,
-    pub(in crate::flow) to: usize,
+    from: Option<usize>,
+    to: usize,
     /// The replica of the consumer. Each has a gauge on a durable link, and these follow each other.
-    pub(in crate::flow) replica: usize,
+    replica: usize,
     /// The number of items at which the producer waits, if it ever does.
     limit: Option<usize>,
     level: LinkLevel,
+}
+
+/// The gauges of the links to the local nodes, sorted by consumer and producer.
+#[derive(Clone)]
+pub(in crate::flow) struct LinkGauges(Arc<[LinkGauge]>);
+
+impl LinkGauges {
+    pub(in crate::flow) fn new(mut gauges: Vec<LinkGauge>) -> Self {
+        // The sort is stable, so the gauges of the replicas on one link still follow each other.
+        gauges.sort_by_key(|gauge| (gauge.to, gauge.from));
+        Self(gauges.into())
+    }
+
+    /// Returns the number of items in the links to the node at `index`.
+    pub(in crate::flow) fn waiting_for(&self, index: usize) -> usize {
+        let first = self.0.partition_point(|gauge| gauge.to < index);
+        let end = self.0.partition_point(|gauge| gauge.to <= index);
+
+        // Every replica passes all items of a durable link, so only the slowest one counts.
+        let links = self.0[first..end].chunk_by(|_, next| next.replica > 0);
+        links.filter_map(|replicas| replicas.iter().map(LinkGauge::waiting).max()).sum()
+    }
+
+    /// Returns whether the producer of `link` waits for room in a link to the same consumer.
+    pub(in crate::flow) fn is_full(&self, link: &FlowLink) -> bool {
+        let ends = (link.to, Some(link.from));
+        let first = self.0.partition_point(|gauge| (gauge.to, gauge.from) < ends);
+        self.0[first..].iter().take_while(|gauge| (gauge.to, gauge.from) == ends).any(LinkGauge::is_full)
+    }
 }
 
 /// Where the items of a link are counted.

@@ -314,7 +314,7 @@ impl FlowControl {
         let member = &self.scope.plan.members[index];
         let activity = &counters.activity;
         let mut stuck_at = activity.stuck_at.locked();
-        if self.waits_for_items(index, counters) || self.waiting_for(index) == 0 {
+        if self.waits_for_items(index, counters) || self.gauges.waiting_for(index) == 0 {
             *stuck_at = None;
             return None;
         }
@@ -327,7 +327,7 @@ impl FlowControl {
         };
 
         let limit = STALL_TIME.max(Duration::from_millis(member.options.timeout_ms.unwrap_or(0)));
-        let full_link = self.gauges.iter().find(|gauge| gauge.from == Some(index) && gauge.is_full());
+        let full_link = self.scope.plan.links.outgoing(index).find(|link| self.gauges.is_full(link));
         let is_backpressure = full_link.is_some() || activity.lacks_room.load(Relaxed);
         let waits_for = match (full_link, counters.current_failure()) {
             (Some(link), _) => format!("room in its link to `{}`", self.scope.plan.members[link.to].id),
@@ -356,7 +356,10 @@ async fn check_peer(check: &PeerCheck, cx: &Context) {
 /// Asks the peer of a node every few seconds whether it answers, until the node ends or the flow stops.
 pub(in crate::flow) async fn watch_peer(control: FlowControl, index: usize, cx: Context) -> Result<()> {
     let flow = &control.scope;
-    let Some(node) = control.reloaders.iter().find(|node| node.node_index == index) else { return Ok(()) };
+    let Ok(position) = control.reloaders.binary_search_by_key(&index, |node| node.node_index) else {
+        return Ok(());
+    };
+    let node = &control.reloaders[position];
 
     let watch = async {
         flow.wait_for_setup(None).await;

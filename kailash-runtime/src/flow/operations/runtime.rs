@@ -4,6 +4,7 @@ mod folder;
 mod launch;
 
 use std::{
+    collections::HashSet,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -96,7 +97,9 @@ impl Clock for ExecutorClock {
 /// The nodes that run in this process, and the connector to the other nodes.
 #[derive(Clone)]
 struct LocalPart {
+    /// In the given order, which is part of the name of a standalone part's folder.
     nodes: Arc<[Text]>,
+    ids: Arc<HashSet<Text>>,
     peers: Arc<dyn PeerConnector>,
     /// Whether these nodes start and stop independently of the others.
     is_standalone: bool,
@@ -205,7 +208,9 @@ impl FlowRuntime {
     /// [`FlowControl::serve`].
     #[must_use]
     pub fn only(mut self, nodes: impl IntoIterator<Item = Text>, peers: Arc<dyn PeerConnector>) -> Self {
-        self.part = Some(LocalPart { nodes: nodes.into_iter().collect(), peers, is_standalone: false });
+        let nodes: Arc<[Text]> = nodes.into_iter().collect();
+        let ids = Arc::new(nodes.iter().cloned().collect());
+        self.part = Some(LocalPart { nodes, ids, peers, is_standalone: false });
         self
     }
 
@@ -379,7 +384,7 @@ impl FlowRuntime {
 
     /// Whether `node` runs in this process.
     fn is_local(&self, node: &Text) -> bool {
-        self.part.as_ref().is_none_or(|part| part.nodes.contains(node))
+        self.part.as_ref().is_none_or(|part| part.ids.contains(node))
     }
 
     pub(in crate::flow) fn plan(&self, workflow: &Workflow, params: &Params) -> Result<FlowPlan, Issues> {

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 
 use crate::flow::{
     links::{
-        link_gauge::LinkGauge,
+        link_gauge::LinkGauges,
         remote::{LinkServer, LinkTransport, serve, when_woken},
     },
     nodes::{
@@ -154,15 +154,15 @@ impl Drop for Flow {
 #[derive(Clone)]
 pub struct FlowControl {
     pub(in crate::flow) scope: Arc<FlowScope>,
-    pub(in crate::flow) gauges: Arc<[LinkGauge]>,
+    pub(in crate::flow) gauges: LinkGauges,
     pub(in crate::flow) counters: Arc<[(usize, Arc<NodeCounters>)]>,
-    /// The meter of each local ledger, with the index of its node.
+    /// The meter of each local ledger, with the index of its node, in the order of the plan.
     pub(in crate::flow) write_meters: Arc<[(usize, WriteMeter)]>,
     /// The servers of the links to remote nodes, by link number.
     pub(in crate::flow) servers: Arc<BTreeMap<u32, LinkServer>>,
     /// Keeps the ledgers that those serve in their commit log after the nodes have ended, so that they are still purged.
     pub(in crate::flow) served_store: Arc<Mutex<Option<Arc<LedgerStore>>>>,
-    /// One reloader for each local node.
+    /// One reloader for each local node, in the order of the plan.
     pub(in crate::flow) reloaders: Arc<[NodeReloader]>,
 }
 
@@ -207,8 +207,7 @@ impl FlowControl {
     /// that it does not save. A node that has not been opened yet counts too.
     #[must_use]
     pub fn node_with_unsaved_state(&self) -> Option<Text> {
-        let is_running =
-            |index| self.counters.iter().any(|(node, counters)| *node == index && !counters.has_ended());
+        let is_running = |index: usize| !self.scope.counters[index].has_ended();
         let node = self.reloaders.iter().find(|node| !node.can_restart() && is_running(node.node_index))?;
         Some(self.scope.plan.members[node.node_index].id.clone())
     }
@@ -222,7 +221,8 @@ impl FlowControl {
     #[must_use]
     pub fn stats(&self) -> Vec<NodeStats> {
         let stats_of = |(index, counters): &(usize, Arc<NodeCounters>)| {
-            let mut stats = counters.snapshot(&self.scope.plan.members[*index].id, self.waiting_for(*index));
+            let mut stats =
+                counters.snapshot(&self.scope.plan.members[*index].id, self.gauges.waiting_for(*index));
             stats.error = self.silent_fault(*index, counters).or(stats.error);
             stats
         };
@@ -233,7 +233,8 @@ impl FlowControl {
     #[must_use]
     pub fn disk_writes(&self) -> Vec<DiskWrites> {
         let writes_of = |node: usize| {
-            let own = self.write_meters.iter().filter(|(index, _)| *index == node);
+            let first = self.write_meters.partition_point(|(index, _)| *index < node);
+            let own = self.write_meters[first..].iter().take_while(|(index, _)| *index == node);
             own.map(|(_, meter)| DiskWrites::of(meter)).sum()
         };
         self.counters.iter().map(|(index, _)| writes_of(*index)).collect()
@@ -243,18 +244,6 @@ impl FlowControl {
     #[must_use]
     pub fn ages(&self) -> Vec<ItemAges> {
         self.counters.iter().map(|(_, counters)| counters.ages()).collect()
-    }
-
-    /// Returns the number of items in the links to the node at `index`.
-    pub(in crate::flow) fn waiting_for(&self, index: usize) -> usize {
-        let mut waiting = 0;
-        // Every replica passes all items of a durable link, so only the slowest one counts.
-        for replicas in self.gauges.chunk_by(|_, next| next.replica > 0) {
-            if replicas[0].to == index {
-                waiting += replicas.iter().map(LinkGauge::waiting).max().unwrap_or(0);
-            }
-        }
-        waiting
     }
 
     /// Opens a tap on a [sample](TapMode::Sample) of the items that the local node `node` emits by `output`, or by

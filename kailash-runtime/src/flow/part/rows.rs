@@ -4,9 +4,8 @@ use kailash_core::workflow::Qos;
 
 use crate::{
     flow::{
-        links::delivery::delivery_to,
+        links::delivery::may_take_early,
         nodes::{node_task::NodeTask, pure_loop::is_quick_and_pure, row::RowLink, scope::FlowScope},
-        storage::durable::Delivery,
     },
     plan::{FlowLink, FlowMember},
 };
@@ -18,19 +17,15 @@ pub(super) fn connect_rows(flow: &FlowScope, nodes: &mut [NodeTask]) {
         return;
     }
 
-    let members = flow.plan.members.len();
-    let mut task_of = vec![None; members];
+    let mut task_of = vec![None; flow.plan.members.len()];
     for (task, node) in nodes.iter().enumerate() {
         task_of[node.node_index] = Some(task);
     }
-    let mut outgoing = vec![0; members];
-    let mut incoming = vec![0; members];
-    for link in &flow.plan.links {
-        outgoing[link.from] += 1;
-        incoming[link.to] += 1;
-    }
 
-    for link in flow.plan.links.iter().filter(|link| outgoing[link.from] == 1 && incoming[link.to] == 1) {
+    let links = &flow.plan.links;
+    let is_alone =
+        |link: &&FlowLink| links.outgoing(link.from).len() == 1 && links.incoming(link.to).len() == 1;
+    for link in links.iter().filter(is_alone) {
         if let (Some(producer), Some(follower)) = (task_of[link.from], task_of[link.to])
             && can_skip(flow, link)
         {
@@ -59,9 +54,7 @@ fn can_skip(flow: &FlowScope, link: &FlowLink) -> bool {
     match link.link.qos {
         Qos::Reliable => true,
         // Only a commit log can store the checkpoints of two nodes at once, and the follower must not need the disk first.
-        Qos::Durable => {
-            flow.commits.is_some() && delivery_to(&flow.plan, &flow.is_local, link.to) == Delivery::Early
-        }
+        Qos::Durable => flow.commits.is_some() && may_take_early(&flow.plan, link.to),
         Qos::Balanced | Qos::Realtime => false,
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     flow::{
         links::{
             cycle_termination::{CycleMember, CycleTermination},
-            delivery::delivery_to,
+            delivery::deliveries,
             link_gauge::{LinkGauge, LinkLevel},
             memory_link::{LinkConsumer, LinkProducer, MemoryLink},
             partitioning::{PartitionKey, Partitioner},
@@ -76,6 +76,8 @@ struct ReplicaEndpoints {
     checkpoints: Option<CheckpointWriter>,
     parked: Option<ParkedBody>,
     inputs: Vec<(usize, InputLink)>,
+    /// How many of `inputs` are durable.
+    durable_count: usize,
     /// What the stages behind the replica see of each of `inputs`, and of the replica itself.
     inlets: Vec<Inlet>,
     progress: Arc<ReplicaProgress>,
@@ -115,8 +117,8 @@ impl ReplicaEndpoints {
 
     /// Adds a durable link at its `inlet`. It gets the next number among those of the replica.
     fn subscribe(&mut self, inlet: Inlet, subscription: impl FnOnce(usize) -> LedgerSubscription) {
-        let durable = self.inputs.iter().filter(|(_, link)| matches!(link, InputLink::Durable(_)));
-        let subscription = subscription(durable.count() + 1);
+        self.durable_count += 1;
+        let subscription = subscription(self.durable_count);
         self.inputs.push((inlet.input, InputLink::Durable(Box::new(subscription))));
         self.inlets.push(inlet);
     }
@@ -146,13 +148,23 @@ impl FlowWiring {
             endpoints.push(NodeEndpoints { wakeup: Arc::default(), replicas, partition_key });
         }
 
+        let deliveries = match flow.commits {
+            Some(_) => deliveries(plan, &flow.is_local),
+            None => vec![Delivery::Stored; plan.members.len()],
+        };
         let mut durable_layouts = flow.layout.links.iter();
         for (number, link) in (0..).zip(&plan.links) {
             let layout = if link.link.qos == Qos::Durable { durable_layouts.next() } else { None };
             match (flow.is_local[link.from] || flow.is_local[link.to], layout) {
                 (false, _) => {}
                 (true, Some(layout)) => {
-                    wiring.connect_durable(flow, number, (link, layout), &mut endpoints)?;
+                    wiring.connect_durable(
+                        flow,
+                        number,
+                        (link, layout),
+                        deliveries[link.to],
+                        &mut endpoints,
+                    )?;
                 }
                 (true, None) => wiring.connect_in_memory(flow, number, link, &mut endpoints),
             }
@@ -171,30 +183,27 @@ impl FlowWiring {
             server.lag = SenderLag::new(&probes, &plan.links[(number >> REPLICA_PAIR_BITS) as usize]);
         }
 
-        let mut slots = 0..;
         for (index, endpoints) in endpoints.into_iter().enumerate() {
-            let slots = slots.by_ref().take(endpoints.replicas.len()).collect();
             if flow.is_local[index] {
                 let errors = Arc::new(ErrorHandler::new(plan, &plan.members[index], &flow.counters[index]));
-                wiring.add_node(&probes, index, &errors, slots, endpoints);
+                wiring.add_node(&probes, index, &errors, endpoints);
             }
         }
         super::rows::connect_rows(flow, &mut wiring.nodes);
         Ok(wiring)
     }
 
-    /// Adds the replicas of the node at `index`, numbered by `slots`.
+    /// Adds the replicas of the node at `index`.
     fn add_node(
         &mut self,
         probes: &Arc<FlowProbes>,
         index: usize,
         errors: &Arc<ErrorHandler>,
-        slots: Vec<usize>,
         NodeEndpoints { wakeup, replicas, partition_key }: NodeEndpoints,
     ) {
         let flow = &probes.flow;
         let plan = &flow.plan.members[index];
-        errors.counters.replicas_started(slots.len());
+        errors.counters.replicas_started(plan.replicas);
         let admitted =
             replicas.iter().flat_map(|replica| &replica.checkpoints).flat_map(CheckpointWriter::admitted);
         let dedup = Deduplicator::new(plan.flow.distinct.as_ref(), admitted).map(Arc::new);
@@ -202,7 +211,7 @@ impl FlowWiring {
         let error_port = (plan.flow.on_error == OnError::Output).then(|| plan.outputs.len() - 1);
         let mut reloads = Vec::new();
         let mut mailboxes = Vec::new();
-        for (replica, (slot, endpoints)) in slots.into_iter().zip(replicas).enumerate() {
+        for (replica, (slot, endpoints)) in flow.plan.slots(index).zip(replicas).enumerate() {
             let ReplicaEndpoints { checkpoints, parked, inputs, outputs, progress, .. } = endpoints;
             let run: Arc<dyn RunScope> = Arc::clone(flow) as _;
             let unit = UnitKey { frame: 0, node: flow.node_key(slot, 0) };
@@ -224,7 +233,7 @@ impl FlowWiring {
             let drops_failed = error_port.is_none() && !errors.fail_fast;
             outbox.holding_flow = (drops_failed && inbox.has_only_durable_links()).then(|| Arc::clone(flow));
             let is_durable_source =
-                plan.ports.is_empty() && flow.plan.durable_links().any(|link| link.from == index);
+                plan.ports.is_empty() && flow.plan.links.outgoing(index).any(FlowLink::is_durable);
             outbox.dead_letters =
                 checkpoints.as_ref().filter(|_| inbox.has_durable_links() || is_durable_source).and_then(
                     |checkpoints| DeadLetterWriter::new(flow, index, replica, &errors.counters, checkpoints),
@@ -348,15 +357,11 @@ impl FlowWiring {
         flow: &Arc<FlowScope>,
         number: u32,
         (link, layout): (&FlowLink, &LinkLayout),
+        delivery: Delivery,
         endpoints: &mut [NodeEndpoints],
     ) -> Result<()> {
         let output = link.output;
         let capacity = link.link.holds();
-        let delivery = if flow.commits.is_some() {
-            delivery_to(&flow.plan, &flow.is_local, link.to)
-        } else {
-            Delivery::Stored
-        };
         for (upstream, feed) in layout.feeds.iter().enumerate() {
             let ledger = endpoints[link.from].replicas[upstream]
                 .checkpoints
@@ -417,7 +422,7 @@ impl FlowWiring {
         store: &dyn CheckpointStore,
         endpoints: &mut [NodeEndpoints],
     ) -> Result<()> {
-        let Some(index) = flow.plan.members.iter().position(|member| member.id == backlog.to) else {
+        let Some(index) = flow.plan.position(&backlog.to) else {
             return Ok(());
         };
         let member = &flow.plan.members[index];
@@ -497,10 +502,9 @@ fn to_u32(index: usize) -> u32 {
 
 /// Returns which outputs of the node at `index` have durable links.
 fn durable_outputs(plan: &FlowPlan, index: usize) -> Vec<bool> {
-    let is_durable = |output| {
-        let is_durable_output =
-            |link: &FlowLink| link.from == index && link.output == output && link.link.qos == Qos::Durable;
-        plan.links.iter().any(is_durable_output)
-    };
-    (0..plan.members[index].outputs.len()).map(is_durable).collect()
+    let mut is_durable = vec![false; plan.members[index].outputs.len()];
+    for link in plan.links.outgoing(index) {
+        is_durable[link.output] |= link.is_durable();
+    }
+    is_durable
 }

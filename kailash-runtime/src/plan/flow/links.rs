@@ -49,12 +49,12 @@ impl FlowLinks {
     }
 
     /// Returns the links to the node at `index`.
-    pub(crate) fn incoming(&self, index: usize) -> impl Iterator<Item = &FlowLink> {
+    pub(crate) fn incoming(&self, index: usize) -> impl ExactSizeIterator<Item = &FlowLink> {
         self.incoming[index].iter().map(|position| &self.all[*position])
     }
 
     /// Returns the links from the node at `index`.
-    pub(crate) fn outgoing(&self, index: usize) -> impl Iterator<Item = &FlowLink> {
+    pub(crate) fn outgoing(&self, index: usize) -> impl ExactSizeIterator<Item = &FlowLink> {
         self.outgoing[index].iter().map(|position| &self.all[*position])
     }
 

@@ -26,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub(in crate::flow) struct DrainPlan {
     nodes: HashSet<Text>,
     /// The links that are read, each with its consumer.
-    links: Vec<(Text, DurableLinkId)>,
+    links: HashSet<(Text, DurableLinkId)>,
 }
 
 impl DrainPlan {
@@ -35,7 +35,7 @@ impl DrainPlan {
     }
 
     pub(in crate::flow) fn reads(&self, node: &Text, link: &DurableLinkId) -> bool {
-        self.links.iter().any(|(consumer, id)| consumer == node && id == link)
+        self.links.contains(&(node.clone(), link.clone()))
     }
 }
 

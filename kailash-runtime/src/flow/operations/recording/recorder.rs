@@ -188,8 +188,7 @@ fn emitted_streams(control: &FlowControl, chosen: &[String]) -> Result<Vec<Strea
     let mut streams = Vec::new();
     for (index, _) in control.counters.iter() {
         let member = &plan.members[*index];
-        let linked: Vec<_> =
-            plan.links.iter().filter(|link| link.from == *index).map(|link| link.output).collect();
+        let linked: Vec<_> = plan.links.outgoing(*index).map(|link| link.output).collect();
         let ends_chain = linked.is_empty() && !member.ports.is_empty() && member.is_pure;
         let outputs =
             member.outputs.iter().enumerate().filter(|(port, _)| ends_chain || linked.contains(port));

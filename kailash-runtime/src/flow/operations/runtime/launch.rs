@@ -16,6 +16,7 @@ use super::FlowRuntime;
 use crate::{
     MemoryLimits,
     flow::{
+        links::link_gauge::LinkGauges,
         nodes::{
             chain::run_chained,
             health::watch_peer,
@@ -137,7 +138,7 @@ impl FlowRuntime {
 
         let control = FlowControl {
             scope: Arc::clone(&scope),
-            gauges: gauges.into(),
+            gauges: LinkGauges::new(gauges),
             counters: counters.into(),
             write_meters: write_meters.into(),
             servers: Arc::new(servers),

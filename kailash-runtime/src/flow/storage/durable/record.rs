@@ -47,7 +47,7 @@ pub(super) fn decode_outputs(slots: Vec<OptionalValue>) -> Outputs {
 }
 
 /// Identifies a durable link among the inputs of its downstream node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(in crate::flow) struct DurableLinkId {
     /// The upstream node and its output.
     pub(in crate::flow) from: Text,
