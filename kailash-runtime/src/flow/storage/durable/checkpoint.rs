@@ -29,8 +29,16 @@ use crate::flow::{
     },
 };
 
-/// The number of record bytes after which a small state gets a new snapshot. Records before a snapshot can be purged.
+/// The record bytes between two snapshots of a large state, beside four times its size.
 const SNAPSHOT_INTERVAL_BYTES: usize = 1 << 20;
+
+/// Returns the number of record bytes after which a state of `snapshot_bytes` gets a new snapshot.
+///
+/// Snapshots take a twentieth of a ledger, or up to a quarter for a large state, whose records would take long to read. The
+/// records before a snapshot can be purged, and those that are still in a commit log need not be written again.
+fn snapshot_interval(snapshot_bytes: usize) -> usize {
+    (20 * snapshot_bytes).min(4 * snapshot_bytes + SNAPSHOT_INTERVAL_BYTES)
+}
 
 /// The maximum size of final outputs in a record header. Larger outputs are stored as state entries of this size.
 const OUTPUTS_CHUNK_BYTES: usize = 8 << 20;
@@ -350,7 +358,7 @@ impl CheckpointWriter {
         let changes = std::mem::take(&mut self.changes);
         let mut first_to_write = self.admitted.len() - std::mem::take(&mut self.unwritten_admitted);
         let is_snapshot = self.state.is_empty() && self.admitted.is_empty()
-            || self.bytes_since_snapshot > SNAPSHOT_INTERVAL_BYTES + 4 * self.snapshot_bytes;
+            || self.bytes_since_snapshot > snapshot_interval(self.snapshot_bytes);
         if is_snapshot {
             first_to_write = 0;
             self.state.write_snapshot(&mut encoder)?;

@@ -17,8 +17,9 @@ use kailash_core::{Result, locks::MutexExt, log::SegmentLog};
 
 use super::{commit_log::FlowCommits, recovery::read_records, storage::append_all};
 
-/// Starting the files again costs three syncs, so fewer bytes are written although no reader needs them.
-const MIN_SKIPPED_BYTES: usize = 64 << 10;
+/// Starting the files again costs three syncs of about three blocks each, so fewer bytes are written although no reader
+/// needs them.
+const MIN_SKIPPED_BYTES: usize = 36 << 10;
 
 pub(super) struct LedgerTail {
     pub(super) commits: Arc<FlowCommits>,

@@ -118,3 +118,19 @@ async fn entries_that_are_handed_over_are_in_rollbacks_snapshots_and_restarts() 
         assert_eq!(restored.get("large").and_then(Value::as_bytes).map(|bytes| bytes[0]), Some(7));
     }
 }
+
+#[tokio::test]
+async fn small_state_needs_only_the_last_few_records() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut writer = open(folder.path());
+    let mut state = StageState::default();
+
+    for tick in 0..100 {
+        state.set("tick", tick);
+        writer.record_changes(Some(&mut state));
+        writer.commit(std::iter::empty(), Vec::new(), None, |error| Err(error.clone())).unwrap();
+    }
+    writer.flush().await.unwrap();
+
+    assert!(writer.ledger.index().first_needed() > 90);
+}
