@@ -1,5 +1,7 @@
 //! The inbox of a node, which receives items from all its incoming links.
 
+mod merging;
+
 use std::{
     sync::{
         Arc,
@@ -122,6 +124,12 @@ pub(in crate::flow) struct Inbox {
     pub(in crate::flow) is_drain_over: Arc<AtomicBool>,
     /// Whether a backlog may still have items.
     has_backlogs: bool,
+    /// Whether a batch takes items from all durable links of its input, because each batch costs the node a sync.
+    pub(super) merges_links: bool,
+    /// Whether the last such batch has taken all that was on disk.
+    pub(super) was_caught_up: bool,
+    /// The durable links of the last batch, in the order of their items. After a crash, those of the interrupted one.
+    batch_links: Vec<usize>,
 }
 
 impl Inbox {
@@ -145,6 +153,9 @@ impl Inbox {
             progress: Arc::default(),
             is_drain_over: Arc::default(),
             has_backlogs,
+            merges_links: false,
+            was_caught_up: false,
+            batch_links: Vec::new(),
         }
     }
 
@@ -188,8 +199,8 @@ impl Inbox {
 
     /// Returns the index of the link that repeats an interrupted batch. All others wait for it.
     pub(in crate::flow) fn repeating_link(&self) -> Option<usize> {
-        self.links.iter().position(|(_, link)| {
-            matches!(link, InputLink::Durable(link) if link.is_repeating() && !self.is_paused(link))
+        self.batch_links.iter().copied().find(|index| {
+            matches!(&self.links[*index].1, InputLink::Durable(link) if link.is_repeating() && !self.is_paused(link))
         })
     }
 
@@ -333,6 +344,9 @@ impl Inbox {
                                     session: link.session(),
                                     carried_key,
                                 });
+                                if repeating.is_none() {
+                                    self.complete_batch(index, &mut items, max);
+                                }
                                 return Ok(Poll::Ready(Some(ReceivedBatch {
                                     input,
                                     items,
@@ -347,7 +361,7 @@ impl Inbox {
                     }
                 }
             }
-            if repeating.is_some() && self.repeating_link().is_none() {
+            if repeating.is_some() && self.repeating_link() != repeating {
                 continue;
             }
             if ended == self.links.len()

@@ -60,11 +60,32 @@ impl NodeTask {
     pub(in crate::flow) async fn recv(&mut self, max: usize) -> Result<Option<(usize, Vec<Item>)>> {
         loop {
             let arrival = self.arrival();
+            if self.is_ahead_of_interval()?
+                && let Some(checkpoints) = &self.checkpoints
+            {
+                tokio::select! {
+                    stored = checkpoints.wait_for_disk() => stored?,
+                    () = arrival.wait() => {}
+                }
+                continue;
+            }
+
             match self.try_recv(max).await? {
                 Poll::Ready(batch) => return Ok(batch),
                 Poll::Pending => arrival.wait().await,
             }
         }
+    }
+
+    /// Returns whether the node has caught up, and needs another sync for items that have come since.
+    ///
+    /// It leaves that sync to the interval. An earlier one would store further items, which would need the next.
+    fn is_ahead_of_interval(&mut self) -> Result<bool> {
+        let has_interval = || self.checkpoints.as_ref().is_some_and(|own| !own.sync_interval().is_zero());
+        if !self.inbox.was_caught_up || !has_interval() || !self.should_continue() || self.is_on_disk()? {
+            return Ok(false);
+        }
+        Ok(!self.inbox.is_caught_up() && self.inbox.durable_links().any(|link| link.may_wait()))
     }
 
     /// Returns the wait for the case that the next [`try_recv`](Self::try_recv) finds nothing.

@@ -1,7 +1,7 @@
 //! Makes a writer get the batch again that a crash has interrupted: before any other, alone, and with its `now()`.
 //!
 //! ```text
-//! checkpoint: the link, the end and the time of the batch ──> write ──> checkpoint: the next position, without that entry
+//! checkpoint: the links, the ends and the time of the batch──> write ──> checkpoint: the next position, without that entry
 //! ```
 //! A writer recognises the rows that a crash has left in its file only if they come again as they were. The first
 //! checkpoint costs a sync, so a batch has it only if the writer has several links, reads the clock, or asks for it.
@@ -32,6 +32,15 @@ struct OpenBatch {
     end: u64,
     /// The result of `now()`, in microseconds since 1970.
     time: Option<i64>,
+    /// The links whose items follow in the batch, each with its end.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    further: Vec<(DurableLinkId, u64)>,
+}
+
+impl OpenBatch {
+    fn ends(&self) -> Vec<(DurableLinkId, u64)> {
+        [(self.link.clone(), self.end)].into_iter().chain(self.further.iter().cloned()).collect()
+    }
 }
 
 impl NodeTask {
@@ -42,12 +51,11 @@ impl NodeTask {
     }
 
     /// Returns the batch that the node has just received, unless it has not come by a durable link.
-    fn received_batch(&mut self) -> Option<OpenBatch> {
+    fn received_batch(&self) -> Option<OpenBatch> {
         let time = Some(self.cx.logical_time().unix_micros());
-        let link = self.inbox.durable_links().find(|link| link.has_delivered())?;
-
-        // The interrupted batch may come again in parts, and a further crash must not forget the rest.
-        Some(OpenBatch { link: link.link_id.clone(), end: link.consumed().max(link.repeats_until), time })
+        let mut ends = self.inbox.batch_ends().into_iter();
+        let (link, end) = ends.next()?;
+        Some(OpenBatch { link, end, time, further: ends.collect() })
     }
 
     /// Lets the other links wait until the batch that was open at the last checkpoint has come again.
@@ -55,9 +63,8 @@ impl NodeTask {
     /// # Errors
     /// The stored entry is corrupt.
     pub(super) fn resume_open_batch(&mut self) -> Result<()> {
-        let Some(batch) = self.stored_batch()? else { return Ok(()) };
-        if let Some(link) = self.inbox.durable_links().find(|link| link.link_id == batch.link) {
-            link.repeats_until = batch.end;
+        if let Some(batch) = self.stored_batch()? {
+            self.inbox.repeat(&batch.ends());
         }
         Ok(())
     }
@@ -68,14 +75,13 @@ impl NodeTask {
     /// # Errors
     /// The error that failed the ledger.
     pub(in crate::flow) fn open_batch(&mut self) -> Result<()> {
+        let Some(mut batch) = self.received_batch() else { return Ok(()) };
         let has_rivals = self.inbox.durable_links().any(|link| !link.has_delivered() && !link.has_ended());
-        if !has_rivals && !self.plan.writes_time {
+        if !has_rivals && batch.further.is_empty() && !self.plan.writes_time {
             return Ok(());
         }
-        let Some(mut batch) = self.received_batch() else { return Ok(()) };
 
-        let stored = self.stored_batch()?;
-        let interrupted = stored.filter(|stored| stored.link == batch.link && stored.end == batch.end);
+        let interrupted = self.stored_batch()?.filter(|stored| stored.ends().ends_with(&batch.ends()));
         batch.time = interrupted.and_then(|interrupted| interrupted.time).or(batch.time);
         self.cx.fix_logical_time(batch.time.map(Timestamp::from_unix_micros));
 

@@ -43,6 +43,8 @@ impl NodeTask {
         self.flush().await?;
         catch_panic(stage.load(&self.cx)).await?;
         self.resume_open_batch()?;
+        // A stage with keys follows the time of each link, and so must know the link of a batch.
+        self.inbox.merges_links = plan.has_effects && stage.state().is_some() && stage.keys().is_none();
         self.mark_started();
 
         let competes = plan.competes() && !self.inbox.has_durable_links();

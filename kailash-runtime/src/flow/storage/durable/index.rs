@@ -218,7 +218,8 @@ impl LedgerIndex {
         self.state.locked().first_needed()
     }
 
-    /// Records that a checkpoint is on disk, or that its write failed.
+    /// Records that a checkpoint is on disk, or that its write failed. [`announce_appends`](Self::announce_appends) must
+    /// follow.
     pub(super) fn complete_append(&self, outcome: Result<()>, append: AppendSummary) {
         let mut state = self.state.locked();
         state.unflushed_records -= append.records;
@@ -232,7 +233,11 @@ impl LedgerIndex {
                 state.shrink_cache();
             }
         }
+    }
 
+    /// Wakes all who wait for a checkpoint to be on disk.
+    pub(super) fn announce_appends(&self) {
+        let state = self.state.locked();
         let may_end = state.ended || state.is_closed;
         wake_readers(state, |reader| may_end || reader.delivery != Delivery::Early);
         self.progress.notify_waiters();

@@ -27,7 +27,7 @@ use super::{
     index::{AppendSummary, Delivery, LedgerIndex},
     record::{self, EncodedRecord, LedgerOffset, RecordId},
     recovery::{RecoveredCheckpoint, missing_record, read_records},
-    storage::{LEDGER_SEGMENT_BYTES, open_log, open_without_thread},
+    storage::{open_behind_commit_log, open_log},
     subscription::OffsetAck,
     tail::LedgerTail,
 };
@@ -157,9 +157,7 @@ impl Ledger {
         commits: Option<&Arc<FlowCommits>>,
     ) -> Result<(Arc<Self>, RecoveredCheckpoint)> {
         let log = match commits {
-            Some(_) => {
-                open_without_thread(folder, LEDGER_SEGMENT_BYTES)?.with_preallocation(Preallocation::Nothing)
-            }
+            Some(_) => open_behind_commit_log(folder)?.with_preallocation(Preallocation::Nothing),
             None => open_log(Folder::open(folder)?)?,
         };
         recovered.advance(&log)?;
@@ -369,7 +367,11 @@ impl Ledger {
 
     /// Writes and syncs the records of a ledger that uses no commit log.
     fn write(&self, checkpoint: CheckpointRecords) -> Result<()> {
-        let on_written = Box::new(move |first: Result<u64>| (checkpoint.on_written)(first.map(drop)));
+        let index = Arc::clone(&self.index);
+        let on_written = Box::new(move |first: Result<u64>| {
+            (checkpoint.on_written)(first.map(drop));
+            index.announce_appends();
+        });
         match &self.route {
             WriteRoute::Gated(gate) => gate.append(&self.log, checkpoint.records, on_written),
             _ => self.log.append_with(checkpoint.records, on_written),

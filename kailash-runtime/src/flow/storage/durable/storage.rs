@@ -12,7 +12,7 @@ use kailash_core::{
 
 use self::on_demand::OnDemandFolder;
 
-pub(super) const LEDGER_SEGMENT_BYTES: u64 = 8 << 20;
+const LEDGER_SEGMENT_BYTES: u64 = 8 << 20;
 
 /// The size of one write, unless a single record is larger. Each log keeps a buffer of that size.
 const WRITE_BYTES: usize = 1 << 20;
@@ -48,22 +48,22 @@ pub(super) fn open_commit_log(folder: &Path, segment_bytes: u64) -> Result<Segme
 ///
 /// # Errors
 /// As [`open_commit_log`].
-pub(super) fn open_without_thread(folder: &Path, segment_bytes: u64) -> Result<SegmentLog> {
+pub(super) fn open_behind_commit_log(folder: &Path) -> Result<SegmentLog> {
     #[cfg(all(test, feature = "testing"))]
     if let Some((disk, segment_bytes)) = super::commit_log::test_machine::observed_disk(folder)? {
         return open_threadless(disk, segment_bytes);
     }
-    open_unlocked(folder, segment_bytes)
+    open_unlocked(folder)
 }
 
-/// Opens a log that keeps no thread, no lock and no open file.
+/// Opens the log of a ledger so that it keeps no thread, no lock and no open file.
 ///
 /// # Errors
 /// As [`open_commit_log`].
-pub(super) fn open_unlocked(folder: &Path, segment_bytes: u64) -> Result<SegmentLog> {
+pub(super) fn open_unlocked(folder: &Path) -> Result<SegmentLog> {
     // Opening cuts a torn tail, which must not be the write of a node that runs.
     let _lock = Folder::open(folder)?;
-    open_threadless(OnDemandFolder::new(folder), segment_bytes)
+    open_threadless(OnDemandFolder::new(folder), LEDGER_SEGMENT_BYTES)
 }
 
 fn open_threadless(disk: impl Disk + 'static, segment_bytes: u64) -> Result<SegmentLog> {

@@ -32,7 +32,7 @@ use super::{
     ended,
     ledger::Ledger,
     restored::RestorePoints,
-    storage::{LEDGER_SEGMENT_BYTES, open_unlocked},
+    storage::open_unlocked,
 };
 use crate::flow::operations::change::FlowLayout;
 
@@ -227,7 +227,7 @@ impl LedgerStore {
     /// Code `log.locked` while its node runs; a corrupt record, a newer format, storage errors.
     pub(in crate::flow) fn read_ledger(&self, name: &Text) -> Result<ClosedLedger> {
         self.check_complete()?;
-        ClosedLedger::new(open_unlocked(&self.ledger_folder(name), LEDGER_SEGMENT_BYTES)?, self.id)
+        ClosedLedger::new(open_unlocked(&self.ledger_folder(name))?, self.id)
     }
 
     /// Prepares the folder for a layout that its name does not describe, and makes the names of new ledgers durable.

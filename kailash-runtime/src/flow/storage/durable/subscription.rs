@@ -31,6 +31,7 @@ pub(in crate::flow) struct LedgerSubscription {
     source: LedgerSource,
     /// Whether it gets items before they are on disk.
     is_early: bool,
+    is_urgent: bool,
     filter: ItemFilter,
     /// The capacity of the link, in items.
     capacity: u64,
@@ -83,6 +84,7 @@ impl LedgerSubscription {
             repeats_until: 0,
             source,
             is_early: false,
+            is_urgent: false,
             filter,
             capacity,
             number,
@@ -100,6 +102,7 @@ impl LedgerSubscription {
     /// Chooses when the node gets the items.
     pub(in crate::flow) fn deliver(&mut self, delivery: Delivery) {
         self.is_early = self.source.deliver(delivery);
+        self.is_urgent = delivery == Delivery::StoredAtOnce;
     }
 
     pub(super) fn is_early(&self) -> bool {
@@ -206,6 +209,17 @@ impl LedgerSubscription {
     /// Whether a ledger in this process has no item that the consumer has yet to commit.
     pub(in crate::flow) fn is_empty(&self) -> bool {
         matches!(&self.source, LedgerSource::Local(ledger, reader) if ledger.index().waiting(*reader) == 0)
+    }
+
+    /// Whether the consumer has read all that a ledger in this process has on disk.
+    pub(in crate::flow) fn is_caught_up(&self) -> bool {
+        matches!(&self.source, LedgerSource::Local(ledger, _) if self.offset.record >= ledger.next_record())
+    }
+
+    /// Whether its items may wait for the sync interval: they lead to no machine, and are not the last ones.
+    pub(in crate::flow) fn may_wait(&self) -> bool {
+        let LedgerSource::Local(ledger, _) = &self.source else { return false };
+        !self.is_urgent && !ledger.has_ended_at(ledger.next_record())
     }
 
     /// Whether the upstream node has ended and all its items were consumed.

@@ -343,8 +343,18 @@ fn fits_into_commit(total: usize, bytes: usize) -> bool {
 
 /// Passes `outcome` to the checkpoints that end among `records`.
 pub(super) fn report(records: Vec<QueuedRecord>, outcome: &Result<()>) {
-    for on_written in records.into_iter().filter_map(|record| record.on_written) {
-        on_written(outcome.clone());
+    let mut ledgers = Vec::new();
+    for QueuedRecord { ledger, on_written, .. } in records {
+        if let Some(on_written) = on_written {
+            on_written(outcome.clone());
+            ledgers.push(ledger);
+        }
+    }
+
+    // A sink that woke earlier would find only a part of its items, and need another sync for the rest.
+    ledgers.dedup_by_key(|ledger| Arc::as_ptr(ledger));
+    for ledger in ledgers {
+        ledger.index().announce_appends();
     }
 }
 

@@ -17,7 +17,7 @@ use kailash_core::{
 use super::{COMMITS_FOLDER, CommitMark, format::CommitDecoder, shared_log::SEGMENT_BYTES};
 use crate::flow::storage::durable::{
     folder_error, record,
-    storage::{LEDGER_SEGMENT_BYTES, append_all, open_commit_log, open_without_thread},
+    storage::{append_all, open_behind_commit_log, open_commit_log},
 };
 
 /// The folders of the flows that share commit logs.
@@ -188,7 +188,7 @@ fn complete_flow(folder: &Path, ledgers: &BTreeMap<Bytes, LoggedRecords>) -> Res
 }
 
 fn complete_ledger(folder: &Path, LoggedRecords { first, records }: &LoggedRecords) -> Result<()> {
-    let log = open_without_thread(folder, LEDGER_SEGMENT_BYTES)?;
+    let log = open_behind_commit_log(folder)?;
 
     // A crash has interrupted the removal of records that were no longer needed. They include no part of the state.
     if log.next() < *first {
