@@ -17,7 +17,7 @@ use crate::flow::storage::durable::EncodedCheckpoint;
 impl NodeTask {
     /// Commits a checkpoint if the node has durable links, then waits while they apply backpressure.
     pub(in crate::flow) async fn checkpoint(&mut self) -> Result<()> {
-        self.commit(None)?;
+        self.commit(None).await?;
         self.wait_for_room(&self.errors.counters.activity.lacks_room).await
     }
 
@@ -70,16 +70,17 @@ impl NodeTask {
         }
     }
 
-    /// Commits a checkpoint without waiting for the disk. Does nothing for a node without durable links.
-    pub(in crate::flow) fn commit(&mut self, final_outputs: Option<&Outputs>) -> Result<()> {
-        match self.encode_checkpoint(final_outputs)? {
+    /// Writes the dead letters of the batch, and commits a checkpoint without waiting for the disk. Does nothing for a node
+    /// without durable links.
+    pub(in crate::flow) async fn commit(&mut self, final_outputs: Option<&Outputs>) -> Result<()> {
+        match self.encode_checkpoint(final_outputs).await? {
             Some(checkpoint) => checkpoint.append(),
             None => Ok(()),
         }
     }
 
     /// Returns the checkpoint that [`commit`](Self::commit) would append. The caller must append it.
-    pub(super) fn encode_checkpoint(
+    pub(super) async fn encode_checkpoint(
         &mut self,
         final_outputs: Option<&Outputs>,
     ) -> Result<Option<EncodedCheckpoint>> {
@@ -89,6 +90,7 @@ impl NodeTask {
 
         let Some(checkpoints) = &mut self.checkpoints else { return Ok(None) };
         if let Some(letters) = &mut self.outbox.dead_letters {
+            letters.flush().await?;
             checkpoints.record_changes(Some(&mut letters.state));
         }
         let errors = &self.errors;

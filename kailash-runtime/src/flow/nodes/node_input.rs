@@ -131,7 +131,7 @@ impl NodeTask {
                 self.errors.counters.record_dropped(dedup.retain_new(batch.input, &mut batch.items, admit));
             }
             if batch.items.is_empty() {
-                self.commit(None)?;
+                self.commit(None).await?;
                 continue;
             }
             if self.plan.flow.trace {

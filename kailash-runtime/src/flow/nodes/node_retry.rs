@@ -44,7 +44,7 @@ impl NodeTask {
         if self.plan.ports.is_empty() {
             self.inbox.progress.record_source_failure();
             // Commit the error item now, not after the recovery. A source has no half-processed input.
-            self.commit(None)?;
+            self.commit(None).await?;
         }
         self.wait_to_retry(delay.ok_or(error)?).await
     }

@@ -219,7 +219,7 @@ impl NodeTask {
         };
         let (NodeExit::Finished(outputs) | NodeExit::Paused(outputs)) = &exit;
         self.send_final(outputs).await?;
-        self.commit(if let NodeExit::Finished(outputs) = &exit { Some(outputs) } else { None })?;
+        self.commit(if let NodeExit::Finished(outputs) = &exit { Some(outputs) } else { None }).await?;
         self.flush().await?;
         match exit {
             NodeExit::Finished(outputs) => Ok(outputs),

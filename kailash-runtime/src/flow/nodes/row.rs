@@ -94,9 +94,9 @@ impl NodeTask {
         lacks_room.store(false, Relaxed);
 
         // The items of a follower and the offset of this node must be stored both or neither.
-        let mut checkpoints = Vec::from_iter(self.encode_checkpoint(None)?);
+        let mut checkpoints = Vec::from_iter(self.encode_checkpoint(None).await?);
         for follower in followers.iter_mut().filter(|follower| follower.outbox.uncommitted_len() > 0) {
-            checkpoints.extend(follower.encode_checkpoint(None)?);
+            checkpoints.extend(follower.encode_checkpoint(None).await?);
         }
         EncodedCheckpoint::append_together(checkpoints)?;
 

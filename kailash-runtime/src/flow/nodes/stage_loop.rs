@@ -39,7 +39,7 @@ impl NodeTask {
         let mut stage = self.open_stage(plan, factory).await?;
         self.inbox.reload.set_allowed(self.can_roll_back(&mut *stage));
         // Persist what the stage prepared on resume, such as a new file, in case it crashes during its first batch.
-        self.commit(None)?;
+        self.commit(None).await?;
         self.flush().await?;
         catch_panic(stage.load(&self.cx)).await?;
         self.resume_open_batch()?;
@@ -129,6 +129,8 @@ impl NodeTask {
             return self.checkpoint().await;
         }
 
+        // A request must not come between a batch and its checkpoint.
+        self.commit(None).await?;
         let mailbox = Arc::clone(&self.inbox.mailbox);
         loop {
             tokio::select! {

@@ -71,6 +71,8 @@ pub(in crate::flow) struct NodeCounters {
     is_failing: AtomicBool,
     handled: AtomicU64,
     pub(in crate::flow) dead_letters: AtomicU64,
+    /// The letters that the replicas have yet to write. They count against the limit.
+    pub(in crate::flow) unwritten_letters: AtomicU64,
     pub(in crate::flow) is_blocked: AtomicBool,
     pub(in crate::flow) drops_late_items: AtomicBool,
     pub(in crate::flow) holds_state: AtomicBool,
@@ -100,6 +102,7 @@ impl NodeCounters {
             is_failing: AtomicBool::default(),
             handled: AtomicU64::default(),
             dead_letters: AtomicU64::default(),
+            unwritten_letters: AtomicU64::default(),
             is_blocked: AtomicBool::default(),
             drops_late_items: AtomicBool::default(),
             holds_state: AtomicBool::default(),

@@ -392,7 +392,7 @@ impl NodeTask {
         };
 
         self.record_state(&mut **stage);
-        self.commit(None)?;
+        self.commit(None).await?;
         self.flush().await?;
         drop(answer.send(deleted));
         Ok(())

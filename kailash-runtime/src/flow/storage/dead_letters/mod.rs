@@ -9,15 +9,16 @@
 //! Each letter is a file, so other processes can list, edit and send letters again without a lock, also while the flow
 //! is stopped.
 
+mod files;
 mod moving;
 mod writer;
 
 use std::{
-    fs::{self, File},
-    io::{self, Write},
+    fs, io,
     path::{Path, PathBuf},
 };
 
+use bytes::Bytes;
 use kailash_core::{
     Error, FormatVersion, Map, Result, RunId, Text, Value,
     exec::Timestamp,
@@ -80,17 +81,18 @@ impl StoredLetter {
         FORMAT.check(letter.format).map(|()| letter)
     }
 
-    /// Writes the file atomically and durably. Returns its size.
-    fn write(&self, path: &Path) -> Result<u64> {
+    fn encode(&self) -> Result<Bytes> {
         let mut bytes = Vec::new();
         codec::check_depth(&self.item)?;
         codec::encode(&mut bytes, self)?;
-        create_parent(path)?;
-        let temporary = path.with_extension(format!("{}.tmp", RunId::generate()));
-        let written = File::create(&temporary)
-            .and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()));
-        written.map_err(|error| Error::io(path, error)).inspect_err(|_| drop(fs::remove_file(&temporary)))?;
-        rename_durably(&temporary, path).map(|()| bytes.len() as u64)
+        Ok(bytes.into())
+    }
+
+    /// Writes the file atomically and durably.
+    fn write(&self, path: &Path) -> Result<()> {
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let suffix = format!("{}.tmp", RunId::generate());
+        files::write_all(path.parent().unwrap_or(path), &[(name, self.encode()?)], &suffix)
     }
 }
 
@@ -200,7 +202,7 @@ impl DeadLetters {
                 "the node joins several inputs, so the item must keep their names",
             ));
         }
-        StoredLetter { item, ..letter }.write(&path).map(drop)
+        StoredLetter { item, ..letter }.write(&path)
     }
 
     /// Sends the letter `id` to its node again, which takes it within a second, or at its next start. If it fails

@@ -138,7 +138,7 @@ fn move_letters(from: &Path, to: &Path, node: &Text) -> Result<()> {
     for file in entries(from)?.iter().filter(|file| file.path().is_file()) {
         let path = to.join(file.file_name());
         match StoredLetter::read(&file.path()) {
-            Ok(letter) => drop(StoredLetter { node: node.clone(), ..letter }.write(&path)?),
+            Ok(letter) => StoredLetter { node: node.clone(), ..letter }.write(&path)?,
             // A damaged letter moves as it is, so that it neither gets lost nor keeps the flow from starting.
             Err(_) => {
                 create_parent(&path)?;

@@ -2,6 +2,8 @@
 //!
 //! Both happen exactly once. The checkpoint counts the letters, so an item that is delivered again after a crash
 //! replaces its own letter. It also names the last letter that was taken, whose file a crash may have left.
+//!
+//! The letters of a batch wait in memory, and are written together before the checkpoint that passes their items.
 
 use std::{
     collections::VecDeque,
@@ -11,6 +13,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Map, Result, Text, Value,
     exec::WhenFull,
@@ -19,7 +22,7 @@ use kailash_core::{
 };
 use tokio::time::Instant;
 
-use super::{FORMAT, RESEND_FOLDER, StoredLetter, entries, letter_files};
+use super::{FORMAT, RESEND_FOLDER, StoredLetter, entries, files, letter_files};
 use crate::{
     flow::{
         nodes::{
@@ -59,6 +62,16 @@ pub(in crate::flow) enum LetterRoom {
     Half,
 }
 
+/// A letter of the present batch.
+struct UnwrittenLetter {
+    id: String,
+    bytes: Bytes,
+    /// Whether it replaces no letter that a crash has left.
+    is_new: bool,
+    room: LetterRoom,
+    error: Error,
+}
+
 /// Stores and takes the dead letters of one replica.
 pub(in crate::flow) struct DeadLetterWriter {
     flow: Arc<FlowScope>,
@@ -73,6 +86,8 @@ pub(in crate::flow) struct DeadLetterWriter {
     /// The entries for the next checkpoint.
     pub(in crate::flow) state: StageState,
     bytes: u64,
+    unwritten: Vec<UnwrittenLetter>,
+    unwritten_bytes: u64,
     /// When the folder had last changed at the last count.
     counted_at: Option<SystemTime>,
     next_poll: Instant,
@@ -105,6 +120,8 @@ impl DeadLetterWriter {
             early_sources: Vec::new(),
             state: saved.collect(),
             bytes: 0,
+            unwritten: Vec::new(),
+            unwritten_bytes: 0,
             counted_at: None,
             next_poll: Instant::now(),
             has_letters: false,
@@ -113,7 +130,8 @@ impl DeadLetterWriter {
         })
     }
 
-    /// Stores an item of a durable link on which the node has failed. Waits while its `room` is full, if that is all.
+    /// Takes an item of a durable link on which the node has failed, for the next [`flush`](Self::flush). Waits while its
+    /// `room` is full, if that is all.
     ///
     /// # Errors
     /// Code `flow.left` if the flow stops meanwhile: the item stays in its link.
@@ -137,10 +155,9 @@ impl DeadLetterWriter {
             (None, None) if is_source && !item.value.is_null() => (Some(Text::default()), item.value.clone()),
             (None, None) => return Ok(()),
         };
-        self.wait_for_input().await?;
 
         let (origin, meta) = codec::metadata(item);
-        let letter = Arc::new(StoredLetter {
+        let letter = StoredLetter {
             format: FORMAT,
             node: plan.id.clone(),
             replica: self.replica,
@@ -149,42 +166,85 @@ impl DeadLetterWriter {
             item: value,
             error: error.into(),
             failed_at: self.flow.clock.now(),
-        });
-        let stored = loop {
-            match self.try_store(&letter, room).await {
-                Ok(()) => break Ok(()),
-                Err(_) if room == LetterRoom::Half => {
-                    self.counters.drops_late_items.store(true, Relaxed);
-                    break Ok(());
-                }
-                // A source that waited would stop the good messages too.
-                Err(_) if is_source || plan.flow.dead_letters.when_full == WhenFull::Drop => {
-                    self.counters.record_dropped(u64::from(is_source));
-                    break Ok(());
-                }
-                Err(obstacle) => {
-                    let message =
-                        format!("{}; the item has failed with: {}", obstacle.message(), error.message());
-                    let full = Error::new(ErrorKind::Limit, "flow.dead_letters", message);
-                    self.counters.record_failed(
-                        0,
-                        &full.with_hint("send dead letters again or remove them with `kailash dlq`"),
-                    );
-                }
-            }
-            if !self.counters.is_blocked.swap(true, Relaxed) {
-                tracing::warn!(node = %plan.id, "flow node waits until it has room for a dead letter");
-            }
-            tokio::select! {
-                () = tokio::time::sleep(RESEND_INTERVAL) => {}
-                () = self.flow.wait_for_phase(FlowPhase::Stopping) => break Err(deferred()),
-            }
         };
+        while let Err(obstacle) = self.try_add(&letter, error, room).await {
+            if self.gives_up(room) {
+                break;
+            }
+            // Only a letter that is on disk can be removed to make room.
+            self.flush().await?;
+            self.wait_behind(&obstacle, error).await?;
+        }
         self.counters.is_blocked.store(false, Relaxed);
-        stored
+
+        // A source can commit in the middle of a pull, where it cannot wait.
+        if is_source {
+            self.flush().await?;
+        }
+        Ok(())
     }
 
-    /// Waits until the failed item is on disk. After a crash, another item could otherwise replace its letter.
+    /// Writes the letters that wait in memory. Call it before each checkpoint. Cancel-safe.
+    ///
+    /// # Errors
+    /// Code `flow.left` if the flow stops while they cannot be written: their items stay in their links.
+    pub(in crate::flow) async fn flush(&mut self) -> Result<()> {
+        if self.unwritten.is_empty() {
+            return Ok(());
+        }
+        self.wait_for_input().await?;
+
+        while let Err(obstacle) = self.try_write().await {
+            for letter in self.take_unwritten() {
+                if !self.gives_up(letter.room) {
+                    self.push_unwritten(letter);
+                }
+            }
+            let Some(letter) = self.unwritten.first() else { break };
+            self.wait_behind(&obstacle, &letter.error).await?;
+        }
+        self.counters.is_blocked.store(false, Relaxed);
+        Ok(())
+    }
+
+    /// Returns whether the node does without a letter that it cannot store, and counts that.
+    fn gives_up(&self, room: LetterRoom) -> bool {
+        let plan = &self.flow.plan.members[self.node_index];
+        let is_source = plan.ports.is_empty();
+        if room == LetterRoom::Half {
+            self.counters.drops_late_items.store(true, Relaxed);
+            return true;
+        }
+
+        // A source that waited would stop the good messages too.
+        let drops = is_source || plan.flow.dead_letters.when_full == WhenFull::Drop;
+        if drops {
+            self.counters.record_dropped(u64::from(is_source));
+        }
+        drops
+    }
+
+    /// Reports the `obstacle` for the letter of an item that has failed with `error`, and waits for the next attempt.
+    async fn wait_behind(&self, obstacle: &Error, error: &Error) -> Result<()> {
+        let message = format!("{}; the item has failed with: {}", obstacle.message(), error.message());
+        let full = Error::new(ErrorKind::Limit, "flow.dead_letters", message);
+        self.counters
+            .record_failed(0, &full.with_hint("send dead letters again or remove them with `kailash dlq`"));
+        if !self.counters.is_blocked.swap(true, Relaxed) {
+            let node = &self.flow.plan.members[self.node_index].id;
+            tracing::warn!(%node, "flow node waits until it has room for a dead letter");
+        }
+
+        tokio::select! {
+            () = tokio::time::sleep(RESEND_INTERVAL) => Ok(()),
+            () = self.flow.wait_for_phase(FlowPhase::Stopping) => {
+                self.counters.is_blocked.store(false, Relaxed);
+                Err(deferred())
+            }
+        }
+    }
+
+    /// Waits until the failed items are on disk. After a crash, other items could otherwise replace their letters.
     async fn wait_for_input(&self) -> Result<()> {
         let Some(commits) = &self.flow.commits else { return Ok(()) };
         for source in &self.early_sources {
@@ -218,29 +278,61 @@ impl DeadLetterWriter {
             LetterRoom::All => 1,
             LetterRoom::Half => 2,
         };
-        self.counters.dead_letters.load(Relaxed) >= self.max_letters() / parts
-            || self.bytes >= MAX_BYTES / parts
+        let letters =
+            self.counters.dead_letters.load(Relaxed) + self.counters.unwritten_letters.load(Relaxed);
+        letters >= self.max_letters() / parts || self.bytes + self.unwritten_bytes >= MAX_BYTES / parts
     }
 
-    async fn try_store(&mut self, letter: &Arc<StoredLetter>, room: LetterRoom) -> Result<()> {
+    async fn try_add(&mut self, letter: &StoredLetter, error: &Error, room: LetterRoom) -> Result<()> {
         let number = self.state.get(COUNT_KEY).and_then(Value::as_u64).unwrap_or(0);
-        let path = self.folder.join(self.id(number));
+        let id = self.id(number);
         if self.is_full(room) {
             self.count().await?;
         }
-        let is_new = !path.exists();
+        let is_new = !self.folder.join(&id).exists();
         if is_new && self.is_full(room) {
             let max = self.max_letters();
             let message =
                 format!("its dead letters are at their limit of {max}, or of {} MiB", MAX_BYTES >> 20);
             return Err(Error::new(ErrorKind::Limit, "flow.dead_letters", message));
         }
-        let letter = Arc::clone(letter);
-        self.bytes += blocking(move || letter.write(&path)).await?;
-        self.counters.dead_letters.fetch_add(u64::from(is_new), Relaxed);
+
+        self.push_unwritten(UnwrittenLetter {
+            id,
+            bytes: letter.encode()?,
+            is_new,
+            room,
+            error: error.clone(),
+        });
         self.state.set(COUNT_KEY, number + 1);
+        Ok(())
+    }
+
+    async fn try_write(&mut self) -> Result<()> {
+        let folder = self.folder.clone();
+        let letters: Vec<_> =
+            self.unwritten.iter().map(|letter| (letter.id.clone(), letter.bytes.clone())).collect();
+        // The batch that is repeated after a crash uses the same names, and so removes what the crash has left.
+        blocking(move || files::write_all(&folder, &letters, "tmp")).await?;
+
+        self.bytes += self.unwritten_bytes;
+        let new = self.take_unwritten().iter().filter(|letter| letter.is_new).count();
+        self.counters.dead_letters.fetch_add(new as u64, Relaxed);
         self.has_letters = true;
         Ok(())
+    }
+
+    fn push_unwritten(&mut self, letter: UnwrittenLetter) {
+        self.counters.unwritten_letters.fetch_add(u64::from(letter.is_new), Relaxed);
+        self.unwritten_bytes += letter.bytes.len() as u64;
+        self.unwritten.push(letter);
+    }
+
+    fn take_unwritten(&mut self) -> Vec<UnwrittenLetter> {
+        let new = self.unwritten.iter().filter(|letter| letter.is_new).count();
+        self.counters.unwritten_letters.fetch_sub(new as u64, Relaxed);
+        self.unwritten_bytes = 0;
+        std::mem::take(&mut self.unwritten)
     }
 
     /// Returns the id of this replica's letter `number`. Its ids ascend, and differ from those of other ledgers.
