@@ -1,6 +1,7 @@
 //! Flows with a commit log on a machine that loses its power, and whose disk fills up or breaks.
 
 mod plant;
+mod site;
 
 use std::{
     fs,
