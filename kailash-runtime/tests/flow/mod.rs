@@ -8,6 +8,7 @@ mod delay;
 mod durable;
 mod expiry;
 mod failures;
+mod grouped_calls;
 mod health;
 mod idle;
 #[cfg(feature = "redis")]

@@ -7,19 +7,20 @@ use std::{
 };
 
 use kailash_core::{
-    Error, ErrorKind, Kind, Map, Result, Retry, Services, Text, Value,
-    node::{Body, BuildContext, Context, Effect, Inputs, Output, Role, Setup, Spec},
+    Error, ErrorKind, Kind, Map, Result, Retry, Services, Value,
+    node::{Body, BuildContext, Context, Effect, Output, Role, Setup, Spec},
     validate::Issue,
     workflow::DocumentFolder,
 };
-use kailash_nodes_kit::{files::WorkDir, policy::NodePolicy, variables};
+use kailash_nodes_kit::{files::WorkDir, policy::NodePolicy};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     environment::ScriptEnvironment,
     non_finite,
-    python::{Call, Mode, PythonError, PythonPool, Sandbox},
+    python::{Call, CallAnswer, Mode, PythonError, PythonPool, Sandbox},
+    script_body::ScriptBody,
 };
 
 /// The name of the pool service in error messages.
@@ -118,26 +119,9 @@ impl Script {
             *timeout = limit.min(*timeout);
         }
         let pool = pool(cx.services)?.clone();
-        let names: Arc<[Text]> = cx.inputs.into();
         let idle = pool.clone();
         let sandbox = self.sandbox;
-        let script = Arc::new(self);
-        let body = Body::future(move |inputs: Inputs, cx| {
-            let pool = pool.clone();
-            let names = Arc::clone(&names);
-            let script = Arc::clone(&script);
-            async move {
-                let globals = script.environment.worker_inputs(variables::from_inputs(&names, &inputs));
-                drop(inputs);
-                let value = script.run(&pool, &globals, &cx).await.map_err(|error| match error.code() {
-                    "python.timeout" if limit.is_some() => error.with_hint(
-                        "the node's `timeout` applies, up to `nodes.python.timeout_s` of the host",
-                    ),
-                    _ => error,
-                })?;
-                Ok(script.environment.outputs_of(value).into())
-            }
-        });
+        let body = Body::future_with(ScriptBody::new(self, pool, cx.inputs, limit.is_some()));
         Ok(body.with_warmup(sandbox.process_label(), move |cx| sandbox.warm_up(idle.clone(), cx)))
     }
 
@@ -147,14 +131,18 @@ impl Script {
     /// Fails if the script or its worker fails.
     pub async fn run(&self, pool: &PythonPool, variables: &Map, cx: &Context) -> Result<Value> {
         cx.check()?;
-        let mut printed_before_failure = String::new();
-        let called = pool.call_printing(self.to_call(variables)?, &mut printed_before_failure).await;
-        let printed = called.as_ref().map_or(&printed_before_failure, |(reply, _)| &reply.printed);
-        if !printed.is_empty() {
-            tracing::info!(target: "kailash::python", unit = %cx.unit(), "{}", printed.trim_end());
-            cx.print(printed);
+        let answers = pool.call_several(&self.to_call(self.encode(variables)?), &[]).await;
+        self.value_of(CallAnswer::only(answers), cx)
+    }
+
+    /// Returns the value of a call, and passes on what it has printed.
+    pub(crate) fn value_of(&self, answer: CallAnswer, cx: &Context) -> Result<Value> {
+        if !answer.printed.is_empty() {
+            tracing::info!(target: "kailash::python", unit = %cx.unit(), "{}", answer.printed.trim_end());
+            cx.print(&answer.printed);
         }
-        let (reply, _) = called.map_err(|error| self.sandbox.error(error))?;
+
+        let reply = answer.into_reply().map_err(|error| self.sandbox.error(error))?;
         let value = reply.to_value().map_err(|error| {
             let message = format!("cannot convert the result to a value: {}", error.message());
             Error::invalid("python.value", message).at("result")
@@ -163,21 +151,25 @@ impl Script {
         Ok(if tagged { non_finite::untag(&value) } else { value })
     }
 
-    fn to_call(&self, variables: &Map) -> Result<Call> {
+    /// Returns the inputs of a call with `variables`.
+    pub(crate) fn encode(&self, variables: &Map) -> Result<Vec<u8>> {
         let inputs = match serde_json::to_vec(variables) {
             Err(_) if self.environment.objects => serde_json::to_vec(&non_finite::tag_fields(variables)),
             encoded => encoded,
         };
-        let inputs = inputs.map_err(|error| {
+        inputs.map_err(|error| {
             let unencodable = variables.iter().find(|(_, value)| value.to_json().is_err());
             let error = Error::invalid("python.value", format!("cannot pass an input to python: {error}"));
             match unencodable {
                 Some((name, _)) => error.at(format!("input {name}")),
                 None => error,
             }
-        })?;
+        })
+    }
+
+    pub(crate) fn to_call(&self, inputs: Vec<u8>) -> Call {
         let code = Arc::clone(&self.code);
-        Ok(Call { code, mode: self.mode, inputs, sandbox: self.sandbox.sandbox(), timeout: self.timeout })
+        Call { code, mode: self.mode, inputs, sandbox: self.sandbox.sandbox(), timeout: self.timeout }
     }
 }
 

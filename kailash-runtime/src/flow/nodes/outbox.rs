@@ -9,7 +9,10 @@ use kailash_core::{
     node::{Emit, Item, Origin, UnitKey},
 };
 
-use super::{error_handling::ErrorHandler, scope::FlowScope};
+use super::{
+    error_handling::{ErrorHandler, item_retry_delay},
+    scope::FlowScope,
+};
 use crate::{
     flow::{
         links::{memory_link::LinkProducer, replica_order::OrderTicket},
@@ -65,17 +68,25 @@ pub(in crate::flow) struct Outbox {
     /// For each output, whether its lists are split into items.
     pub(in crate::flow) split_outputs: Vec<bool>,
     pub(in crate::flow) observer: Option<Arc<ItemObserver>>,
-    /// Set for a stage that has a `retry`.
+    /// Set for a stage that has a `retry`, or that groups calls.
     pub(in crate::flow) retry: Option<ItemRetry>,
 }
 
 /// What a stage needs to retry a single item by itself.
 pub(in crate::flow) struct ItemRetry {
-    pub(super) policy: RetryPolicy,
+    pub(super) rule: RetryRule,
     pub(in crate::flow) flow: Arc<FlowScope>,
     pub(in crate::flow) unit: UnitKey,
     /// Whether the next start delivers the item again.
     pub(super) can_leave: bool,
+}
+
+/// Which failures of an item a stage retries by itself.
+pub(super) enum RetryRule {
+    /// Those that the node's `retry` allows. The flow retries a transient failure with the whole batch.
+    Policy(RetryPolicy),
+    /// Transient ones too, as for a call. The stage stands for calls, so its batch is never repeated.
+    Calls(Option<RetryPolicy>),
 }
 
 impl Outbox {
@@ -294,7 +305,11 @@ impl Emit for Outbox {
     async fn wait_to_retry(&mut self, attempt: u32, error: &Error) -> Result<bool> {
         let Some(retry) = &self.retry else { return Ok(false) };
         let random = jitter(retry.flow.id, retry.unit, attempt);
-        let Some(delay) = retry.policy.next_delay(attempt, error, random) else { return Ok(false) };
+        let delay = match &retry.rule {
+            RetryRule::Policy(policy) => policy.next_delay(attempt, error, random),
+            RetryRule::Calls(policy) => item_retry_delay(error, attempt, policy.as_ref(), random),
+        };
+        let Some(delay) = delay else { return Ok(false) };
 
         self.errors.record_retry(attempt, error);
         retry.flow.wait_to_retry(delay, retry.can_leave).await?;

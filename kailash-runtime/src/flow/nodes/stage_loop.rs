@@ -15,7 +15,7 @@ use tokio::task::coop::consume_budget;
 use super::{
     error_handling::item_retry_delay,
     node_task::{NodeExit, NodeTask, catch_panic, elapsed},
-    outbox::ItemRetry,
+    outbox::{ItemRetry, RetryRule},
 };
 use crate::{
     flow::{links::batch_sizer::BatchSizer, operations::change::ParkedBody},
@@ -29,14 +29,17 @@ impl NodeTask {
         plan: &FlowMember,
         factory: &dyn StageFactory,
     ) -> Result<NodeExit> {
-        self.outbox.retry = plan.options.retry.clone().map(|policy| ItemRetry {
-            policy,
+        let mut stage = self.open_stage(plan, factory).await?;
+        let policy = plan.options.retry.clone();
+        let rule =
+            if stage.groups_calls() { Some(RetryRule::Calls(policy)) } else { policy.map(RetryRule::Policy) };
+        self.outbox.retry = rule.map(|rule| ItemRetry {
+            rule,
             flow: Arc::clone(&self.flow),
             unit: self.cx.key(),
             can_leave: self.inbox.has_only_durable_links(),
         });
 
-        let mut stage = self.open_stage(plan, factory).await?;
         self.inbox.reload.set_allowed(self.can_roll_back(&mut *stage));
         // Persist what the stage prepared on resume, such as a new file, in case it crashes during its first batch.
         self.commit(None).await?;
@@ -48,7 +51,8 @@ impl NodeTask {
         self.mark_started();
 
         let competes = plan.competes() && !self.inbox.has_durable_links();
-        let mut sizer = if competes { BatchSizer::ADAPTIVE } else { BatchSizer::MAX };
+        // A call may be slow, and checkpoints, changes and a stop all wait for the end of a batch.
+        let mut sizer = if competes || stage.groups_calls() { BatchSizer::ADAPTIVE } else { BatchSizer::MAX };
         while let Some((port, items)) = self.recv_or_wake(&mut stage, sizer.size).await? {
             if plan.writes_files && stage.state().is_some() {
                 self.open_batch()?;
@@ -229,7 +233,8 @@ impl NodeTask {
         if items.is_empty() {
             return Ok(());
         }
-        if !self.can_roll_back(&mut **stage) {
+        // A stage that groups calls has dealt with each failed item, so its error is one that ends the node.
+        if stage.groups_calls() || !self.can_roll_back(&mut **stage) {
             self.cx.check()?;
             return catch_panic(stage.process(port, items, &self.cx, &mut self.outbox)).await;
         }

@@ -6,8 +6,8 @@ use kailash_core::{
     Error, Kind, Map, Path, Result, Text, Value,
     exec::{FlowOptions, NodeOptions},
     node::{
-        Body, CallLimits, Context, Effect, Inputs, Outputs, PeerCheck, Role, StateSpec, StreamAdapter,
-        Streaming, Warmup, Whole,
+        Body, CallLimits, Context, Effect, Inputs, Outputs, PeerCheck, Role, RunAsync, StateSpec,
+        StreamAdapter, Streaming, Warmup, Whole,
     },
     workflow::{Node, Qos},
 };
@@ -353,14 +353,41 @@ impl FlowGraph<'_> {
                 let adapter =
                     lift.filter(|_| streamed_count > 0 && !is_joined).unwrap_or(StreamAdapter::PerItem);
                 let port = first.input;
-                let is_durable = !is_joined && incoming.iter().all(|link| link.link.qos == Qos::Durable);
-                let linked = self.links.iter().filter(|link| link.from == index).map(|link| link.output);
-                match is_durable.then(|| stage_of_calls(&whole, adapter, port, linked.collect())).flatten() {
-                    Some(stage) => Ok(StreamForm::Native(stage)),
-                    None => Ok(StreamForm::Adapted { body: whole, adapter, port }),
+                if !is_joined && let Some(stage) = self.offered_stage(index, &whole, adapter, port) {
+                    return Ok(StreamForm::Native(stage));
                 }
+                Ok(StreamForm::Adapted { body: whole, adapter, port })
             }
         }
+    }
+
+    /// Returns the stage that `body` offers in place of a call for each item, if it suits the node at `index`.
+    fn offered_stage(
+        &self,
+        index: usize,
+        body: &Whole,
+        adapter: StreamAdapter,
+        port: usize,
+    ) -> Option<Streaming> {
+        let Whole::Future(body) = body else { return None };
+        let sample =
+            body.as_stage(Arc::new(|_, _| Ok(Inputs::new())), Arc::new(|_, outputs, _| Ok(outputs)))?;
+        let node = &self.workflow.nodes()[index];
+
+        let emitted = if sample.groups_calls() {
+            // Only the loop of calls limits the time of one call, and takes a list apart that it returns.
+            if node.options.timeout().is_some() || adapter == StreamAdapter::PerBatch {
+                return None;
+            }
+            (0..node.config.ports.outputs.len()).collect()
+        } else {
+            // Any other stage exists for the state that it keeps in checkpoints.
+            if self.incoming(index).any(|link| link.link.qos != Qos::Durable) {
+                return None;
+            }
+            self.links.outgoing(index).map(|link| link.output).collect()
+        };
+        Some(stage_of_calls(Arc::clone(body), adapter, port, emitted))
     }
 
     /// Refuses a node that must act at most once on an item, if a crash could repeat items without its knowledge.
@@ -405,28 +432,26 @@ fn written_file(node: &Node, values: &[Option<Value>]) -> Option<Text> {
     }
 }
 
-/// Returns the stage that `body` offers in place of a call for each item at `port`. It emits only the `linked` outputs.
+/// Returns the stage that `body` offers for the items at `port`. It passes on only the `emitted` outputs.
 fn stage_of_calls(
-    body: &Whole,
+    body: Arc<dyn RunAsync>,
     adapter: StreamAdapter,
     port: usize,
-    linked: BTreeSet<usize>,
-) -> Option<Streaming> {
-    let Whole::Future(body) = body.clone() else { return None };
+    emitted: BTreeSet<usize>,
+) -> Streaming {
     let outputs_of = Arc::new(move |_: &Value, mut outputs: Outputs, _: &Context| {
-        Ok(Outputs::of(linked.iter().filter_map(|output| Some((*output, outputs.take(*output)?)))))
+        Ok(Outputs::of(emitted.iter().filter_map(|output| Some((*output, outputs.take(*output)?)))))
     });
-    let open = move |inputs: Inputs| {
+
+    let open = move |inputs: Inputs, _: &Context| {
         let inputs_of = move |item: &Value, _: &Context| {
             let mut inputs = inputs.clone();
             let is_list = adapter == StreamAdapter::PerBatch;
             inputs.set(port, if is_list { Value::list(vec![item.clone()]) } else { item.clone() });
             Ok(inputs)
         };
-        body.as_stage(Arc::new(inputs_of), Arc::clone(&outputs_of) as _)
+        let stage = body.as_stage(Arc::new(inputs_of), Arc::clone(&outputs_of) as _);
+        stage.ok_or_else(|| Error::internal("a body withdrew its stage"))
     };
-    open(Inputs::new())?;
-    let open =
-        move |inputs, _: &Context| open(inputs).ok_or_else(|| Error::internal("a body withdrew its stage"));
-    Some(Streaming::Stage(Arc::new(open)))
+    Streaming::Stage(Arc::new(open))
 }

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use kailash_core::{Error, Value};
 
+use super::PythonError;
+
 /// How the code of a [`Call`] is run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Mode {
@@ -82,6 +84,26 @@ pub struct Reply {
     /// [`PythonSettings::max_captured_output`](kailash_nodes_kit::python_settings::PythonSettings::max_captured_output) is truncated, and a final
     /// line reports that.
     pub printed: String,
+}
+
+/// What a worker has answered to one call. The code may have printed even if it has failed.
+#[derive(Debug)]
+pub(crate) struct CallAnswer {
+    pub(crate) value: Result<Vec<u8>, PythonError>,
+    pub(crate) printed: String,
+}
+
+impl CallAnswer {
+    pub(crate) fn into_reply(self) -> Result<Reply, PythonError> {
+        Ok(Reply { value: self.value?, printed: self.printed })
+    }
+
+    /// Returns the answer to a request of one call. If the request as a whole has failed, that is the call's failure.
+    pub(crate) fn only(answers: Result<Vec<Self>, PythonError>) -> Self {
+        let none = || PythonError::WorkerDied { status: "it sent no answer".to_owned() };
+        let answer = answers.and_then(|mut answers| answers.pop().ok_or_else(none));
+        answer.unwrap_or_else(|error| Self { value: Err(error), printed: String::new() })
+    }
 }
 
 impl Reply {

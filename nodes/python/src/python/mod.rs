@@ -24,6 +24,7 @@ mod tests;
 mod watchdog;
 pub(crate) mod worker;
 
+pub(crate) use call::CallAnswer;
 pub use call::{Call, Mode, Reply, Sandbox};
 pub use error::PythonError;
 pub use kailash_nodes_kit::python_settings::PythonSettings;

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::interpreter::{self, Interpreter};
 use super::worker::{CallOutcome, PythonWorker, StaleWorker};
-use super::{Call, PythonError, Reply, Sandbox};
+use super::{Call, CallAnswer, PythonError, Reply, Sandbox};
 
 /// A pool of worker processes that run user Python.
 ///
@@ -92,7 +92,8 @@ impl PythonPool {
     ///
     /// As [`call`](Self::call).
     pub async fn call_timed(&self, call: Call) -> Result<(Reply, Duration), PythonError> {
-        self.call_printing(call, &mut String::new()).await
+        let (answers, startup) = self.call_in_worker(&call, &[], None).await?;
+        Ok((CallAnswer::only(Ok(answers)).into_reply()?, startup))
     }
 
     /// As [`call`](Self::call). A worker that starts for this call first runs the code of `preparation`, such as imports.
@@ -105,25 +106,31 @@ impl PythonPool {
         call: Call,
         preparation: &dyn Preparation,
     ) -> Result<Reply, PythonError> {
-        let (reply, _) = self.call_in_worker(call, Some(preparation), &mut String::new()).await?;
-        Ok(reply)
+        let (answers, _) = self.call_in_worker(&call, &[], Some(preparation)).await?;
+        CallAnswer::only(Ok(answers)).into_reply()
     }
 
-    /// As [`call_timed`](Self::call_timed). If the code fails, `printed` gets what it has printed.
-    pub(crate) async fn call_printing(
+    /// Runs `call`, and in the same request its code with as many of the `further` inputs as are quickly done. Returns
+    /// an answer for each call that was made.
+    ///
+    /// # Errors
+    ///
+    /// The worker has failed. Any of the calls may have run, and any may be the cause.
+    pub(crate) async fn call_several(
         &self,
-        call: Call,
-        printed: &mut String,
-    ) -> Result<(Reply, Duration), PythonError> {
-        self.call_in_worker(call, None, printed).await
+        call: &Call,
+        further: &[Vec<u8>],
+    ) -> Result<Vec<CallAnswer>, PythonError> {
+        let (answers, _) = self.call_in_worker(call, further, None).await?;
+        Ok(answers)
     }
 
     async fn call_in_worker(
         &self,
-        call: Call,
+        call: &Call,
+        further: &[Vec<u8>],
         preparation: Option<&dyn Preparation>,
-        printed: &mut String,
-    ) -> Result<(Reply, Duration), PythonError> {
+    ) -> Result<(Vec<CallAnswer>, Duration), PythonError> {
         let _slot = self.inner.slots.acquire().await.map_err(|_| PythonError::Closed)?;
         let _busy = BusyGuard::new(&self.inner);
         let settings = &self.inner.settings;
@@ -135,13 +142,12 @@ impl PythonPool {
                 (None, None) => self.start(call.sandbox).await?,
             };
             let startup = requested.elapsed();
-            match worker.call(&call, settings).await {
-                Ok(CallOutcome { worker, result, printed_before_failure }) => {
-                    *printed = printed_before_failure;
+            match worker.call(call, further, settings).await {
+                Ok(CallOutcome { worker, answers }) => {
                     if let Some(rejected) = worker.and_then(|worker| self.inner.checkin(worker)) {
                         rejected.kill().await;
                     }
-                    return result.map(|reply| (reply, startup));
+                    return Ok((answers?, startup));
                 }
                 Err(StaleWorker) => {
                     tracing::debug!(
@@ -185,8 +191,8 @@ impl PythonPool {
         let call = preparation.begin()?;
         let mut printed = String::new();
         let mut prepared = None;
-        if let Ok(outcome) = self.start(confinement).await?.call(&call, &self.inner.settings).await {
-            printed = outcome.result?.printed;
+        if let Ok(outcome) = self.start(confinement).await?.call(&call, &[], &self.inner.settings).await {
+            printed = CallAnswer::only(outcome.answers).into_reply()?.printed;
             prepared = outcome.worker;
         }
 

@@ -3,6 +3,9 @@
 //! All numbers are little endian. A request is `id: u64, mode: u8, code: u32, inputs: u64`, followed by that many bytes
 //! of code and inputs. A reply is `id: u64, failed: u8, state: u8, printed: u32, body: u64`, followed by that many
 //! bytes of printed text and body. The body is the value or a [`HarnessFailure`].
+//!
+//! A request may have the inputs of several calls, with a zero byte between them. The worker makes the first call, and
+//! further ones for two milliseconds. Each has its own reply, whose state tells whether another follows.
 
 use std::io;
 
@@ -13,6 +16,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 pub(super) const INIT: u8 = 255;
 /// The mode of the requests of a `Python` node.
 pub(super) const NODE: u8 = 254;
+
+/// Separates the inputs of the calls of one request. JSON never contains it.
+pub(super) const SEPARATOR: u8 = 0;
 
 const UNEXPECTED_DATA: &str = "it sent unexpected data to the pool";
 const REQUEST_HEADER_BYTES: usize = 21;
@@ -52,6 +58,8 @@ pub(super) enum WorkerState {
     Threads,
     /// Half or more of its memory may be in use.
     Large,
+    /// It continues with the next call of the request.
+    Continues,
 }
 
 impl TryFrom<u8> for WorkerState {
@@ -62,6 +70,7 @@ impl TryFrom<u8> for WorkerState {
             0 => Ok(Self::Clean),
             1 => Ok(Self::Threads),
             2 => Ok(Self::Large),
+            3 => Ok(Self::Continues),
             _ => Err(ReceiveError::Malformed(UNEXPECTED_DATA)),
         }
     }
@@ -163,6 +172,26 @@ pub(super) async fn receive(
     Ok(WorkerResponse { body, printed, state })
 }
 
+/// Returns the `first` response to the request `id`, and those that follow it. The request has had `calls` calls, whose
+/// values share one limit.
+pub(super) async fn receive_rest(
+    pipe: &mut (impl AsyncRead + Unpin),
+    id: u64,
+    mut limits: ResponseLimits,
+    first: WorkerResponse,
+    calls: usize,
+) -> Result<Vec<WorkerResponse>, ReceiveError> {
+    let mut responses = vec![first];
+    while let Some(WorkerResponse { state: WorkerState::Continues, body, .. }) = responses.last() {
+        if responses.len() == calls {
+            return Err(ReceiveError::Malformed(UNEXPECTED_DATA));
+        }
+        limits.reply = limits.reply.saturating_sub(body.as_ref().map_or(0, Vec::len));
+        responses.push(receive(pipe, id, limits).await?);
+    }
+    Ok(responses)
+}
+
 /// Reads one part, allocating as it arrives.
 async fn read_part(pipe: &mut (impl AsyncRead + Unpin), length: u64) -> Result<Vec<u8>, ReceiveError> {
     let mut part = Vec::with_capacity(length.min(MAX_PREALLOC_BYTES) as usize);
@@ -213,6 +242,17 @@ mod tests {
     async fn truncated_response_is_a_closed_pipe() {
         assert!(matches!(read(&response_frame(7, 0, b"", 5, b"42")).await, Err(ReceiveError::Closed)));
         assert!(matches!(read(&[1, 2, 3]).await, Err(ReceiveError::Closed)));
+    }
+
+    #[tokio::test]
+    async fn more_responses_than_calls_are_rejected() {
+        let mut frame = response_frame(7, 0, b"", 2, b"42");
+        frame[9] = 3;
+        let first = read(&frame).await.unwrap();
+
+        let responses = receive_rest(&mut &frame.repeat(5)[..], 7, LIMITS, first, 3).await;
+
+        assert!(matches!(responses, Err(ReceiveError::Malformed(_))));
     }
 
     #[tokio::test]

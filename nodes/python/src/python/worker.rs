@@ -1,5 +1,6 @@
 //! A single Python worker process: startup, calls and termination.
 
+use std::borrow::Cow;
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
 use std::io;
@@ -16,11 +17,11 @@ use tokio::time::{Instant, timeout};
 
 use super::interpreter::Interpreter;
 use super::protocol::{
-    self, HarnessFailure, INIT, NODE, ReceiveError, ResponseLimits, WorkerRequest, WorkerResponse,
+    self, HarnessFailure, INIT, NODE, ReceiveError, ResponseLimits, SEPARATOR, WorkerRequest, WorkerResponse,
     WorkerState,
 };
 use super::supervisor::{ProcessSupervisor, SpawnedProcess, spawn_worker};
-use super::{Call, PythonError, Reply, Sandbox, sandbox};
+use super::{Call, CallAnswer, PythonError, Sandbox, sandbox};
 
 /// The time limit for a worker to become ready.
 pub const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,7 +34,7 @@ pub(crate) struct PythonWorker {
     stdout: BufReader<ChildStdout>,
     pub(super) confinement: Sandbox,
     /// The number of calls it has served.
-    calls: u32,
+    calls: usize,
     /// When it last became idle.
     pub(super) idle_since: Instant,
     /// The executor that its pipes are registered with.
@@ -42,18 +43,17 @@ pub(crate) struct PythonWorker {
     node_request: u64,
 }
 
-/// The outcome of an executed call.
+/// The outcome of a request.
 pub(super) struct CallOutcome {
     /// The worker, if it can serve more calls.
     pub(super) worker: Option<PythonWorker>,
-    pub(super) result: Result<Reply, PythonError>,
-    /// What the code printed before it failed.
-    pub(super) printed_before_failure: String,
+    /// The answers to the first calls, at least one. An error does not tell which call has caused it.
+    pub(super) answers: Result<Vec<CallAnswer>, PythonError>,
 }
 
 impl CallOutcome {
     fn lost(error: PythonError) -> Self {
-        Self { worker: None, result: Err(error), printed_before_failure: String::new() }
+        Self { worker: None, answers: Err(error) }
     }
 }
 
@@ -146,18 +146,27 @@ impl PythonWorker {
         self.executor == Handle::current().id()
     }
 
-    /// Runs one call.
+    /// Runs `call`, and then its code with the first of the `further` inputs. They all share its timeout.
     pub(super) async fn call(
         mut self,
         call: &Call,
+        further: &[Vec<u8>],
         settings: &PythonSettings,
     ) -> Result<CallOutcome, StaleWorker> {
+        let max_calls = settings.calls_per_worker as usize;
+        let further = &further[..further.len().min(max_calls.saturating_sub(self.calls + 1))];
+        let mut inputs = Cow::from(&call.inputs);
+        for next in further {
+            inputs.to_mut().push(SEPARATOR);
+            inputs.to_mut().extend_from_slice(next);
+        }
+
         let after = call.timeout.unwrap_or(settings.default_timeout);
         let request =
-            WorkerRequest { id: new_id(), mode: call.mode.code(), code: &call.code, inputs: &call.inputs };
+            WorkerRequest { id: new_id(), mode: call.mode.code(), code: &call.code, inputs: &inputs };
         let used = self.calls > 0;
-        self.calls += 1;
-        let (response, fully_sent) = match timeout(after, self.exchange(request, limits(settings))).await {
+        let exchange = self.exchange_calls(request, 1 + further.len(), limits(settings));
+        let (responses, fully_sent) = match timeout(after, exchange).await {
             Ok(Ok(received)) => received,
             Ok(Err(ExchangeError::NotSent)) if used => return Err(StaleWorker),
             Ok(Err(failure)) => return Ok(CallOutcome::lost(self.terminate(failure, settings).await)),
@@ -172,30 +181,27 @@ impl PythonWorker {
                 return Ok(CallOutcome::lost(PythonError::Timeout { after }));
             }
         };
-        let mut printed = response.printed;
-        let result = match response.body {
-            Ok(value) => match serde_json::from_slice::<IgnoredAny>(&value) {
-                Ok(_) => Ok(Reply { value, printed: std::mem::take(&mut printed) }),
-                Err(error) => Err(PythonError::NotJson { message: format!("result: {error}") }),
-            },
-            Err(failure) => Err(failure.into()),
-        };
+        self.calls += responses.len();
+
         let reusable = fully_sent
-            && !self.needs_replacement(response.state, settings)
-            && self.calls < settings.calls_per_worker
-            && !matches!(result, Err(PythonError::MemoryLimit));
+            && self.calls < max_calls
+            && !responses.iter().any(|response| self.needs_replacement(response, settings));
+        let answers = Ok(responses.into_iter().map(CallAnswer::from).collect());
         if reusable {
             self.idle_since = Instant::now();
-            return Ok(CallOutcome { worker: Some(self), result, printed_before_failure: printed });
+            return Ok(CallOutcome { worker: Some(self), answers });
         }
         self.supervisor.kill().await;
-        Ok(CallOutcome { worker: None, result, printed_before_failure: printed })
+        Ok(CallOutcome { worker: None, answers })
     }
 
-    /// Returns whether the state after a call requires a new process.
-    fn needs_replacement(&self, state: WorkerState, settings: &PythonSettings) -> bool {
-        match state {
-            WorkerState::Clean => false,
+    /// Returns whether the `response` to a call requires a new process.
+    fn needs_replacement(&self, response: &WorkerResponse, settings: &PythonSettings) -> bool {
+        if matches!(response.body, Err(HarnessFailure::Memory)) {
+            return true;
+        }
+        match response.state {
+            WorkerState::Clean | WorkerState::Continues => false,
             WorkerState::Threads => true,
             WorkerState::Large => {
                 sandbox::memory_in_use(self.supervisor.pid()).is_some_and(|used| used > settings.memory / 2)
@@ -229,6 +235,18 @@ impl PythonWorker {
             },
             early = &mut response => Ok((early?, false)),
         }
+    }
+
+    /// Like [`Self::exchange`], for a request of several `calls`.
+    async fn exchange_calls(
+        &mut self,
+        request: WorkerRequest<'_>,
+        calls: usize,
+        limits: ResponseLimits,
+    ) -> Result<(Vec<WorkerResponse>, bool), ExchangeError> {
+        let (first, fully_sent) = self.exchange(request, limits).await?;
+        let responses = protocol::receive_rest(&mut self.stdout, request.id, limits, first, calls).await?;
+        Ok((responses, fully_sent))
     }
 
     /// Terminates the worker and converts the failure into an error.
@@ -304,6 +322,19 @@ enum ExchangeError {
 impl From<ReceiveError> for ExchangeError {
     fn from(receive_error: ReceiveError) -> Self {
         Self::Receive(receive_error)
+    }
+}
+
+impl From<WorkerResponse> for CallAnswer {
+    fn from(response: WorkerResponse) -> Self {
+        let value = match response.body {
+            Ok(value) => match serde_json::from_slice::<IgnoredAny>(&value) {
+                Ok(_) => Ok(value),
+                Err(error) => Err(PythonError::NotJson { message: format!("result: {error}") }),
+            },
+            Err(failure) => Err(failure.into()),
+        };
+        Self { value, printed: response.printed }
     }
 }
 

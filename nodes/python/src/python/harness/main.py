@@ -3,11 +3,15 @@ import fcntl
 import io
 import os
 import struct
+import time
 
 REQUEST = struct.Struct("<QBIQ")  # id, mode, length of the code, length of the inputs
 REPLY = struct.Struct("<QBBIQ")  # id, failed, state, length of the prints, length of the body
 INIT = 255
 NODE = 254
+CLEAN, THREADS, LARGE, CONTINUES = range(4)  # the state in a reply
+SEPARATOR = b"\0"  # between the inputs of the calls of one request
+REQUEST_SECONDS = 0.002  # no further call of a request starts after this time
 PROTOCOL_DESCRIPTOR = 200  # and the one after it
 SHARED_DESCRIPTOR = 202
 SMALL = 65536
@@ -67,29 +71,43 @@ def write_all(descriptor, data, write=os.write):
         left = left[write(descriptor, left) :]
 
 
-def answer(descriptor, number, failed, state, printed, body):
-    head = REPLY.pack(number, failed, state, len(printed), len(body)) + printed
-    if len(body) <= SMALL:
-        write_all(descriptor, head + body)
-    else:
-        write_all(descriptor, head)
-        write_all(descriptor, body)
+class Replies:
+    """Collects the replies to one request, because each write wakes the other side."""
+
+    def __init__(self, descriptor):
+        self.descriptor, self.unsent = descriptor, []
+
+    def add(self, number, failed, state, printed, body):
+        self.unsent += (REPLY.pack(number, failed, state, len(printed), len(body)), printed)
+        if len(body) <= SMALL:
+            self.unsent.append(body)
+        else:
+            self.send()
+            write_all(self.descriptor, body)
+
+    def send(self):
+        unsent, self.unsent = self.unsent, []
+        write_all(self.descriptor, b"".join(unsent))
+
+
+def has_threads():
+    threading = sys.modules.get("threading")
+    return threading is not None and threading.active_count() > 1
 
 
 def state_after(memory):
-    """Returns 1 if threads are still running, 2 if half of the memory may be used, else 0.
+    """Returns whether threads are still running, or half of the memory may be used.
 
     The peak that the kernel reports can be inherited from the parent process, so the Rust side
     verifies a high value.
     """
-    threading = sys.modules.get("threading")
-    if threading is not None and threading.active_count() > 1:
-        return 1
+    if has_threads():
+        return THREADS
     try:
         import resource
     except ImportError:
-        return 0
-    return 2 if resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024 > memory // 2 else 0
+        return CLEAN
+    return LARGE if resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024 > memory // 2 else CLEAN
 
 
 def console(sink):
@@ -133,20 +151,26 @@ def prepare(code, program, keep):
     return settings
 
 
-def serve(leave=os._exit):
+def serve(leave=os._exit, now=time.monotonic):
     reading, writing = move_protocol()
     pipe = open(reading, "rb", closefd=False)
+    replies = Replies(writing)
     sink, text, memory, body = None, None, 0, None
     spare = bytearray(SPARE)
+    waiting = []  # the inputs of the further calls of the request, the next one last
     while True:
-        head = pipe.read(REQUEST.size)
-        if len(head) < REQUEST.size:
-            leave(0)
-        number, mode, code_size, inputs_size = REQUEST.unpack(head)
-        code = ""
+        if not waiting:
+            head = pipe.read(REQUEST.size)
+            if len(head) < REQUEST.size:
+                leave(0)
+            number, mode, code_size, inputs_size = REQUEST.unpack(head)
+            code, deadline = "", now() + REQUEST_SECONDS
         try:
-            code = pipe.read(code_size).decode("utf-8")
-            inputs = pipe.read(inputs_size)
+            if not waiting:
+                code = pipe.read(code_size).decode("utf-8")
+                inputs = pipe.read(inputs_size)
+                waiting = [inputs] if mode in (INIT, NODE) else inputs.split(SEPARATOR)[::-1]
+            inputs = waiting.pop()
             if mode == INIT:
                 settings = prepare(code, inputs, (reading, writing))
                 memory, sink = settings["memory"], Sink(settings["printed"])
@@ -165,8 +189,15 @@ def serve(leave=os._exit):
         except BaseException as error:
             failed, body = 1, json.dumps(failure_of(error, code)).encode()
         printed = b"" if sink is None else sink.take()
-        code = inputs = None
-        answer(writing, number, failed, state_after(memory) if mode != INIT else 0, printed, body)
+        inputs = None
+
+        # The pool replaces a worker that has threads or has run out of memory, so no further call may start in it.
+        if waiting and now() < deadline and spare is not None and not has_threads():
+            replies.add(number, failed, CONTINUES, printed, body)
+        else:
+            code, waiting = None, []
+            replies.add(number, failed, state_after(memory) if mode != INIT else CLEAN, printed, body)
+            replies.send()
         body = None
 
 
