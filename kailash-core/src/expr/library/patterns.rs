@@ -4,10 +4,11 @@ use std::{cell::RefCell, collections::BTreeMap, error::Error as StdError};
 
 use minijinja::{Error, Value, value::Kwargs};
 use regex_automata::{
-    Anchored, Input, PatternID, Span,
+    Anchored, Input, Match, PatternID, Span,
     hybrid::dfa::{self, DFA},
     nfa::thompson::{
         NFA, State,
+        backtrack::{self, BoundedBacktracker},
         pikevm::{self, PikeVM},
     },
     util::{captures::Captures, iter::Searcher},
@@ -24,6 +25,8 @@ const MAX_PATTERN_BYTES: usize = 1024;
 const MAX_COMPILED_BYTES: usize = 4 << 20;
 /// The size of the states that the lazy DFA keeps, beyond its minimum.
 const DFA_CACHE_BYTES: usize = 64 << 10;
+/// The size of the backtracker's table, which has a bit for each state of the automaton and each byte of a text.
+const BACKTRACK_TABLE_BYTES: usize = 32 << 10;
 /// The size of the patterns above which a thread forgets them.
 const MAX_CACHED_BYTES: usize = 8 << 20;
 /// The work of parsing, which Unicode classes dominate.
@@ -33,8 +36,11 @@ thread_local! {
     static PATTERNS: RefCell<BTreeMap<String, CompiledPattern>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// The Pike VM finds the groups, but cannot be interrupted. The DFA runs first, to learn how far it will read.
+/// The backtracker and the Pike VM find the groups, but cannot be interrupted. The DFA runs first, to learn how far they
+/// will read.
 struct CompiledPattern {
+    backtracker: BoundedBacktracker,
+    backtracker_cache: backtrack::Cache,
     vm: PikeVM,
     vm_cache: pikevm::Cache,
     dfa: DFA,
@@ -57,9 +63,14 @@ impl CompiledPattern {
         let capacity = config.get_minimum_cache_capacity(&nfa)? + DFA_CACHE_BYTES;
         let dfa = DFA::builder().configure(config.cache_capacity(capacity)).build_from_nfa(nfa.clone())?;
         let threads = nfa.states().iter().filter(|state| !is_inside_character(state)).count();
-        let bytes = nfa.memory_usage() + table_bytes + capacity;
+        let bytes = nfa.memory_usage() + table_bytes + capacity + BACKTRACK_TABLE_BYTES;
+        let backtracker = BoundedBacktracker::builder()
+            .configure(BoundedBacktracker::config().visited_capacity(BACKTRACK_TABLE_BYTES))
+            .build_from_nfa(nfa.clone())?;
         let vm = PikeVM::new_from_nfa(nfa)?;
         Ok(Self {
+            backtracker_cache: backtracker.create_cache(),
+            backtracker,
             vm_cache: vm.create_cache(),
             vm,
             dfa_cache: dfa.create_cache(),
@@ -81,18 +92,29 @@ impl CompiledPattern {
         budget::spend(rest.len().saturating_mul(self.steps_per_byte))
     }
 
+    /// Finds the next match and its `groups`, after [`Self::charge`] has paid for it.
+    fn find(&mut self, input: &Input<'_>, groups: &mut Captures) -> Option<Match> {
+        let input = match self.dfa.try_search_fwd(&mut self.dfa_cache, input) {
+            Ok(end) => input.clone().range(input.start()..end?.offset()),
+            // The DFA cannot tell the boundary of a word beside a letter that is not ASCII.
+            Err(_) => input.clone(),
+        };
+
+        // The backtracker is quicker, but refuses a text that is too long for its table.
+        if self.backtracker.try_search(&mut self.backtracker_cache, &input, groups).is_err() {
+            self.vm.search(&mut self.vm_cache, &input, groups);
+        }
+        groups.get_match()
+    }
+
     /// Calls `visit` for the first `limit` matches, and returns their number.
     fn search(&mut self, input: Input<'_>, limit: usize, visit: MatchVisitor<'_>) -> Result<usize, Error> {
         let mut groups = self.vm.create_captures();
         let mut searcher = Searcher::new(input);
         for count in 0..limit {
             // An exceeded budget is sticky, so it is enough to stop.
-            let found = searcher.advance(|input| {
-                Ok(self.charge(input).ok().and_then(|()| {
-                    self.vm.search(&mut self.vm_cache, input, &mut groups);
-                    groups.get_match()
-                }))
-            });
+            let found = searcher
+                .advance(|input| Ok(self.charge(input).ok().and_then(|()| self.find(input, &mut groups))));
             let Some(found) = found else { return Ok(count) };
             visit(found.span(), &groups)?;
         }
@@ -246,4 +268,42 @@ fn expand(replacement: &str, text: &str, groups: &Captures, out: &mut String) ->
         rest = &rest[length..];
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn matches_and_groups_are_those_of_the_pike_vm() {
+        // With a Unicode class, this is too long for the backtracker.
+        let long = format!("x {} = 12 é", "word".repeat(200));
+        let sources = [
+            r"^([^ ]+) ([A-Z]+)",
+            r"(\w+) = (\d+)",
+            r"(a|ab)(c|bcd)?",
+            r"(a*?)(b)?",
+            r"(\b\w)(\w*)\b",
+            r"(?m)(.)$",
+            r"(?-u:\B)",
+            r"(é*)",
+        ];
+        for source in sources {
+            let mut pattern = CompiledPattern::new(source).unwrap();
+            for text in ["", "12:00 INFO a = 1", "abcd aab\nab", "aé éb €€ b = 2", &long] {
+                // A search continues after an empty match at the next byte, which may be inside a character.
+                for start in 0..=text.len().min(20) {
+                    let input = Input::new(text).range(start..);
+                    let mut expected = pattern.vm.create_captures();
+                    pattern.vm.search(&mut pattern.vm_cache, &input, &mut expected);
+
+                    let mut groups = pattern.vm.create_captures();
+                    let found = pattern.find(&input, &mut groups);
+
+                    assert_eq!(found, expected.get_match(), "{source} in {text:.40} from {start}");
+                    assert!(groups.iter().eq(expected.iter()), "{source} in {text:.40} from {start}");
+                }
+            }
+        }
+    }
 }
