@@ -19,6 +19,7 @@ mod reads;
 mod reload;
 mod remote_links;
 mod replicas;
+mod routing;
 mod rows;
 mod shutdown;
 mod sources;

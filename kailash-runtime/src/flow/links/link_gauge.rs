@@ -31,13 +31,21 @@ impl LinkGauges {
         Self(gauges.into())
     }
 
-    /// Returns the number of items in the links to the node at `index`.
-    pub(in crate::flow) fn waiting_for(&self, index: usize) -> usize {
+    fn to(&self, index: usize) -> &[LinkGauge] {
         let first = self.0.partition_point(|gauge| gauge.to < index);
         let end = self.0.partition_point(|gauge| gauge.to <= index);
+        &self.0[first..end]
+    }
 
+    /// Returns the number of items that routes have rejected in place of the node at `index`.
+    pub(in crate::flow) fn left_out_for(&self, index: usize) -> u64 {
+        self.to(index).iter().map(|gauge| gauge.level.left_out()).sum()
+    }
+
+    /// Returns the number of items in the links to the node at `index`.
+    pub(in crate::flow) fn waiting_for(&self, index: usize) -> usize {
         // Every replica passes all items of a durable link, so only the slowest one counts.
-        let links = self.0[first..end].chunk_by(|_, next| next.replica > 0);
+        let links = self.to(index).chunk_by(|_, next| next.replica > 0);
         links.filter_map(|replicas| replicas.iter().map(LinkGauge::waiting).max()).sum()
     }
 
@@ -67,6 +75,14 @@ impl LinkLevel {
             Self::Remote(buffer) => buffer.len(),
             Self::Durable(ledger_index, reader) => ledger_index.backlog(*reader),
             Self::Replicated(ledger_replica) => ledger_replica.backlog(),
+        }
+    }
+
+    fn left_out(&self) -> u64 {
+        match self {
+            Self::Memory(link) => link.left_out(),
+            Self::Durable(ledger_index, reader) => ledger_index.left_out(*reader),
+            Self::Remote(_) | Self::Replicated(_) => 0,
         }
     }
 

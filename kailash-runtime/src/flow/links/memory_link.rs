@@ -8,11 +8,13 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock},
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, locks::MutexExt, node::Item, workflow};
+use kailash_core::{Error, ErrorKind, Result, Retry, expr::Selector, locks::MutexExt, node::Item, workflow};
 use tokio::sync::Notify;
+
+use crate::flow::storage::router::Router;
 
 /// A bounded queue between two nodes. Replicas of the downstream node may share it.
 pub(in crate::flow) struct MemoryLink {
@@ -25,6 +27,8 @@ pub(in crate::flow) struct MemoryLink {
     wakeup: Arc<Notify>,
     /// Notified when capacity becomes free.
     space_available: Notify,
+    /// Set if the link gets only the items that may concern its consumer: the router, and the number of its route.
+    route: OnceLock<(Arc<Mutex<Router>>, usize)>,
 }
 
 #[derive(Default)]
@@ -34,6 +38,8 @@ struct LinkState {
     dropped: u64,
     /// The number of items that have left the link, also by being dropped.
     passed: u64,
+    /// The value of `passed` after the last item that the consumer's former selector has chosen.
+    selected_until: u64,
     producers: usize,
     consumers: usize,
 }
@@ -48,7 +54,17 @@ impl MemoryLink {
             is_on_cycle,
             wakeup: Arc::clone(wakeup),
             space_available: Notify::new(),
+            route: OnceLock::new(),
         })
+    }
+
+    pub(super) fn set_route(&self, router: &Arc<Mutex<Router>>, route: usize) {
+        self.route.get_or_init(|| (Arc::clone(router), route));
+    }
+
+    /// Returns the number of items that its route has left out.
+    pub(super) fn left_out(&self) -> u64 {
+        self.route.get().map_or(0, |(router, route)| router.locked().left_out(*route))
     }
 
     /// Returns the number of queued items, or 0 if the link has no consumer.
@@ -71,9 +87,7 @@ impl MemoryLink {
             {
                 let mut state = self.state.locked();
                 if state.consumers == 0 {
-                    let error =
-                        Error::new(ErrorKind::Cancelled, "link.closed", "the downstream node has stopped");
-                    return Err(error.with_retry(Retry::Never));
+                    return Err(closed_error());
                 }
                 if !self.is_blocking || state.items.len() < self.capacity {
                     let was_empty = state.items.is_empty();
@@ -84,12 +98,7 @@ impl MemoryLink {
                             if self.is_blocking { self.capacity - state.items.len() } else { usize::MAX };
                         state.items.extend(items.drain(..free.min(items.len())));
                     }
-                    if !self.is_blocking {
-                        let surplus = state.items.len().saturating_sub(self.capacity);
-                        state.items.drain(..surplus);
-                        state.dropped += surplus as u64;
-                        state.passed += surplus as u64;
-                    }
+                    self.drop_surplus(&mut state);
                     drop(state);
                     if was_empty {
                         self.wakeup.notify_waiters();
@@ -100,6 +109,16 @@ impl MemoryLink {
                 }
             }
             space_available.await;
+        }
+    }
+
+    /// Drops the oldest items beyond the capacity of a link that does not block.
+    fn drop_surplus(&self, state: &mut LinkState) {
+        if !self.is_blocking {
+            let surplus = state.items.len().saturating_sub(self.capacity);
+            state.items.drain(..surplus);
+            state.dropped += surplus as u64;
+            state.passed += surplus as u64;
         }
     }
 
@@ -132,6 +151,11 @@ impl MemoryLink {
     }
 }
 
+fn closed_error() -> Error {
+    Error::new(ErrorKind::Cancelled, "link.closed", "the downstream node has stopped")
+        .with_retry(Retry::Never)
+}
+
 /// The sending end of a link. The link ends when its last producer is dropped.
 pub(in crate::flow) struct LinkProducer(Arc<MemoryLink>);
 
@@ -153,6 +177,43 @@ impl LinkProducer {
     pub(in crate::flow) async fn send(&self, items: Vec<Item>) -> Result<()> {
         self.0.send(items).await
     }
+
+    /// Appends `item`, also to a full link. Returns whether the producer may go on without
+    /// [waiting](Self::wait_until_within_capacity).
+    pub(super) fn push(&self, item: Item) -> bool {
+        let link = &self.0;
+        let mut state = link.state.locked();
+        let was_empty = state.items.is_empty();
+        state.items.push_back(item);
+        link.drop_surplus(&mut state);
+        let may_go_on = state.consumers > 0 && state.items.len() <= link.capacity;
+        drop(state);
+
+        if was_empty {
+            link.wakeup.notify_waiters();
+        }
+        may_go_on
+    }
+
+    /// Waits until the link holds no more than its capacity.
+    ///
+    /// # Errors
+    /// As [`LinkProducer::send`].
+    pub(super) async fn wait_until_within_capacity(&self) -> Result<()> {
+        loop {
+            let space_available = self.0.space_available.notified();
+            {
+                let state = self.0.state.locked();
+                if state.consumers == 0 {
+                    return Err(closed_error());
+                }
+                if state.items.len() <= self.0.capacity {
+                    return Ok(());
+                }
+            }
+            space_available.await;
+        }
+    }
 }
 
 impl Drop for LinkProducer {
@@ -173,6 +234,22 @@ impl LinkConsumer {
     pub(in crate::flow) fn new(link: &Arc<MemoryLink>) -> Self {
         link.state.locked().consumers += 1;
         Self(Arc::clone(link))
+    }
+
+    /// Replaces the selector of a routed link. Without one, the link carries all items.
+    pub(in crate::flow) fn select(&self, selector: Option<&Selector>) {
+        let Some((router, route)) = self.0.route.get() else { return };
+        let mut router = router.locked();
+        if router.select(*route, selector).is_some() {
+            let mut state = self.0.state.locked();
+            state.selected_until = state.passed + state.items.len() as u64;
+        }
+    }
+
+    /// Whether the link holds items that a former selector has chosen.
+    pub(in crate::flow) fn has_selected_items(&self) -> bool {
+        let state = self.0.state.locked();
+        state.passed < state.selected_until
     }
 
     /// As [`MemoryLink::take`].

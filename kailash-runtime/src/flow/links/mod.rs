@@ -8,4 +8,5 @@ pub(super) mod memory_link;
 pub(super) mod partitioning;
 pub(super) mod remote;
 pub(super) mod replica_order;
+pub(super) mod routed_links;
 pub(super) mod upstream;

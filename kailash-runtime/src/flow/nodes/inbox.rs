@@ -10,7 +10,7 @@ use std::{
     task::Poll,
 };
 
-use kailash_core::{Result, RunId, Text, node::Item};
+use kailash_core::{Result, RunId, Text, expr::Selector, node::Item};
 use tokio::sync::{Notify, futures::OwnedNotified};
 
 use super::reload::NodeReload;
@@ -185,6 +185,28 @@ impl Inbox {
     /// Stops reading durable links, except those that are drained. Their items stay in the ledgers.
     pub(super) fn pause(&mut self) {
         self.paused = true;
+        self.durable_links().for_each(LedgerSubscription::pass_left_out);
+    }
+
+    /// Replaces the selector of the routed links. Without one, they carry all items.
+    pub(super) fn select(&mut self, selector: Option<&Selector>) {
+        for (_, link) in &mut self.links {
+            match link {
+                InputLink::Memory(MemoryReceiver::Local(link)) => link.select(selector),
+                InputLink::Durable(link) => link.select(selector),
+                InputLink::Memory(MemoryReceiver::Remote(_)) | InputLink::Partition(..) => {}
+            }
+        }
+    }
+
+    /// Lets all items in, because the next plan may choose others. Returns whether the node can switch to that plan.
+    ///
+    /// A link in memory cannot bring back what was left out between its items, so the present plan must judge those too.
+    fn prepare_reload(&mut self) -> bool {
+        self.select(None);
+        !self.links.iter().any(|(_, link)| {
+            matches!(link, InputLink::Memory(MemoryReceiver::Local(link)) if link.has_selected_items())
+        })
     }
 
     /// Whether the inbox reads its active links to their end, even when the flow stops.
@@ -258,7 +280,7 @@ impl Inbox {
         }
         loop {
             self.progress.begin_turn();
-            if self.reload.is_pending() {
+            if self.reload.is_pending() && self.prepare_reload() {
                 return Ok(Poll::Ready(None));
             }
             let is_congested = self.cycle.as_ref().is_some_and(CycleMember::mark_active);

@@ -260,6 +260,7 @@ impl NodeTask {
             checkpoints.set_inputs(&plan.inputs_debug());
         }
         *self.errors.counters.field.locked() = FieldStatus::Unknown;
+        self.inbox.select(plan.selector().as_ref());
         self.plan = plan;
         true
     }

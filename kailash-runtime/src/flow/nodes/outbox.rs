@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     flow::{
-        links::{memory_link::LinkProducer, replica_order::OrderTicket},
+        links::{replica_order::OrderTicket, routed_links::LinkSender},
         storage::dead_letters::{DeadLetterWriter, LetterRoom},
     },
     run::jitter,
@@ -34,12 +34,12 @@ pub(in crate::flow) fn slot_of(origin: Origin) -> usize {
     usize::try_from(rounded).unwrap_or(usize::MAX)
 }
 
-/// An in-memory link from an output to a downstream node.
+/// An in-memory link from an output to a downstream node, or the routed links to several.
 pub(in crate::flow) struct OutputLink {
     pub(in crate::flow) output: usize,
     /// The part of each value to send, or `None` for the whole value.
     pub(in crate::flow) path: Option<Path>,
-    pub(in crate::flow) producer: LinkProducer,
+    pub(in crate::flow) producer: LinkSender,
 }
 
 /// All outgoing links of a node.

@@ -32,6 +32,7 @@ use crate::{
         links::{batch_sizer::MAX_BATCH_ITEMS, upstream::ReplicaProgress},
         operations::change::{ParkedBody, SourceScope},
         storage::durable::CheckpointWriter,
+        storage::durable::PACING_PATIENCE,
     },
     plan::FlowMember,
 };
@@ -43,9 +44,6 @@ const START_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The number of items at which a flush does not wait for the sync interval. A broker sends only a few messages that are not
 /// acknowledged, Mosquitto 20, and discards those that queue up behind them.
 const MAX_UNACKNOWLEDGED: u64 = 16;
-
-/// How long a source with a backlog waits for consumers that it is ahead of. After that, it fills its links.
-const PACING_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Why the pull loop exited.
 enum PullExit {

@@ -21,7 +21,7 @@ use super::{
     recent_items::RecentItems,
     tap::Taps,
 };
-use crate::flow::operations::video::FirstItems;
+use crate::flow::{operations::video::FirstItems, storage::router::RoutingSwitch};
 
 /// The statistics of one node of a flow.
 #[derive(Clone, Debug)]
@@ -79,6 +79,8 @@ pub(in crate::flow) struct NodeCounters {
     pub(in crate::flow) set_aside: OnceLock<Vec<u8>>,
     pub(in crate::flow) taps: Taps,
     pub(in crate::flow) first_items: FirstItems,
+    /// Switches the routing of the links from the node.
+    pub(in crate::flow) routing: RoutingSwitch,
     /// The taps on the items that the node takes from its links.
     pub(in crate::flow) input_taps: Taps,
     pub(in crate::flow) recent_items: RecentItems,
@@ -109,6 +111,7 @@ impl NodeCounters {
             set_aside: OnceLock::new(),
             taps: Taps::default(),
             first_items: FirstItems::default(),
+            routing: RoutingSwitch::default(),
             input_taps: Taps::default(),
             recent_items: RecentItems::default(),
             peer: Mutex::default(),

@@ -223,6 +223,7 @@ impl FlowControl {
         let stats_of = |(index, counters): &(usize, Arc<NodeCounters>)| {
             let mut stats =
                 counters.snapshot(&self.scope.plan.members[*index].id, self.gauges.waiting_for(*index));
+            stats.taken += self.gauges.left_out_for(*index);
             stats.error = self.silent_fault(*index, counters).or(stats.error);
             stats
         };

@@ -1,5 +1,6 @@
 //! A running part: the nodes of a flow that run in this process, their wiring, and the handles to them.
 
 pub(super) mod handle;
+mod routing;
 mod rows;
 pub(super) mod wiring;

@@ -5,11 +5,13 @@ use std::{collections::BTreeMap, sync::Arc};
 use kailash_core::{
     Result,
     exec::OnError,
+    expr::Selector,
     node::{Context, RunScope, UnitKey},
     workflow::{Link, Qos},
 };
 use tokio::sync::Notify;
 
+use super::routing::{Siblings, selectors_of_links};
 use crate::{
     flow::{
         links::{
@@ -20,6 +22,7 @@ use crate::{
             partitioning::{PartitionKey, Partitioner},
             remote::{LinkClient, LinkDestination, LinkServer, RemoteLinkBuffer},
             replica_order::OrderTicket,
+            routed_links::{LinkSender, RoutedLink, RoutedProducer},
             upstream::{
                 FlowProbes, Inlet, LinkContact, ReplicaProbe, ReplicaProgress, SenderLag, UpstreamView,
             },
@@ -43,6 +46,7 @@ use crate::{
                 CheckpointStore, CheckpointWriter, Delivery, ItemFilter, LedgerReplica, LedgerSource,
                 LedgerSubscription, RecoveredCheckpoint,
             },
+            router::Router,
         },
     },
     plan::{FlowLink, FlowPlan},
@@ -61,6 +65,8 @@ pub(in crate::flow) struct FlowWiring {
     pub(in crate::flow) reloaders: Vec<NodeReloader>,
     /// The cycles, by the index of one of their nodes.
     cycles: BTreeMap<usize, Arc<CycleTermination>>,
+    /// The routed links in memory, until their producers get them.
+    routed: Vec<(Siblings, Vec<RoutedLink>)>,
 }
 
 /// The link ends of a node during wiring. All its replicas wait on one `wakeup`, which arriving items notify.
@@ -153,7 +159,7 @@ impl FlowWiring {
             None => vec![Delivery::Stored; plan.members.len()],
         };
         let mut durable_layouts = flow.layout.links.iter();
-        for (number, link) in (0..).zip(&plan.links) {
+        for ((number, link), selector) in (0..).zip(&plan.links).zip(selectors_of_links(flow)) {
             let layout = if link.link.qos == Qos::Durable { durable_layouts.next() } else { None };
             match (flow.is_local[link.from] || flow.is_local[link.to], layout) {
                 (false, _) => {}
@@ -162,13 +168,14 @@ impl FlowWiring {
                         flow,
                         number,
                         (link, layout),
-                        deliveries[link.to],
+                        (deliveries[link.to], selector.as_ref()),
                         &mut endpoints,
                     )?;
                 }
-                (true, None) => wiring.connect_in_memory(flow, number, link, &mut endpoints),
+                (true, None) => wiring.connect_in_memory(flow, number, link, selector, &mut endpoints),
             }
         }
+        wiring.connect_routers(flow, &mut endpoints);
         if let Some(store) = store {
             for backlog in &flow.layout.backlogs {
                 wiring.connect_backlog(flow, backlog, store, &mut endpoints)?;
@@ -277,6 +284,7 @@ impl FlowWiring {
         flow: &Arc<FlowScope>,
         number: u32,
         link: &FlowLink,
+        selector: Option<Selector>,
         endpoints: &mut [NodeEndpoints],
     ) {
         let wakeup = Arc::clone(&endpoints[link.to].wakeup);
@@ -301,10 +309,13 @@ impl FlowWiring {
             let link = Arc::clone(&queue);
             cycle.add_link(move || link.len());
         }
-        for replica in endpoints[link.from].replicas.iter_mut().filter(|_| is_upstream_local) {
-            let output = link.output;
-            let path = link.path.clone();
-            replica.outputs.push(OutputLink { output, path, producer: LinkProducer::new(&entry) });
+        if let Some(selector) = selector {
+            self.add_routed(Siblings::of(link), (entry, selector));
+        } else if is_upstream_local {
+            for replica in &mut endpoints[link.from].replicas {
+                let producer = LinkSender::Single(LinkProducer::new(&entry));
+                replica.outputs.push(OutputLink { output: link.output, path: link.path.clone(), producer });
+            }
         }
         if !is_downstream_local {
             let server = LinkServer::for_memory_link(LinkConsumer::new(&queue), link.link, wakeup);
@@ -350,6 +361,26 @@ impl FlowWiring {
         }
     }
 
+    fn add_routed(&mut self, siblings: Siblings, link: RoutedLink) {
+        match self.routed.iter_mut().rfind(|(other, _)| *other == siblings) {
+            Some((_, links)) => links.push(link),
+            None => self.routed.push((siblings, vec![link])),
+        }
+    }
+
+    /// Connects the routed links in memory to their producers.
+    fn connect_routers(&mut self, flow: &FlowScope, endpoints: &mut [NodeEndpoints]) {
+        for (Siblings { from, output, path, .. }, links) in std::mem::take(&mut self.routed) {
+            let replicas = &mut endpoints[from].replicas;
+            let router = Router::new(&flow.counters[from].routing);
+            let producers = RoutedProducer::for_replicas(replicas.len(), router, &links);
+            for (replica, producer) in replicas.iter_mut().zip(producers) {
+                let producer = LinkSender::Routed(producer);
+                replica.outputs.push(OutputLink { output, path: path.clone(), producer });
+            }
+        }
+    }
+
     /// Connects a durable link. Each downstream replica reads its share of the items from the ledger of each upstream
     /// replica.
     fn connect_durable(
@@ -357,7 +388,7 @@ impl FlowWiring {
         flow: &Arc<FlowScope>,
         number: u32,
         (link, layout): (&FlowLink, &LinkLayout),
-        delivery: Delivery,
+        (delivery, selector): (Delivery, Option<&Selector>),
         endpoints: &mut [NodeEndpoints],
     ) -> Result<()> {
         let output = link.output;
@@ -404,6 +435,9 @@ impl FlowWiring {
                         number,
                     );
                     subscription.deliver(delivery);
+                    if let Some(selector) = selector {
+                        subscription.route(selector, &flow.counters[link.from].routing);
+                    }
                     subscription.is_drained =
                         flow.drain.as_ref().is_some_and(|drain| drain.reads(&layout.to, &feed.id));
                     subscription

@@ -6,3 +6,4 @@ pub(super) mod dead_letters;
 pub(super) mod dedup;
 pub(super) mod disk_writes;
 pub(super) mod durable;
+pub(super) mod router;

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use kailash_core::{
     Error, Kind, Map, Path, Result, Text, Value,
     exec::{FlowOptions, NodeOptions},
+    expr::Selector,
     node::{
         Body, CallLimits, Context, Effect, Inputs, Outputs, PeerCheck, Role, RunAsync, StateSpec,
         StreamAdapter, Streaming, Warmup, Whole,
@@ -149,6 +150,18 @@ impl FlowMember {
     pub(crate) fn is_bounded(&self) -> bool {
         self.replicas == 1
             && matches!(&self.form, Some(StreamForm::Adapted { body: Whole::Compute(body), .. }) if body.is_bounded())
+    }
+
+    /// Returns the comparison with which the node begins, if it has no use for the items that fail it.
+    pub(crate) fn selector(&self) -> Option<Selector> {
+        match &self.form {
+            Some(StreamForm::Adapted {
+                body: Whole::Inline(body) | Whole::Compute(body),
+                adapter: StreamAdapter::PerBatch,
+                ..
+            }) => body.selector(&self.inputs),
+            _ => None,
+        }
     }
 
     /// Returns the limits of a node that writes to a machine.

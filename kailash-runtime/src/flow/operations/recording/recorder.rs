@@ -26,6 +26,7 @@ use crate::{
             tap::{Tap, TapMode, TappedItem},
         },
         part::handle::FlowControl,
+        storage::router::RoutingPause,
     },
     plan::{FlowLink, FlowMember},
 };
@@ -49,6 +50,8 @@ pub struct Recorder {
     /// The plan of each local node at the start.
     members: Vec<Arc<FlowMember>>,
     taps: [StreamTap; 2],
+    /// A replay may try another condition, so each node must take all items of its links.
+    _routing_pauses: Vec<RoutingPause>,
     /// Which local nodes a batch has named as ended.
     has_ended: Vec<bool>,
     until: Timestamp,
@@ -75,6 +78,7 @@ impl Recorder {
                 streams.push(taken);
             }
         }
+        let routing_pauses = control.counters.iter().map(|(_, counters)| counters.routing.pause()).collect();
         let taps =
             [StreamKind::Taken, StreamKind::Emitted].map(|kind| StreamTap::open(&control, &streams, kind));
         let describe_node = |planned: &Arc<FlowMember>| {
@@ -96,6 +100,7 @@ impl Recorder {
             header,
             members,
             taps,
+            _routing_pauses: routing_pauses,
             has_ended,
             until: started,
             is_finished: false,

@@ -1,14 +1,22 @@
 //! The in-memory index of a ledger: a cache of its newest batches, the offsets of its readers, and its backlog.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+mod routing;
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
 
 use kailash_core::{Error, Result, locks::MutexExt};
 use smallvec::SmallVec;
 use tokio::sync::Notify;
 
+pub(super) use self::routing::RouteStep;
 use super::{
     batch_cache::{BatchCache, CacheMiss, LedgerBatch},
     record::{EncodedRecord, LedgerOffset},
+    routed_readers::{Position, RouteId, RoutedReaders},
 };
 
 /// The number of bytes not yet on disk at which the node must wait. Their items take about five times as much memory.
@@ -16,6 +24,12 @@ const MAX_UNFLUSHED_BYTES: usize = 4 << 20;
 
 /// A node is *ahead* when each of its readers has this much on disk to read. That is work for several batches.
 const LEAD_BYTES: u64 = 512 << 10;
+
+/// How long a node waits for consumers that it is ahead of. After that, it fills its links.
+pub(in crate::flow) const PACING_PATIENCE: Duration = Duration::from_secs(1);
+
+/// The number of bytes of other consumers' items that a node skips before it checkpoints its offset.
+pub(super) const MAX_SKIPPED_BYTES: usize = 1 << 20;
 
 /// When a reader gets the items of a ledger that uses a commit log. Those of any other it gets once they are on disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,6 +87,20 @@ struct IndexState {
     is_closed: bool,
     error: Option<Error>,
     readers: Vec<LedgerReader>,
+    /// All readers but the routed ones that have no item to commit. Those cost nothing, however many there are.
+    active: Vec<usize>,
+    /// The capacity of the smallest link.
+    least_capacity: u64,
+    /// The `stored_record` of each reader, with its number.
+    stored: BTreeSet<(u64, usize)>,
+    routed: RoutedReaders,
+    /// The records that are not on disk, each with the value that `emitted` had before it. Only for routed readers.
+    unflushed_starts: VecDeque<(u64, SmallVec<[u64; 2]>)>,
+    /// The value of `next_record` at the last two sweeps, and the bytes that have been stored since.
+    sweeps: [u64; 2],
+    bytes_since_sweep: usize,
+    /// The node does not wait for routed readers before this record, because they have exhausted its patience.
+    paced_from: u64,
 }
 
 /// A consumer of one output.
@@ -88,13 +116,21 @@ struct LedgerReader {
     stored_record: u64,
     /// The number of items of which none is left for the consumer, although it has not committed them yet.
     skipped: u64,
+    route: Option<RouteId>,
     wakeup: Arc<Notify>,
 }
 
 impl LedgerIndex {
     /// Creates the index of a ledger whose next record is `next_record`.
     pub(super) fn new(next_record: u64, emitted: Vec<u64>, snapshot_record: u64, ended: bool) -> Self {
-        let state = IndexState { next_record, emitted, snapshot_record, ended, ..IndexState::default() };
+        let state = IndexState {
+            next_record,
+            emitted,
+            snapshot_record,
+            ended,
+            least_capacity: u64::MAX,
+            ..IndexState::default()
+        };
         Self { state: Mutex::new(state), progress: Notify::new() }
     }
 
@@ -138,9 +174,15 @@ impl LedgerIndex {
             committed,
             stored_record: committed.record,
             skipped: 0,
+            route: None,
             wakeup: Arc::clone(wakeup),
         });
-        state.readers.len() - 1
+
+        let reader = state.readers.len() - 1;
+        state.active.push(reader);
+        state.least_capacity = state.least_capacity.min(capacity);
+        state.stored.insert((committed.record, reader));
+        reader
     }
 
     pub(super) fn set_delivery(&self, reader: usize, delivery: Delivery) {
@@ -167,10 +209,15 @@ impl LedgerIndex {
         for (index, record) in (first..).zip(records) {
             state.unflushed_records += 1;
             state.unflushed_bytes += record.bytes.len();
-            for (output, _) in &record.items {
+            if !state.routed.is_empty() {
+                state.unflushed_starts.push_back((index, SmallVec::from_slice(&state.emitted)));
+            }
+            for (number, (output, item)) in (0..).zip(&record.items) {
+                let start = Position { record: index, item: number, consumed: state.emitted[*output] };
+                state.routed.note(*output, &item.value, start, |reader| state.active.push(reader));
                 state.emitted[*output] += 1;
             }
-            for reader in state.readers.iter().filter(|reader| reader.delivery == Delivery::StoredAtOnce) {
+            for reader in state.active_readers().filter(|reader| reader.delivery == Delivery::StoredAtOnce) {
                 is_awaited |= record.items.iter().any(|(output, _)| *output == reader.output);
             }
             if !state.readers.is_empty() {
@@ -187,7 +234,8 @@ impl LedgerIndex {
     pub(super) fn show_queued(&self) {
         let mut state = self.state.locked();
         state.queued_end = state.next_record + state.unflushed_records;
-        wake_readers(state, |reader| reader.delivery == Delivery::Early);
+        let wakeups = state.wakeups_for_items(|delivery| delivery == Delivery::Early);
+        wake(state, wakeups);
     }
 
     /// Marks the ledger as failed: it accepts no more writes.
@@ -200,8 +248,15 @@ impl LedgerIndex {
     pub(super) fn advance_reader(&self, reader: usize, offset: LedgerOffset) {
         let mut state = self.state.locked();
         state.readers[reader].committed = offset;
-        let first_unread = state.readers.iter().map(|reader| reader.committed.record).min();
-        state.cache.remove_before(first_unread.unwrap_or(0));
+        if let Some(route) = state.readers[reader].route
+            && state.routed.commit(route, offset.consumed)
+        {
+            state.active.retain(|other| *other != reader);
+        }
+
+        let first_unread = state.active_readers().map(|reader| state.position(reader).record).min();
+        let first_unread = first_unread.unwrap_or(state.next_record);
+        state.cache.remove_before(first_unread);
         drop(state);
 
         self.progress.notify_waiters();
@@ -210,7 +265,9 @@ impl LedgerIndex {
     /// Records that a checkpoint of a reader with `offset` is on disk. Returns the first record that is still needed.
     pub(super) fn store_reader(&self, reader: usize, offset: LedgerOffset) -> u64 {
         let mut state = self.state.locked();
-        state.readers[reader].stored_record = offset.record;
+        let former = std::mem::replace(&mut state.readers[reader].stored_record, offset.record);
+        state.stored.remove(&(former, reader));
+        state.stored.insert((offset.record, reader));
         state.first_needed()
     }
 
@@ -230,6 +287,9 @@ impl LedgerIndex {
                 state.snapshot_record = append.snapshot_record;
                 state.ended = append.ended;
                 state.next_record += append.records;
+                state.bytes_since_sweep += append.bytes;
+                let next_record = state.next_record;
+                while state.unflushed_starts.pop_front_if(|(record, _)| *record < next_record).is_some() {}
                 state.shrink_cache();
             }
         }
@@ -237,9 +297,14 @@ impl LedgerIndex {
 
     /// Wakes all who wait for a checkpoint to be on disk.
     pub(super) fn announce_appends(&self) {
-        let state = self.state.locked();
-        let may_end = state.ended || state.is_closed;
-        wake_readers(state, |reader| may_end || reader.delivery != Delivery::Early);
+        let mut state = self.state.locked();
+        let mut wakeups = if state.ended || state.is_closed {
+            state.all_wakeups()
+        } else {
+            state.wakeups_for_items(|delivery| delivery != Delivery::Early)
+        };
+        state.sweep(&mut wakeups);
+        wake(state, wakeups);
         self.progress.notify_waiters();
     }
 
@@ -247,8 +312,7 @@ impl LedgerIndex {
     /// from the log.
     pub(super) fn batch(&self, reader: usize, index: u64) -> Result<Option<Arc<LedgerBatch>>, CacheMiss> {
         let state = self.state.locked();
-        let is_early = state.readers[reader].delivery == Delivery::Early;
-        if index < state.next_record || is_early && index < state.queued_end {
+        if index < state.visible_end(&state.readers[reader]) {
             return state.cache.get(index).map(Some);
         }
         Ok(None)
@@ -265,7 +329,8 @@ impl LedgerIndex {
     pub(in crate::flow) fn close(&self) {
         let mut state = self.state.locked();
         state.is_closed = true;
-        wake_readers(state, |_| true);
+        let wakeups = state.all_wakeups();
+        wake(state, wakeups);
     }
 
     /// Returns the number of items that a reader has not committed.
@@ -279,14 +344,15 @@ impl LedgerIndex {
     pub(in crate::flow) fn waiting(&self, reader: usize) -> usize {
         let state = self.state.locked();
         let reader = &state.readers[reader];
-        let skipped = reader.skipped.saturating_sub(reader.committed.consumed);
+        let skipped = reader.skipped.saturating_sub(state.position(reader).consumed);
         usize::try_from(state.in_flight(reader).saturating_sub(skipped)).unwrap_or(usize::MAX)
     }
 
     /// Returns the number of items that a reader has committed or skipped.
     pub(in crate::flow) fn passed(&self, reader: usize) -> u64 {
-        let reader = &self.state.locked().readers[reader];
-        reader.committed.consumed.max(reader.skipped)
+        let state = self.state.locked();
+        let reader = &state.readers[reader];
+        state.position(reader).consumed.max(reader.skipped)
     }
 
     /// Records that a reader has nothing to do among the first `consumed` items.
@@ -297,19 +363,21 @@ impl LedgerIndex {
     /// Returns how many more items fit into the fullest link.
     pub(super) fn free_capacity(&self) -> usize {
         let state = self.state.locked();
-        let free = state.readers.iter().map(|reader| reader.capacity.saturating_sub(state.in_flight(reader)));
-        free.min().and_then(|free| usize::try_from(free).ok()).unwrap_or(usize::MAX)
+        let free =
+            state.active_readers().map(|reader| reader.capacity.saturating_sub(state.in_flight(reader)));
+        usize::try_from(free.fold(state.least_capacity, u64::min)).unwrap_or(usize::MAX)
     }
 
     pub(in crate::flow) fn has_full_link(&self) -> bool {
         self.free_capacity() == 0
     }
 
-    /// Waits while a link is full or too many bytes are not yet on disk.
+    /// Waits while a link is full, too many bytes are not yet on disk, or routed readers lag far behind.
     ///
     /// # Errors
     /// The error that failed the ledger.
     pub(super) async fn wait_for_capacity(&self) -> Result<()> {
+        self.wait_for_routed_readers().await;
         loop {
             // Register before checking, so that no notification is lost.
             let progress = self.progress.notified();
@@ -319,7 +387,7 @@ impl LedgerIndex {
                     return Err(error.clone());
                 }
                 let is_full = |reader: &LedgerReader| state.in_flight(reader) >= reader.capacity;
-                if state.unflushed_bytes < MAX_UNFLUSHED_BYTES && !state.readers.iter().any(is_full) {
+                if state.unflushed_bytes < MAX_UNFLUSHED_BYTES && !state.active_readers().any(is_full) {
                     return Ok(());
                 }
             }
@@ -329,19 +397,18 @@ impl LedgerIndex {
 
     /// Returns whether the node is so far ahead of all readers that none would notice a pause.
     pub(in crate::flow) fn is_ahead(&self) -> bool {
-        let state = self.state.locked();
-        let has_work = |reader: &LedgerReader| match state.cache.bytes_from(reader.committed.record) {
-            Some(unread) => unread >= LEAD_BYTES + state.unflushed_bytes as u64,
-            None => reader.committed.record < state.next_record,
-        };
-        !state.readers.is_empty() && state.readers.iter().all(|reader| reader.is_prompt && has_work(reader))
+        self.state.locked().is_ahead()
     }
 
     /// Waits while the node [is ahead](Self::is_ahead).
     pub(in crate::flow) async fn wait_for_readers(&self) {
+        self.wait_while(IndexState::is_ahead).await;
+    }
+
+    async fn wait_while(&self, holds: fn(&IndexState) -> bool) {
         loop {
             let progress = self.progress.notified();
-            if !self.is_ahead() {
+            if !holds(&self.state.locked()) {
                 return;
             }
             progress.await;
@@ -374,10 +441,46 @@ impl LedgerIndex {
 }
 
 impl IndexState {
+    fn active_readers(&self) -> impl Iterator<Item = &LedgerReader> {
+        self.active.iter().map(|reader| &self.readers[*reader])
+    }
+
+    /// Returns the index after the last record that `reader` may read.
+    fn visible_end(&self, reader: &LedgerReader) -> u64 {
+        if reader.delivery == Delivery::Early {
+            self.queued_end.max(self.next_record)
+        } else {
+            self.next_record
+        }
+    }
+
+    fn is_ahead(&self) -> bool {
+        let has_work = |record| match self.cache.bytes_from(record) {
+            Some(unread) => unread >= LEAD_BYTES + self.unflushed_bytes as u64,
+            None => record < self.next_record,
+        };
+        let is_behind = |reader: &LedgerReader| reader.is_prompt && has_work(self.position(reader).record);
+        !self.readers.is_empty() && self.readers.iter().all(is_behind)
+    }
+
+    /// Returns what wakes the readers with a delivery that `is_concerned` selects, if they may have items to read.
+    fn wakeups_for_items(&self, is_concerned: impl Fn(Delivery) -> bool) -> Wakeups {
+        let may_read = |reader: &LedgerReader| {
+            reader.route.is_none() || self.position(reader).record < self.visible_end(reader)
+        };
+        let readers =
+            self.active_readers().filter(|reader| is_concerned(reader.delivery) && may_read(reader));
+        readers.map(|reader| Arc::clone(&reader.wakeup)).collect()
+    }
+
+    fn all_wakeups(&self) -> Wakeups {
+        self.readers.iter().map(|reader| Arc::clone(&reader.wakeup)).collect()
+    }
+
     /// Returns the number of items that a reader has not committed.
     fn in_flight(&self, reader: &LedgerReader) -> u64 {
         // A remote reader may report a wrong offset.
-        self.emitted[reader.output].saturating_sub(reader.committed.consumed)
+        self.emitted[reader.output].saturating_sub(self.position(reader).consumed)
     }
 
     /// Removes old batches that are on disk. While all readers are behind the cache, later batches would replace them
@@ -386,7 +489,7 @@ impl IndexState {
         let newest = self.next_record - 1;
         self.cache.shrink_before(newest);
 
-        if self.readers.iter().all(|reader| self.cache.starts_after(reader.committed.record)) {
+        if self.readers.iter().all(|reader| self.cache.starts_after(self.position(reader).record)) {
             self.cache.remove_before(newest);
         }
     }
@@ -394,14 +497,14 @@ impl IndexState {
     /// Returns the first record that must stay: for a reader, for the state, or because it is the last one.
     fn first_needed(&self) -> u64 {
         let own = self.snapshot_record.min(self.next_record.saturating_sub(1));
-        self.readers.iter().map(|reader| reader.stored_record).fold(own, u64::min)
+        self.stored.first().map_or(own, |(record, _)| own.min(*record))
     }
 }
 
-/// Releases the lock, and then wakes the readers that `is_concerned` selects.
-fn wake_readers(state: MutexGuard<'_, IndexState>, is_concerned: impl Fn(&LedgerReader) -> bool) {
-    let concerned = state.readers.iter().filter(|reader| is_concerned(reader));
-    let wakeups: SmallVec<[_; 4]> = concerned.map(|reader| Arc::clone(&reader.wakeup)).collect();
+type Wakeups = SmallVec<[Arc<Notify>; 4]>;
+
+/// Releases the lock, and then wakes readers.
+fn wake(state: MutexGuard<'_, IndexState>, wakeups: Wakeups) {
     drop(state);
 
     for wakeup in wakeups {

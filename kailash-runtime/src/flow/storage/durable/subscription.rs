@@ -2,19 +2,18 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use kailash_core::{Error, Result, RunId, node::Item};
+use kailash_core::{Error, Result, RunId, expr::Selector, node::Item};
 use tokio::task::JoinHandle;
 
 use super::{
     batch_cache::{CacheMiss, LedgerBatch},
-    index::{Delivery, LedgerIndex},
+    index::{Delivery, LedgerIndex, MAX_SKIPPED_BYTES, RouteStep},
     item_filter::ItemFilter,
     ledger_source::LedgerSource,
     record::{DurableLinkId, LedgerOffset},
+    routed_readers::Position,
 };
-
-/// The number of bytes of other consumers' items that a node skips before it checkpoints its offset.
-const MAX_SKIPPED_BYTES: usize = 1 << 20;
+use crate::flow::storage::router::RoutingSwitch;
 
 /// The number of record bytes to read in one poll, unless a single record is larger.
 const MAX_READ_BYTES: usize = 1 << 20;
@@ -32,6 +31,10 @@ pub(in crate::flow) struct LedgerSubscription {
     /// Whether it gets items before they are on disk.
     is_early: bool,
     is_urgent: bool,
+    /// Whether it gets only the items that may concern its node.
+    is_routed: bool,
+    /// Whether a routed link needs a checkpoint, even if its node gets no item.
+    owes_checkpoint: bool,
     filter: ItemFilter,
     /// The capacity of the link, in items.
     capacity: u64,
@@ -85,6 +88,8 @@ impl LedgerSubscription {
             source,
             is_early: false,
             is_urgent: false,
+            is_routed: false,
+            owes_checkpoint: false,
             filter,
             capacity,
             number,
@@ -103,6 +108,43 @@ impl LedgerSubscription {
     pub(in crate::flow) fn deliver(&mut self, delivery: Delivery) {
         self.is_early = self.source.deliver(delivery);
         self.is_urgent = delivery == Delivery::StoredAtOnce;
+    }
+
+    /// Lets the node get only the items that `selector` may choose, if their ledger is in this process.
+    pub(in crate::flow) fn route(&mut self, selector: &Selector, switch: &RoutingSwitch) {
+        if let LedgerSource::Local(ledger, reader) = &self.source {
+            ledger.index().route(*reader, self.filter.path.as_ref(), (selector, switch));
+            self.is_routed = true;
+        }
+    }
+
+    /// Replaces the selector of a routed link. Without one, the link carries all items.
+    pub(in crate::flow) fn select(&mut self, selector: Option<&Selector>) {
+        if let LedgerSource::Local(ledger, reader) = &self.source {
+            ledger.index().select(*reader, selector, self.offset.consumed);
+        }
+        // Otherwise a crash would bring the items back that were left out so far, now for another selector.
+        self.owes_checkpoint = true;
+    }
+
+    /// Moves the offset of a routed link past the items that were left out of it.
+    pub(in crate::flow) fn pass_left_out(&mut self) {
+        self.follow_route();
+    }
+
+    /// Moves the offset of a routed link to the start of its next step, and returns that.
+    fn follow_route(&mut self) -> Option<RouteStep> {
+        let step = match &self.source {
+            LedgerSource::Local(ledger, reader) if self.is_routed => {
+                ledger.index().route_step(*reader, self.offset.consumed)?
+            }
+            LedgerSource::Local(..) | LedgerSource::Remote(_) => return None,
+        };
+        if step.start > self.offset.into() {
+            let Position { record, item, consumed } = step.start;
+            self.offset = LedgerOffset { record, item, consumed, checksum: None, ..self.offset };
+        }
+        Some(step)
     }
 
     pub(super) fn is_early(&self) -> bool {
@@ -157,8 +199,15 @@ impl LedgerSubscription {
             self.repeats_until = 0;
         }
         let end = if self.is_repeating() { self.repeats_until } else { u64::MAX };
-        while items.len() < max && bytes < MAX_READ_BYTES {
-            let batch = match self.current_batch() {
+        'records: while items.len() < max && bytes < MAX_READ_BYTES {
+            let mut span_end = Some(u64::MAX);
+            if let Some(step) = self.follow_route() {
+                span_end = step.end;
+                self.owes_checkpoint |= self.checkpointed.record < step.overdue_before;
+            }
+
+            let batch = if span_end.is_some() { self.current_batch() } else { Ok(None) };
+            let batch = match batch {
                 Ok(Some(batch)) => batch,
                 Ok(None) if items.is_empty() && self.has_ended() => {
                     // The upstream ledger needs the final offset before it can purge its records.
@@ -178,6 +227,9 @@ impl LedgerSubscription {
                 if items.len() == max || self.offset.consumed == end {
                     return LedgerPoll::Items(items);
                 }
+                if Some(self.offset.consumed) == span_end {
+                    continue 'records;
+                }
                 self.offset.item += 1;
                 self.offset.checksum = batch.checksum;
                 if *output == self.filter.output {
@@ -185,6 +237,7 @@ impl LedgerSubscription {
                     self.has_delivered |= !items.is_empty();
                     self.offset.consumed += 1;
                     self.session = batch.session;
+                    self.owes_checkpoint = true;
                 }
             }
             self.offset = LedgerOffset {
@@ -200,9 +253,14 @@ impl LedgerSubscription {
             self.source.skip_to(self.offset);
         }
 
-        // The upstream node blocks until the offset is committed, even past items that belong to other replicas.
-        let needs_checkpoint = self.bytes_since_checkpoint >= MAX_SKIPPED_BYTES
-            || 2 * self.offset.consumed.saturating_sub(self.checkpointed.consumed) > self.capacity;
+        // The upstream node blocks until the offset is committed, even past items that belong to other replicas. Those
+        // that a route has left out take no room.
+        let needs_checkpoint = if self.is_routed {
+            self.owes_checkpoint
+        } else {
+            self.bytes_since_checkpoint >= MAX_SKIPPED_BYTES
+                || 2 * self.offset.consumed.saturating_sub(self.checkpointed.consumed) > self.capacity
+        };
         if items.is_empty() && !needs_checkpoint { LedgerPoll::Pending } else { LedgerPoll::Items(items) }
     }
 
@@ -275,6 +333,7 @@ impl LedgerSubscription {
         self.checkpointed = self.offset;
         self.bytes_since_checkpoint = 0;
         self.has_delivered = false;
+        self.owes_checkpoint = false;
         (
             self.link_id.clone(),
             self.offset,
