@@ -3,6 +3,8 @@
 //! tokio compiles its task machinery again for each type of future or closure. These functions box
 //! their argument, so tasks share that code. It costs an allocation; call tokio directly for a task per node or item.
 
+pub(crate) mod chain;
+
 use std::{
     any::Any,
     cell::Cell,

@@ -11,8 +11,8 @@ use kailash_core::{
     node::{Item, StageState, Timers},
 };
 
-use super::input_join::{JoinedValues, estimate_bytes};
-use crate::flow::storage::codec;
+use super::input_join::JoinedValues;
+use crate::flow::storage::codec::{self, estimate_bytes};
 
 /// The number of items, and the approximate number of bytes, at which the node stops accepting items.
 const MAX_ITEMS: usize = 1 << 16;

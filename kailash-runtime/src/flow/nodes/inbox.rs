@@ -19,8 +19,11 @@ use crate::flow::{
         cycle_termination::CycleMember, memory_link::LinkConsumer, partitioning::Partitioner,
         remote::RemoteLinkBuffer, replica_order::OrderTicket, upstream::ReplicaProgress,
     },
-    operations::{change::take_carried_key, inspection::Mailbox},
-    storage::durable::{LedgerPoll, LedgerSubscription},
+    operations::inspection::Mailbox,
+    storage::{
+        carried_key::take_carried_key,
+        durable::{LedgerPoll, LedgerSubscription},
+    },
 };
 
 /// The receiving end of an in-memory link whose producer is in this process or in another.

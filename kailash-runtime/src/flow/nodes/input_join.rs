@@ -17,7 +17,10 @@ use kailash_core::{
 };
 
 use super::node_task::NodeTask;
-use crate::flow::storage::{codec, durable::CheckpointWriter};
+use crate::flow::storage::{
+    codec::{self, estimate_bytes},
+    durable::CheckpointWriter,
+};
 
 /// The maximum number of incomplete joins, and their approximate maximum size.
 const MAX_PENDING_ITEMS: usize = 8192;
@@ -203,18 +206,6 @@ pub(in crate::flow) fn renumber_inputs(
         *entry = Value::bytes(bytes);
     }
     Ok(())
-}
-
-/// Estimates the size of a value in bytes, including the data of images and arrays.
-pub(in crate::flow) fn estimate_bytes(value: &Value) -> usize {
-    match value {
-        Value::Str(text) => text.len(),
-        Value::Bytes(bytes) => bytes.len(),
-        Value::Array(array) => 8 * array.len(),
-        Value::List(list) => 16 * list.len() + list.first().map_or(0, estimate_bytes) * list.len(),
-        Value::Map(map) => map.iter().map(|(_, value)| 32 + estimate_bytes(value)).sum(),
-        _ => 16,
-    }
 }
 
 #[cfg(test)]

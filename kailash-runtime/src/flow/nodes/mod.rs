@@ -3,7 +3,6 @@
 mod adapted_body;
 mod call_guard;
 mod call_loop;
-pub(super) mod chain;
 mod delay_loop;
 pub(super) mod error_handling;
 pub(super) mod health;
@@ -15,7 +14,7 @@ mod node_checkpoints;
 mod node_input;
 mod node_retry;
 pub(super) mod node_task;
-pub(super) mod open_batch;
+mod open_batch;
 pub(super) mod outbox;
 pub(super) mod pure_loop;
 mod recent_items;

@@ -40,7 +40,7 @@ use crate::{
     flow::{
         links::batch_sizer::MAX_BATCH_ITEMS,
         operations::change::{ParkedBody, ParkedNode},
-        storage::{dedup::Deduplicator, durable::CheckpointWriter},
+        storage::{cancelled, dedup::Deduplicator, durable::CheckpointWriter},
     },
     plan::{FlowMember, StreamForm},
 };
@@ -349,8 +349,4 @@ pub(in crate::flow) async fn elapsed(wait: Option<Duration>) {
 /// Converts a panic of `future` into an error.
 pub(in crate::flow) async fn catch_panic<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     AssertUnwindSafe(future).catch_unwind().await.unwrap_or_else(|panic| Err(Error::panicked(&*panic)))
-}
-
-pub(in crate::flow) fn cancelled() -> Error {
-    Error::new(ErrorKind::Cancelled, "flow.cancelled", "the flow was cancelled")
 }

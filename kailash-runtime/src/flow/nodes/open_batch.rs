@@ -20,10 +20,7 @@ use super::{
     node_task::{NodeTask, catch_panic},
     outbox::Outbox,
 };
-use crate::flow::storage::durable::{CheckpointWriter, DurableLinkId};
-
-/// The state key of the batch that is being written.
-pub(in crate::flow) const OPEN_BATCH_KEY: &str = "\0open batch";
+use crate::flow::storage::durable::{CheckpointWriter, DurableLinkId, OPEN_BATCH_KEY};
 
 #[derive(Serialize, Deserialize)]
 struct OpenBatch {

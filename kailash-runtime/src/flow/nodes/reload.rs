@@ -24,7 +24,7 @@ use tokio::{
 };
 
 use crate::{
-    flow::{links::partitioning::PartitionKey, operations::inspection::Mailbox},
+    flow::{operations::inspection::Mailbox, storage::partition_key::PartitionKey},
     plan::FlowMember,
 };
 

@@ -20,14 +20,13 @@ use crate::flow::{
         remote::{LinkServer, LinkTransport, serve, when_woken},
     },
     nodes::{
-        node_task::cancelled,
         reload::NodeReloader,
         scope::{FlowPhase, FlowScope},
         stats::{ItemAges, NodeCounters, NodeStats},
         tap::{Tap, TapFeed, TapMode},
     },
     operations::change::FlowChange,
-    storage::{disk_writes::DiskWrites, durable::LedgerStore},
+    storage::{cancelled, disk_writes::DiskWrites, durable::LedgerStore},
 };
 
 /// A running flow. Dropping it cancels the flow.

@@ -75,6 +75,18 @@ fn decode_error(error: &rmp_serde::decode::Error) -> Error {
     Error::internal(format!("cannot decode flow data: {error}"))
 }
 
+/// Estimates the size of a value in bytes, including the data of images and arrays.
+pub(in crate::flow) fn estimate_bytes(value: &Value) -> usize {
+    match value {
+        Value::Str(text) => text.len(),
+        Value::Bytes(bytes) => bytes.len(),
+        Value::Array(array) => 8 * array.len(),
+        Value::List(list) => 16 * list.len() + list.first().map_or(0, estimate_bytes) * list.len(),
+        Value::Map(map) => map.iter().map(|(_, value)| 32 + estimate_bytes(value)).sum(),
+        _ => 16,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use kailash_core::{Array, Numbers, Text};

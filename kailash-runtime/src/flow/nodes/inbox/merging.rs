@@ -3,9 +3,9 @@
 use kailash_core::node::Item;
 
 use super::{Inbox, InputLink};
-use crate::flow::{
-    nodes::input_join::estimate_bytes,
-    storage::durable::{DurableLinkId, LedgerPoll},
+use crate::flow::storage::{
+    codec::estimate_bytes,
+    durable::{DurableLinkId, LedgerPoll},
 };
 
 /// The size at which a batch takes no further link.

@@ -9,12 +9,12 @@ use super::{
     layout_index::LayoutIndex,
 };
 use crate::flow::{
-    links::partitioning::PartitionRule,
     nodes::{health::NodeHealth, stats::NodeStats},
     operations::runtime::FlowRuntime,
     storage::{
         dead_letters::DeadLetters,
         durable::{ClosedLedger, LedgerOffset, LedgerStore, SavedState},
+        partition_key::PartitionRule,
     },
 };
 

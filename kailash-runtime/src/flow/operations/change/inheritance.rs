@@ -30,12 +30,11 @@ use super::{
 };
 use crate::{
     flow::{
-        links::partitioning::PartitionRule,
-        nodes::open_batch::OPEN_BATCH_KEY,
         operations::standby::RecordRange,
         storage::{
             dead_letters::{LetterBatch, stage_renamings},
-            durable::{BacklogWriter, CheckpointStore, RecoveredCheckpoint, SavedState},
+            durable::{BacklogWriter, CheckpointStore, OPEN_BATCH_KEY, RecoveredCheckpoint, SavedState},
+            partition_key::PartitionRule,
         },
     },
     plan::FlowPlan,

@@ -19,12 +19,12 @@ use super::{
 };
 use crate::{
     flow::{
-        links::partitioning::PartitionRule,
         nodes::input_join::renumber_inputs,
         operations::runtime::FlowRuntime,
         storage::{
             dead_letters::{DeadLetters, LetterBatch},
             durable::{CheckpointStore, LedgerStore, SavedState},
+            partition_key::PartitionRule,
         },
     },
     plan::{FlowMember, FlowPlan},

@@ -46,7 +46,6 @@ pub(in crate::flow) use self::{
     set_aside::set_aside_key,
     shape::SHAPE_KEY,
     source_scope::SourceScope,
-    waiting_items::take_carried_key,
 };
 #[cfg(feature = "isolated")]
 pub(in crate::flow) use self::{

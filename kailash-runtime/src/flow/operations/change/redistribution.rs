@@ -9,10 +9,7 @@ use super::{
     shape::refusal,
 };
 use crate::{
-    flow::{
-        links::partitioning::PartitionRule,
-        storage::{dead_letters::is_dead_letter_key, durable::SavedState},
-    },
+    flow::storage::{dead_letters::is_dead_letter_key, durable::SavedState, partition_key::PartitionRule},
     plan::FlowMember,
 };
 

@@ -3,24 +3,20 @@
 //! A replica may have been calling its peer with the first of them. That item carries its idempotency key into a backlog,
 //! so that the peer recognises the repeated call.
 
-use std::sync::Arc;
-
-use kailash_core::{Result, Step, Text, UnitId, Value, node::Item};
+use kailash_core::{Result, Step, Text, UnitId, node::Item};
 
 use super::{
     layout::{LinkFeed, LinkLayout, NodeLayout, path_of},
     layout_index::LayoutIndex,
 };
 use crate::{
-    flow::{
-        links::partitioning::{PartitionKey, PartitionRule},
-        storage::durable::{ItemFilter, LedgerOffset, decode_record},
+    flow::storage::{
+        carried_key::{CARRIED_KEY, take_carried_key},
+        durable::{ItemFilter, LedgerOffset, decode_record},
+        partition_key::{PartitionKey, PartitionRule},
     },
     plan::replica_name,
 };
-
-/// The metadata entry in which an item of a backlog has its idempotency key.
-const CARRIED_KEY: &str = "\0idempotency key";
 
 /// An item that its consumer has not taken.
 pub(super) struct WaitingItem {
@@ -42,14 +38,6 @@ impl WaitingItem {
             None => self.item,
         }
     }
-}
-
-/// Removes the idempotency key that an item of a backlog may carry.
-pub(in crate::flow) fn take_carried_key(item: &mut Item) -> Option<Text> {
-    let meta = item.meta.as_mut().filter(|meta| meta.get(CARRIED_KEY).is_some())?;
-    let key = Arc::make_mut(meta).remove(CARRIED_KEY);
-    item.meta.take_if(|meta| meta.is_empty());
-    key.as_ref().and_then(Value::as_str).map(Text::from)
 }
 
 /// Reads one feed of a link for all replicas of its consumer.

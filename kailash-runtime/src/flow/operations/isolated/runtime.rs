@@ -25,7 +25,6 @@ use crate::{
         links::remote::SocketFolder,
         nodes::{
             health::NodeHealth,
-            node_task::cancelled,
             stats::{ItemAges, NodeStats},
         },
         operations::{
@@ -33,7 +32,7 @@ use crate::{
             runtime::FlowRuntime,
         },
         part::handle::FlowFolder,
-        storage::disk_writes::DiskWrites,
+        storage::{cancelled, disk_writes::DiskWrites},
     },
     plan::colocation_groups,
     task,

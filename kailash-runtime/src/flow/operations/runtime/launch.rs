@@ -18,7 +18,6 @@ use crate::{
     flow::{
         links::link_gauge::LinkGauges,
         nodes::{
-            chain::run_chained,
             health::watch_peer,
             item_hold::ItemHold,
             node_task::NodeTask,
@@ -35,6 +34,7 @@ use crate::{
     },
     plan::FlowPlan,
     run::WarningLog,
+    task::chain::run_chained,
 };
 
 /// What identifies a flow to its other parts.

@@ -12,7 +12,6 @@
 //! decided elsewhere.
 
 mod chunk;
-mod commit_gate;
 mod compression;
 mod copy;
 mod divergence;
@@ -27,7 +26,6 @@ mod succession;
 mod tests;
 
 pub use chunk::{read_chunk, write_chunk};
-pub(in crate::flow) use commit_gate::GatedLedger;
 pub use copy::PartCopy;
 pub use meter::TransferMeter;
 pub use part::MovablePart;

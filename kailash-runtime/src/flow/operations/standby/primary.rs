@@ -7,10 +7,11 @@ use std::sync::{
 
 use kailash_core::{Result, Text};
 
-use super::{GatedLedger, PartCopy, Standby, commit_gate::CommitGate, copy::WriterTurn, fenced};
+use super::{PartCopy, Standby, copy::WriterTurn, fenced};
 use crate::{
-    flow::storage::durable::{
-        CheckpointStore, CheckpointWriter, Ledger, RecoveredCheckpoint, last_checkpoint_end,
+    flow::storage::{
+        commit_gate::{CommitGate, GatedLedger},
+        durable::{CheckpointStore, CheckpointWriter, Ledger, RecoveredCheckpoint, last_checkpoint_end},
     },
     task::blocking,
 };

@@ -19,7 +19,6 @@ use tokio::{
 use super::{
     PartCopy, TransferMeter,
     chunk::write_with_progress,
-    commit_gate::{CHUNK_BYTES, CommitGate, StandbyProgress},
     divergence::adjustment,
     protocol::{Adjustment, FORMAT, OwnerMessage, RecordsHeader, StandbyMessage, refusal, unexpected},
     read_chunk, write_chunk,
@@ -27,7 +26,10 @@ use super::{
 use crate::{
     flow::{
         links::remote::{LinkTransport, when_woken},
-        storage::durable::read_records,
+        storage::{
+            commit_gate::{CHUNK_BYTES, CommitGate, StandbyProgress},
+            durable::read_records,
+        },
     },
     task::blocking,
 };

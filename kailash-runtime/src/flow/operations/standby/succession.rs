@@ -12,14 +12,17 @@ use kailash_core::{Error, ErrorKind, Result, Text, Workflow, log::SegmentLog, wo
 use serde::{Deserialize, Serialize};
 use tokio::{runtime::Handle, time::timeout};
 
-use super::{MovablePart, PartCopy, commit_gate::CHUNK_BYTES, read_chunk, write_chunk};
+use super::{MovablePart, PartCopy, read_chunk, write_chunk};
 use crate::{
     flow::{
         links::remote::{LinkTransport, PeerConnector, split_records},
         operations::change::{FlowChange, FlowLayout, FormerLedgers, Inheritance},
-        storage::durable::{
-            CheckpointStore, CheckpointWriter, Ledger, RecoveredCheckpoint, last_checkpoint_end,
-            read_records, snapshot_before, state_lost,
+        storage::{
+            commit_gate::CHUNK_BYTES,
+            durable::{
+                CheckpointStore, CheckpointWriter, Ledger, RecoveredCheckpoint, last_checkpoint_end,
+                read_records, snapshot_before, state_lost,
+            },
         },
     },
     task::blocking,

@@ -20,14 +20,16 @@ use super::{
     subscription::LedgerSubscription,
 };
 use crate::flow::{
-    links::partitioning::PartitionRule,
-    nodes::open_batch::OPEN_BATCH_KEY,
     operations::change::{SHAPE_KEY, set_aside_key},
     storage::{
         codec,
         dedup::{DEDUP_WINDOW, DedupEntry},
+        partition_key::PartitionRule,
     },
 };
+
+/// The state key of the batch that is being written.
+pub(in crate::flow) const OPEN_BATCH_KEY: &str = "\0open batch";
 
 /// The record bytes between two snapshots of a large state, beside four times its size.
 const SNAPSHOT_INTERVAL_BYTES: usize = 1 << 20;

@@ -14,9 +14,7 @@ use super::{
     record::{self, DurableLinkId, LedgerOffset},
     recovery::{RecoveredCheckpoint, last_checkpoint_end, read_record},
 };
-use crate::flow::{
-    links::partitioning::PartitionRule, nodes::input_join::estimate_bytes, storage::dedup::DedupEntry,
-};
+use crate::flow::storage::{codec::estimate_bytes, dedup::DedupEntry, partition_key::PartitionRule};
 
 /// The approximate size of a checkpoint of a backlog.
 const BACKLOG_BATCH_BYTES: usize = 1 << 20;

@@ -2,7 +2,7 @@
 
 use kailash_core::{Path, node::Item};
 
-use crate::flow::links::partitioning::PartitionKey;
+use crate::flow::storage::partition_key::PartitionKey;
 
 /// Selects the items for one replica of a node. It is deterministic, so a redelivered item reaches the same replica.
 pub(in crate::flow) struct ItemFilter {

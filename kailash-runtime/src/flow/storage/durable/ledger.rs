@@ -31,7 +31,7 @@ use super::{
     subscription::OffsetAck,
     tail::LedgerTail,
 };
-use crate::flow::operations::standby::GatedLedger;
+use crate::flow::storage::commit_gate::GatedLedger;
 
 /// The log of a node's checkpoints.
 pub(in crate::flow) struct Ledger {

@@ -32,7 +32,7 @@ mod store;
 mod subscription;
 mod tail;
 
-pub(in crate::flow) use checkpoint::CheckpointWriter;
+pub(in crate::flow) use checkpoint::{CheckpointWriter, OPEN_BATCH_KEY};
 pub(in crate::flow) use closed::{BacklogWriter, ClosedLedger, SavedState};
 pub use commit_log::COMMITS_FOLDER;
 pub(in crate::flow) use commit_log::{CommitSettings, FlowCommits};

@@ -13,10 +13,7 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 
-use crate::flow::{
-    links::partitioning::PartitionRule,
-    storage::{codec, dedup::DedupEntry},
-};
+use crate::flow::storage::{codec, dedup::DedupEntry, partition_key::PartitionRule};
 
 /// The version of the record format. 1.1 adds the session, and checksums to positions. 1.2 adds the partition rule.
 const FORMAT: FormatVersion = FormatVersion::new(1, 2);

@@ -14,9 +14,9 @@ use super::{
     record::{self, DecodedRecord, DurableLinkId, LedgerOffset},
     state_copy::StateCopy,
 };
-use crate::flow::{
-    links::partitioning::PartitionRule,
-    storage::dedup::{DEDUP_WINDOW, DedupEntry},
+use crate::flow::storage::{
+    dedup::{DEDUP_WINDOW, DedupEntry},
+    partition_key::PartitionRule,
 };
 
 /// The last complete checkpoint of a node, as recovered from its ledger.

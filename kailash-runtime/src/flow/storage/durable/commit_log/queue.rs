@@ -10,9 +10,9 @@ use std::{
 use kailash_core::{Error, Result, locks::MutexExt};
 
 use super::{format::CommitEntry, gathering::Gathering};
-use crate::flow::{
-    nodes::{chain, node_task::cancelled},
-    storage::durable::Ledger,
+use crate::{
+    flow::storage::{cancelled, durable::Ledger},
+    task::chain,
 };
 
 /// The most that one flow adds to a commit, beyond its first record. A large snapshot thus takes several, and the other

@@ -13,25 +13,25 @@ use tokio::sync::Notify;
 const MAX_TAIL_BYTES: usize = 8 << 20;
 
 /// The size at which a chunk of records is full.
-pub(super) const CHUNK_BYTES: usize = 1 << 20;
+pub(in crate::flow) const CHUNK_BYTES: usize = 1 << 20;
 
 /// Called with the index of a checkpoint's first record when it is released.
 type OnReleased = Box<dyn FnOnce(Result<u64>) + Send>;
 
 /// The progress of all copies of a part during one epoch.
-pub(super) struct CommitGate {
+pub(in crate::flow) struct CommitGate {
     state: Mutex<GateState>,
     /// Held while checkpoints are released, which must happen in order.
     releasing: Mutex<()>,
     /// Notified when records are appended.
-    pub(super) appended: Notify,
+    pub(in crate::flow) appended: Notify,
     /// Notified when a standby has stored records.
-    pub(super) stored: Notify,
+    pub(in crate::flow) stored: Notify,
 }
 
-pub(super) struct GateState {
-    pub(super) ledgers: Vec<LedgerProgress>,
-    pub(super) standbys: BTreeMap<u64, StandbyProgress>,
+pub(in crate::flow) struct GateState {
+    pub(in crate::flow) ledgers: Vec<LedgerProgress>,
+    pub(in crate::flow) standbys: BTreeMap<u64, StandbyProgress>,
     /// While this is above 0, nothing is purged.
     purge_holds: usize,
     /// The error that has closed the gate.
@@ -39,14 +39,14 @@ pub(super) struct GateState {
 }
 
 /// The indices of one ledger. Each is the index after the last record in that state.
-pub(super) struct LedgerProgress {
-    pub(super) appended: u64,
+pub(in crate::flow) struct LedgerProgress {
+    pub(in crate::flow) appended: u64,
     durable: u64,
-    pub(super) released: u64,
+    pub(in crate::flow) released: u64,
     /// `released`, or 0 until this epoch has released a checkpoint: the records before it may lack a copy.
-    pub(super) confirmed: u64,
+    pub(in crate::flow) confirmed: u64,
     /// No copy needs the records before this one.
-    pub(super) first_needed: u64,
+    pub(in crate::flow) first_needed: u64,
     /// The last records, at least those that are not on disk yet.
     tail: VecDeque<Bytes>,
     tail_bytes: usize,
@@ -55,17 +55,17 @@ pub(super) struct LedgerProgress {
 }
 
 #[derive(Default)]
-pub(super) struct StandbyProgress {
-    pub(super) is_awaited: bool,
-    pub(super) is_connected: bool,
-    pub(super) is_complete: bool,
+pub(in crate::flow) struct StandbyProgress {
+    pub(in crate::flow) is_awaited: bool,
+    pub(in crate::flow) is_connected: bool,
+    pub(in crate::flow) is_complete: bool,
     /// The end of each ledger on its disk. Empty before its first session.
-    pub(super) stored: Vec<u64>,
+    pub(in crate::flow) stored: Vec<u64>,
 }
 
 impl StandbyProgress {
     /// Whether the standby is connected, and has a complete copy with all records before `ends`.
-    pub(super) fn has(&self, ends: impl IntoIterator<Item = u64>) -> bool {
+    pub(in crate::flow) fn has(&self, ends: impl IntoIterator<Item = u64>) -> bool {
         self.is_connected
             && self.is_complete
             && self.stored.iter().zip(ends).all(|(stored, end)| *stored >= end)
@@ -74,7 +74,7 @@ impl StandbyProgress {
 
 impl CommitGate {
     /// Creates the gate of ledgers that have these ranges of records on disk.
-    pub(super) fn new(ledgers: impl Iterator<Item = (u64, u64)>) -> Arc<Self> {
+    pub(in crate::flow) fn new(ledgers: impl Iterator<Item = (u64, u64)>) -> Arc<Self> {
         let ledgers = ledgers.map(|(first, next)| LedgerProgress {
             appended: next,
             durable: next,
@@ -92,12 +92,12 @@ impl CommitGate {
         Arc::new(Self { state: Mutex::new(state), releasing: Mutex::new(()), appended, stored })
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, GateState> {
+    pub(in crate::flow) fn lock(&self) -> MutexGuard<'_, GateState> {
         self.state.locked()
     }
 
     /// Applies `change`, and releases the checkpoints that it lets pass.
-    pub(super) fn update(&self, change: impl FnOnce(&mut GateState)) {
+    pub(in crate::flow) fn update(&self, change: impl FnOnce(&mut GateState)) {
         let _in_order = self.releasing.locked();
         let released = {
             let mut state = self.lock();
@@ -111,12 +111,12 @@ impl CommitGate {
     }
 
     /// Fails the waiting checkpoints and all later ones.
-    pub(super) fn close(&self, error: &Error) {
+    pub(in crate::flow) fn close(&self, error: &Error) {
         self.update(|state| state.error = state.error.take().or_else(|| Some(error.clone())));
     }
 
     /// Keeps all records until the result is dropped.
-    pub(super) fn hold_purges(self: &Arc<Self>) -> PurgeHold {
+    pub(in crate::flow) fn hold_purges(self: &Arc<Self>) -> PurgeHold {
         self.lock().purge_holds += 1;
         PurgeHold(Arc::clone(self))
     }
@@ -124,7 +124,7 @@ impl CommitGate {
 
 impl GateState {
     /// Returns the end of each ledger.
-    pub(super) fn ends(&self) -> Vec<u64> {
+    pub(in crate::flow) fn ends(&self) -> Vec<u64> {
         self.ledgers.iter().map(|ledger| ledger.appended).collect()
     }
 
@@ -169,7 +169,7 @@ impl LedgerProgress {
     }
 
     /// Returns a chunk of records from `from` on, or `None` if they must be read from disk.
-    pub(super) fn read_tail(&self, from: u64) -> Option<Vec<Bytes>> {
+    pub(in crate::flow) fn read_tail(&self, from: u64) -> Option<Vec<Bytes>> {
         let skipped = usize::try_from(from.checked_sub(self.tail_start())?).ok()?;
         let mut bytes = 0;
         let fits = |record: &&Bytes| {
@@ -181,7 +181,7 @@ impl LedgerProgress {
 }
 
 /// Keeps the records of a part while it exists.
-pub(super) struct PurgeHold(Arc<CommitGate>);
+pub(in crate::flow) struct PurgeHold(Arc<CommitGate>);
 
 impl Drop for PurgeHold {
     fn drop(&mut self) {
@@ -191,8 +191,8 @@ impl Drop for PurgeHold {
 
 /// The gate as one ledger uses it.
 pub(in crate::flow) struct GatedLedger {
-    pub(super) gate: Arc<CommitGate>,
-    pub(super) number: usize,
+    pub(in crate::flow) gate: Arc<CommitGate>,
+    pub(in crate::flow) number: usize,
     /// The epoch that the ledger's records name.
     pub(in crate::flow) epoch: u64,
 }

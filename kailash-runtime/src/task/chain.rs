@@ -68,7 +68,7 @@ struct NodeSlot {
 }
 
 /// Runs the `future` of a node of `flow`, in its own task or in the chain of one that wakes it.
-pub(in crate::flow) async fn run_chained(flow: RunId, future: NodeFuture) -> Result<Outputs> {
+pub(crate) async fn run_chained(flow: RunId, future: NodeFuture) -> Result<Outputs> {
     let slot = NodeSlot {
         future: Some(future),
         result: None,
@@ -84,7 +84,7 @@ pub(in crate::flow) async fn run_chained(flow: RunId, future: NodeFuture) -> Res
 }
 
 /// Unparks `thread` when the present chain has ended, or at once outside of one.
-pub(in crate::flow) fn unpark_after_chain(thread: &Thread) {
+pub(crate) fn unpark_after_chain(thread: &Thread) {
     let defer = |chain: &RefCell<RunningChain>| {
         let mut chain = chain.borrow_mut();
         // Only a node that stops another flow wakes a second thread.
