@@ -40,7 +40,9 @@ use crate::{
     flow::{
         links::batch_sizer::MAX_BATCH_ITEMS,
         operations::change::{ParkedBody, ParkedNode},
-        storage::{cancelled, dedup::Deduplicator, durable::CheckpointWriter},
+        storage::{
+            cancelled, dedup::Deduplicator, durable::CheckpointWriter, set_aside, shape::settle_shape,
+        },
     },
     plan::{FlowMember, StreamForm},
 };
@@ -173,7 +175,12 @@ impl NodeTask {
 
     /// Waits until the node may start. Returns its outputs instead if it does not run in this start of the flow.
     async fn prepare(&mut self) -> Result<Option<Outputs>> {
-        self.report_set_aside()?;
+        if let Some(checkpoints) = &self.checkpoints
+            && let Some(report) = set_aside::report_of(checkpoints)?
+        {
+            self.errors.counters.set_aside.get_or_init(|| report);
+        }
+
         if self.flow.has_ended {
             return Ok(Some(Outputs::default()));
         }
@@ -293,9 +300,11 @@ async fn run_to_end(node: &Mutex<NodeTask>) -> Result<Outputs> {
 /// Runs the loop for the node's kind of body.
 async fn run_loop(shared: &Mutex<NodeTask>) -> Result<NodeExit> {
     let mut node = shared.lock().await;
-    node.settle_shape()?;
-
     let plan = &*Arc::clone(&node.plan);
+    if let Some(checkpoints) = &mut node.checkpoints {
+        settle_shape(plan, checkpoints)?;
+    }
+
     match (&plan.form, AdaptedBody::of(plan)) {
         (Some(StreamForm::Native(Streaming::Source(factory))), _) => node.run_source(plan, &**factory).await,
         (Some(StreamForm::Native(Streaming::Stage(factory))), _) => node.run_stage(plan, &**factory).await,

@@ -22,10 +22,10 @@ use super::{inbox::DurableOrigin, item_hold::ItemHold, outbox::ItemObserver, sta
 use crate::{
     flow::{
         operations::{
-            change::{DrainPlan, FlowChange, FlowLayout, Handover},
+            change::{DrainPlan, FlowChange, Handover},
             recording::ReplayWiring,
         },
-        storage::{dead_letters::DeadLetters, durable::FlowCommits},
+        storage::{dead_letters::DeadLetters, durable::FlowCommits, layout::FlowLayout},
     },
     plan::{FlowLink, FlowPlan},
     run::WarningLog,

@@ -36,7 +36,7 @@ use crate::{
             scope::FlowScope,
         },
         operations::{
-            change::{Handover, LinkLayout, ParkedBody},
+            change::{Handover, ParkedBody},
             recording::REPLAY_ID_BIT,
         },
         storage::{
@@ -46,6 +46,7 @@ use crate::{
                 CheckpointStore, CheckpointWriter, Delivery, ItemFilter, LedgerReplica, LedgerSource,
                 LedgerSubscription, RecoveredCheckpoint,
             },
+            layout::LinkLayout,
             partition_key::PartitionKey,
             router::Router,
         },

@@ -8,8 +8,12 @@ pub(super) mod dead_letters;
 pub(super) mod dedup;
 pub(super) mod disk_writes;
 pub(super) mod durable;
+pub(super) mod layout;
+pub(super) mod layout_index;
 pub(super) mod partition_key;
 pub(super) mod router;
+pub(super) mod set_aside;
+pub(super) mod shape;
 
 use kailash_core::{Error, ErrorKind};
 

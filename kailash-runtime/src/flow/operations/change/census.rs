@@ -4,16 +4,14 @@ use std::{cell::RefCell, collections::HashMap, rc::Rc};
 
 use kailash_core::{Result, Text, node::is_runtime_entry};
 
-use super::{
-    layout::{LinkFeed, LinkLayout, NodeLayout},
-    layout_index::LayoutIndex,
-};
 use crate::flow::{
     nodes::{health::NodeHealth, stats::NodeStats},
     operations::runtime::FlowRuntime,
     storage::{
         dead_letters::DeadLetters,
         durable::{ClosedLedger, LedgerOffset, LedgerStore, SavedState},
+        layout::{LinkFeed, LinkLayout, NodeLayout},
+        layout_index::LayoutIndex,
         partition_key::PartitionRule,
     },
 };

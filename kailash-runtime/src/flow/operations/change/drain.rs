@@ -9,9 +9,13 @@ use kailash_core::{Map, Registry, Result, Text, Workflow, validate::Issues, work
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
-use super::{census::StoredCensus, layout_index::LayoutIndex, transition::Transition};
+use super::{census::StoredCensus, transition::Transition};
 use crate::{
-    flow::{nodes::stats::NodeStats, operations::runtime::FlowRuntime, storage::durable::DurableLinkId},
+    flow::{
+        nodes::stats::NodeStats,
+        operations::runtime::FlowRuntime,
+        storage::{durable::DurableLinkId, layout_index::LayoutIndex},
+    },
     task,
 };
 

@@ -14,9 +14,12 @@ use kailash_core::{
     node::{Source, Stage, StageState},
 };
 
-use super::{FlowChange, SourceScope, layout::FlowLayout};
+use super::{FlowChange, SourceScope};
 use crate::{
-    flow::{part::handle::FlowControl, storage::durable::RecoveredCheckpoint},
+    flow::{
+        part::handle::FlowControl,
+        storage::{durable::RecoveredCheckpoint, layout::FlowLayout},
+    },
     plan::FlowMember,
 };
 

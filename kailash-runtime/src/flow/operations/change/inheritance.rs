@@ -19,12 +19,9 @@ use kailash_core::{Result, Text, exec::Timestamp};
 
 use super::{
     census::Census,
-    layout::{FlowLayout, LinkLayout, NodeLayout},
-    layout_index::LayoutIndex,
     leftovers::removed_error,
     migration::converted_states,
     report::FlowChange,
-    set_aside::{SetAsideNode, carrier_of, is_worth_keeping, put_into, take_from},
     transition::{NodeStep, Transition},
     waiting_items::{FeedReader, WaitingItem},
 };
@@ -34,7 +31,10 @@ use crate::{
         storage::{
             dead_letters::{LetterBatch, stage_renamings},
             durable::{BacklogWriter, CheckpointStore, OPEN_BATCH_KEY, RecoveredCheckpoint, SavedState},
+            layout::{FlowLayout, LinkLayout, NodeLayout},
+            layout_index::LayoutIndex,
             partition_key::PartitionRule,
+            set_aside::{SetAsideNode, carrier_of, is_worth_keeping, put_into, take_from},
         },
     },
     plan::FlowPlan,

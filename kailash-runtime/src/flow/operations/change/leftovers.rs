@@ -10,13 +10,16 @@ use kailash_core::{Error, Result, Text, exec::Timestamp};
 
 use super::{
     census::StoredCensus,
-    layout::{FlowLayout, LinkFeed, LinkLayout, NodeLayout},
-    layout_index::LayoutIndex,
     report::FlowChange,
     transition::Transition,
     waiting_items::{FeedReader, WaitingItem},
 };
-use crate::flow::storage::{dead_letters::LetterBatch, durable::BacklogWriter};
+use crate::flow::storage::{
+    dead_letters::LetterBatch,
+    durable::BacklogWriter,
+    layout::{FlowLayout, LinkFeed, LinkLayout, NodeLayout},
+    layout_index::LayoutIndex,
+};
 
 /// Writes the leftovers of one change. Nothing of it counts before the next layout is stored.
 pub(super) struct Leftovers<'a> {

@@ -9,12 +9,9 @@ use kailash_core::{Result, Text, Workflow, exec::Timestamp, node::is_runtime_ent
 
 use super::{
     census::{Census, LiveCensus, StoredCensus},
-    layout::{FlowLayout, NodeLayout},
     leftovers::Leftovers,
     redistribution::redistribute,
     report::{FlowChange, NodeFate},
-    set_aside::is_worth_keeping,
-    shape::{SHAPE_KEY, StateFit},
     transition::{NodeStep, Transition},
 };
 use crate::{
@@ -24,7 +21,10 @@ use crate::{
         storage::{
             dead_letters::{DeadLetters, LetterBatch},
             durable::{CheckpointStore, LedgerStore, SavedState},
+            layout::{FlowLayout, NodeLayout},
             partition_key::PartitionRule,
+            set_aside::is_worth_keeping,
+            shape::{SHAPE_KEY, StateFit},
         },
     },
     plan::{FlowMember, FlowPlan},

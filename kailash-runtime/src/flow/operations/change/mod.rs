@@ -7,23 +7,19 @@
 //!                                       items of links that go away
 //! ```
 //! The *layout* says which ledgers belong to which node and link. A `Transition` compares it with a plan, and `migration`
-//! carries that out on disk. Each node adapts or resets its own state when it starts; see `shape`.
+//! carries that out on disk. Each node adapts or resets its own state when it starts; see `storage/shape.rs`.
 //! The ledgers of a placed flow are on several hosts, so its parts get new ones by `inheritance` instead.
 
 mod census;
 mod drain;
 mod handover;
 mod inheritance;
-mod layout;
-mod layout_index;
 mod leftovers;
 mod migration;
 mod redistribution;
 mod release;
 mod report;
 mod saved_states;
-mod set_aside;
-mod shape;
 mod source_scope;
 mod transition;
 mod undo;
@@ -31,6 +27,8 @@ mod waiting_items;
 
 use kailash_core::{Result, Text, Workflow, validate::Issues, workflow::Params};
 
+#[cfg(feature = "isolated")]
+pub(in crate::flow) use self::drain::{DrainGoal, supervise_drain};
 pub use self::report::{FlowChange, NodeChange, NodeFate};
 use self::{
     census::{Census, LiveCensus, StoredCensus},
@@ -41,22 +39,13 @@ pub(in crate::flow) use self::{
     drain::DrainPlan,
     handover::{Handover, ParkedBody, ParkedNode},
     inheritance::{FormerLedgers, Inheritance},
-    layout::{FlowLayout, LinkLayout},
-    layout_index::LayoutIndex,
-    set_aside::set_aside_key,
-    shape::SHAPE_KEY,
     source_scope::SourceScope,
-};
-#[cfg(feature = "isolated")]
-pub(in crate::flow) use self::{
-    drain::{DrainGoal, supervise_drain},
-    layout::EncodedParams,
 };
 use super::runtime::FlowRuntime;
 use crate::{
     flow::{
         nodes::{health::NodeHealth, stats::NodeStats},
-        storage::durable::LedgerStore,
+        storage::{durable::LedgerStore, layout::FlowLayout, layout_index::LayoutIndex, set_aside},
     },
     plan::FlowPlan,
 };
@@ -109,7 +98,9 @@ impl FlowRuntime {
     ) -> Result<FlowChange, Issues> {
         let present = self.plan_without_bodies(current.0, current.1)?;
         let mut layout = FlowLayout::of_movable(&present);
-        layout.removed = set_aside::reported_nodes(&layout, nodes)?;
+        if let Some((_, health)) = nodes.iter().find(|(_, health)| !health.set_aside.is_empty()) {
+            layout.removed = set_aside::reported_nodes(&layout, &health.set_aside)?;
+        }
 
         let plan = self.plan_without_bodies(next.0, next.1)?;
         let census = LiveCensus::new(nodes);

@@ -4,12 +4,14 @@ use std::collections::HashMap;
 
 use kailash_core::{Path, Result, Text, Value, node::is_runtime_entry};
 
-use super::{
-    layout::{NodeLayout, path_of},
-    shape::refusal,
-};
 use crate::{
-    flow::storage::{dead_letters::is_dead_letter_key, durable::SavedState, partition_key::PartitionRule},
+    flow::storage::{
+        dead_letters::is_dead_letter_key,
+        durable::SavedState,
+        layout::{NodeLayout, path_of},
+        partition_key::PartitionRule,
+        shape::refusal,
+    },
     plan::FlowMember,
 };
 

@@ -11,12 +11,15 @@ use kailash_core::{
     node::{Context, RunScope, StageState, Streaming, UnitKey},
 };
 
-use super::{census::StoredCensus, layout_index::LayoutIndex};
+use super::census::StoredCensus;
 use crate::{
     flow::{
         nodes::node_task::catch_panic,
         operations::{runtime::FlowRuntime, standby::MovablePart},
-        storage::durable::{ClosedLedger, hash_of, open_log},
+        storage::{
+            durable::{ClosedLedger, hash_of, open_log},
+            layout_index::LayoutIndex,
+        },
     },
     plan::{FlowMember, FlowPlan, StreamForm},
     task,

@@ -7,10 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     census::Census,
-    shape::StateFit,
     transition::{NodeStep, Transition},
 };
-use crate::plan::{FlowMember, FlowPlan};
+use crate::{
+    flow::storage::shape::StateFit,
+    plan::{FlowMember, FlowPlan},
+};
 
 /// What a new version does to a flow, or has done.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

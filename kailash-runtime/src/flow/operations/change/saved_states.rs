@@ -4,10 +4,13 @@ use std::path::Path;
 
 use kailash_core::{Result, RunId, folders::readable_paths, from_value, log::Folder, node::StageState};
 
-use super::{SHAPE_KEY, census::StoredCensus, shape::StateShape};
+use super::census::StoredCensus;
 use crate::flow::{
     operations::{runtime::FlowRuntime, standby::PartCopy},
-    storage::durable::{ClosedLedger, open_log},
+    storage::{
+        durable::{ClosedLedger, open_log},
+        shape::{SHAPE_KEY, StateShape},
+    },
 };
 
 impl FlowRuntime {

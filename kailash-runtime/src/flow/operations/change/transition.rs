@@ -9,13 +9,15 @@ use kailash_core::{Result, Text};
 
 use super::{
     census::Census,
-    layout::{FlowLayout, LinkLayout, NodeLayout},
-    layout_index::LayoutIndex,
     redistribution::{KeyRouter, can_change_rule},
-    shape::{StateFit, refusal},
 };
 use crate::{
-    flow::storage::durable::{changed_error, hash_of},
+    flow::storage::{
+        durable::{changed_error, hash_of},
+        layout::{FlowLayout, LinkLayout, NodeLayout},
+        layout_index::LayoutIndex,
+        shape::{StateFit, refusal},
+    },
     plan::{FlowLink, FlowPlan},
 };
 

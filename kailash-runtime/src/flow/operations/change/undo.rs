@@ -9,11 +9,11 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use super::{
-    layout::{LinkLayout, NodeLayout},
-    transition::Transition,
+use super::transition::Transition;
+use crate::{
+    flow::storage::layout::{LinkLayout, NodeLayout},
+    plan::FlowLink,
 };
-use crate::plan::FlowLink;
 
 /// The nodes that both versions have, by their index in the plan.
 type LastingNodes = BTreeSet<usize>;

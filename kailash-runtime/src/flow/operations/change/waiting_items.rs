@@ -5,14 +5,12 @@
 
 use kailash_core::{Result, Step, Text, UnitId, node::Item};
 
-use super::{
-    layout::{LinkFeed, LinkLayout, NodeLayout, path_of},
-    layout_index::LayoutIndex,
-};
 use crate::{
     flow::storage::{
         carried_key::{CARRIED_KEY, take_carried_key},
         durable::{ItemFilter, LedgerOffset, decode_record},
+        layout::{LinkFeed, LinkLayout, NodeLayout, path_of},
+        layout_index::LayoutIndex,
         partition_key::{PartitionKey, PartitionRule},
     },
     plan::replica_name,

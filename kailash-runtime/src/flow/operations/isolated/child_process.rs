@@ -18,11 +18,9 @@ use crate::{
     MemoryLimits,
     flow::{
         links::remote::{PeerConnector, SocketFolder, read, write},
-        operations::{
-            change::{DrainPlan, EncodedParams},
-            runtime::FlowRuntime,
-        },
+        operations::{change::DrainPlan, runtime::FlowRuntime},
         part::handle::{Flow, FlowControl},
+        storage::layout::EncodedParams,
     },
     plan::colocation_groups,
     task,

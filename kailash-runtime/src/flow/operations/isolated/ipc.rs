@@ -11,9 +11,9 @@ use crate::{
             health::NodeHealth,
             stats::{ItemAges, NodeStats},
         },
-        operations::change::{DrainPlan, EncodedParams},
+        operations::change::DrainPlan,
         part::handle::FlowControl,
-        storage::disk_writes::DiskWrites,
+        storage::{disk_writes::DiskWrites, layout::EncodedParams},
     },
     journal::StoredError,
 };

@@ -11,8 +11,11 @@ use kailash_core::{Error, Result, Workflow, workflow::Params};
 use super::{FlowRuntime, Launch};
 use crate::{
     flow::{
-        operations::change::{FlowChange, FlowLayout},
-        storage::durable::{FlowCommits, LedgerStore, LinkSignature, RestorePoints},
+        operations::change::FlowChange,
+        storage::{
+            durable::{FlowCommits, LedgerStore, LinkSignature, RestorePoints},
+            layout::FlowLayout,
+        },
     },
     plan::{FlowLink, FlowPlan},
 };

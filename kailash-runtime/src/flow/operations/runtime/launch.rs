@@ -25,12 +25,15 @@ use crate::{
             stats::NodeCounters,
             thread_placement::{run_bounded, spawn_on_thread},
         },
-        operations::change::{FlowChange, FlowLayout, Handover},
+        operations::change::{FlowChange, Handover},
         part::{
             handle::{Flow, FlowControl},
             wiring::FlowWiring,
         },
-        storage::durable::{CheckpointStore, FlowCommits},
+        storage::{
+            durable::{CheckpointStore, FlowCommits},
+            layout::FlowLayout,
+        },
     },
     plan::FlowPlan,
     run::WarningLog,

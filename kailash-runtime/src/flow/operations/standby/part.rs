@@ -13,11 +13,11 @@ use crate::{
     flow::{
         links::remote::PeerConnector,
         operations::{
-            change::{FlowChange, FlowLayout},
+            change::FlowChange,
             runtime::{FlowRuntime, Launch},
         },
         part::handle::Flow,
-        storage::durable::hash_of,
+        storage::{durable::hash_of, layout::FlowLayout},
     },
     plan::{FlowEnvironment, FlowPlan},
 };

@@ -16,13 +16,14 @@ use super::{MovablePart, PartCopy, read_chunk, write_chunk};
 use crate::{
     flow::{
         links::remote::{LinkTransport, PeerConnector, split_records},
-        operations::change::{FlowChange, FlowLayout, FormerLedgers, Inheritance},
+        operations::change::{FlowChange, FormerLedgers, Inheritance},
         storage::{
             commit_gate::CHUNK_BYTES,
             durable::{
                 CheckpointStore, CheckpointWriter, Ledger, RecoveredCheckpoint, last_checkpoint_end,
                 read_records, snapshot_before, state_lost,
             },
+            layout::FlowLayout,
         },
     },
     task::blocking,

@@ -19,13 +19,12 @@ use super::{
     store::{changed_error, hash_of},
     subscription::LedgerSubscription,
 };
-use crate::flow::{
-    operations::change::{SHAPE_KEY, set_aside_key},
-    storage::{
-        codec,
-        dedup::{DEDUP_WINDOW, DedupEntry},
-        partition_key::PartitionRule,
-    },
+use crate::flow::storage::{
+    codec,
+    dedup::{DEDUP_WINDOW, DedupEntry},
+    partition_key::PartitionRule,
+    set_aside::set_aside_key,
+    shape::SHAPE_KEY,
 };
 
 /// The state key of the batch that is being written.

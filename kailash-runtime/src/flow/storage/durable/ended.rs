@@ -21,10 +21,7 @@ use super::{
     commit_log::CommitMark,
     store::{REMOVED_SUFFIX, folder_error, remove_atomically},
 };
-use crate::flow::{
-    operations::change::{FlowLayout, LayoutIndex},
-    storage::dead_letters::DeadLetters,
-};
+use crate::flow::storage::{dead_letters::DeadLetters, layout::FlowLayout, layout_index::LayoutIndex};
 
 /// Takes the ledger `folder` of a flow that has ended out of its `root`.
 pub(super) fn retire(root: &Path, folder: &Path) -> Result<()> {

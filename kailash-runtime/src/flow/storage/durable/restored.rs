@@ -14,7 +14,7 @@ use kailash_core::{
 };
 
 use super::{LedgerStore, store::folder_error};
-use crate::flow::{operations::change::FlowLayout, storage::codec};
+use crate::flow::storage::{codec, layout::FlowLayout};
 
 /// The name of the file beside the layout.
 const FILE: &str = "restored";

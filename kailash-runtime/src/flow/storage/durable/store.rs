@@ -4,7 +4,7 @@
 //! lock                                             one process at a time
 //! <id of the flow>.<hash of its durable links>/    `changed` replaces the hash at the first change of nodes or links
 //!                                                  a mark follows while a commit log has more than the ledgers
-//!     layout                                       see `change/layout.rs`
+//!     layout                                       see `storage/layout.rs`
 //!     restored                                     see `restored.rs`
 //!     <hash of a ledger's name>/                   the ledger of a node, or a backlog
 //! _commits/                                        see `commit_log/`, unless a folder above has it
@@ -34,7 +34,7 @@ use super::{
     restored::RestorePoints,
     storage::open_unlocked,
 };
-use crate::flow::operations::change::FlowLayout;
+use crate::flow::storage::layout::FlowLayout;
 
 /// The suffix of a folder that is being removed.
 pub(in crate::flow) const REMOVED_SUFFIX: &str = ".gone";

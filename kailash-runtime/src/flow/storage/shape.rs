@@ -10,25 +10,26 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{flow::nodes::node_task::NodeTask, plan::FlowMember};
+use super::durable::CheckpointWriter;
+use crate::plan::FlowMember;
 
 /// The state key of the shape.
 pub(in crate::flow) const SHAPE_KEY: &str = "\0shape";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct StateShape {
-    pub(super) type_name: Text,
+pub(in crate::flow) struct StateShape {
+    pub(in crate::flow) type_name: Text,
     /// The option `state_version`.
-    pub(super) version: u32,
+    pub(in crate::flow) version: u32,
     /// The prefixes of the entries that come from items. A type that declares no state has none.
-    pub(super) entries: Vec<Text>,
+    pub(in crate::flow) entries: Vec<Text>,
     /// The values of the settings that shape the state.
     settings: Map,
 }
 
 /// What happens to a saved state under new settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum StateFit {
+pub(in crate::flow) enum StateFit {
     Kept,
     /// The node adapts it to these settings.
     Converted(Vec<&'static str>),
@@ -37,7 +38,7 @@ pub(super) enum StateFit {
 }
 
 impl StateShape {
-    pub(super) fn of(member: &FlowMember) -> Self {
+    pub(in crate::flow) fn of(member: &FlowMember) -> Self {
         let mut shape = Self {
             type_name: member.spec_name.into(),
             version: member.flow.state_version,
@@ -54,12 +55,12 @@ impl StateShape {
         shape
     }
 
-    pub(super) fn is_declared(&self) -> bool {
+    pub(in crate::flow) fn is_declared(&self) -> bool {
         !self.entries.is_empty()
     }
 
     /// Returns whether the state entry `name` comes from items.
-    pub(super) fn has_entry(&self, name: &str) -> bool {
+    pub(in crate::flow) fn has_entry(&self, name: &str) -> bool {
         !is_runtime_entry(name) && self.entries.iter().any(|prefix| name.starts_with(prefix.as_str()))
     }
 
@@ -67,7 +68,7 @@ impl StateShape {
     ///
     /// # Errors
     /// Code `flow.state` if the state does not fit, and the document does not allow a reset.
-    pub(super) fn fit(
+    pub(in crate::flow) fn fit(
         &self,
         member: &FlowMember,
         holds_state: impl FnOnce() -> Result<bool>,
@@ -138,7 +139,7 @@ fn has_all_entries(whole: &Value, part: &Value) -> bool {
 }
 
 /// Returns the error for a state that does not fit `member`, because of `obstacle`.
-pub(super) fn refusal(member: &FlowMember, obstacle: &str) -> Error {
+pub(in crate::flow) fn refusal(member: &FlowMember, obstacle: &str) -> Error {
     let message = format!("the saved state of the node `{}` does not fit, because {obstacle}", member.id);
     let version = member.flow.state_version.saturating_add(1);
     Error::invalid("flow.state", message).with_hint(format!(
@@ -146,32 +147,29 @@ pub(super) fn refusal(member: &FlowMember, obstacle: &str) -> Error {
     ))
 }
 
-impl NodeTask {
-    /// Resets the saved state if the node's settings call for that, and records these settings with it.
-    ///
-    /// # Errors
-    /// As [`StateShape::fit`].
-    pub(in crate::flow) fn settle_shape(&mut self) -> Result<()> {
-        let Some(checkpoints) = &mut self.checkpoints else { return Ok(()) };
-        let shape = StateShape::of(&self.plan);
+/// Resets the saved state if the node's settings call for that, and records these settings with it.
+///
+/// # Errors
+/// As [`StateShape::fit`].
+pub(in crate::flow) fn settle_shape(member: &FlowMember, checkpoints: &mut CheckpointWriter) -> Result<()> {
+    let shape = StateShape::of(member);
 
-        // Without an entry, the state is of a type that declares none, or was saved before shapes were recorded.
-        let entry = checkpoints.entry(SHAPE_KEY).map(from_value::<StateShape>).transpose()?;
-        let stored = entry.clone().unwrap_or_else(|| StateShape { version: 0, ..shape.clone() });
-        let holds_state = || Ok(checkpoints.keys().any(|name| stored.has_entry(name)));
-        if let StateFit::Reset(_) = stored.fit(&self.plan, holds_state)? {
-            checkpoints.clear_state();
-        }
-
-        let is_needed = shape.is_declared() || shape.version > 0;
-        let mut change =
-            StageState::from_iter(checkpoints.entry(SHAPE_KEY).map(|old| (SHAPE_KEY.into(), old.clone())));
-        if !is_needed {
-            change.remove(SHAPE_KEY);
-        } else if entry.as_ref() != Some(&shape) {
-            change.set(SHAPE_KEY, to_value(&shape)?);
-        }
-        checkpoints.record_changes(Some(&mut change));
-        Ok(())
+    // Without an entry, the state is of a type that declares none, or was saved before shapes were recorded.
+    let entry = checkpoints.entry(SHAPE_KEY).map(from_value::<StateShape>).transpose()?;
+    let stored = entry.clone().unwrap_or_else(|| StateShape { version: 0, ..shape.clone() });
+    let holds_state = || Ok(checkpoints.keys().any(|name| stored.has_entry(name)));
+    if let StateFit::Reset(_) = stored.fit(member, holds_state)? {
+        checkpoints.clear_state();
     }
+
+    let is_needed = shape.is_declared() || shape.version > 0;
+    let mut change =
+        StageState::from_iter(checkpoints.entry(SHAPE_KEY).map(|old| (SHAPE_KEY.into(), old.clone())));
+    if !is_needed {
+        change.remove(SHAPE_KEY);
+    } else if entry.as_ref() != Some(&shape) {
+        change.set(SHAPE_KEY, to_value(&shape)?);
+    }
+    checkpoints.record_changes(Some(&mut change));
+    Ok(())
 }

@@ -7,12 +7,10 @@ use kailash_core::{Result, Text, Value, node::is_runtime_entry};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
+    codec,
+    durable::{CheckpointWriter, SavedState},
     layout::{FlowLayout, NodeLayout},
     layout_index::LayoutIndex,
-};
-use crate::flow::{
-    nodes::{health::NodeHealth, node_task::NodeTask, stats::NodeStats},
-    storage::{codec, durable::SavedState},
 };
 
 /// The size of one such entry, which must fit into a record.
@@ -20,9 +18,9 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 /// A removed node of a placed flow, with the state of each replica.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct SetAsideNode {
-    pub(super) node: NodeLayout,
-    pub(super) states: Vec<SavedState>,
+pub(in crate::flow) struct SetAsideNode {
+    pub(in crate::flow) node: NodeLayout,
+    pub(in crate::flow) states: Vec<SavedState>,
 }
 
 /// A [`SetAsideNode`] without its states, which is all that a plan needs.
@@ -37,7 +35,7 @@ pub(in crate::flow) fn set_aside_key(number: usize) -> Text {
 }
 
 /// Returns whether the `states` of the removed `node` would matter to it if it returned.
-pub(super) fn is_worth_keeping(node: &NodeLayout, states: &[SavedState]) -> bool {
+pub(in crate::flow) fn is_worth_keeping(node: &NodeLayout, states: &[SavedState]) -> bool {
     let has_state = states.iter().flat_map(|state| state.entries.keys()).any(|name| !is_runtime_entry(name));
     // A source keeps its position even at its end, so that it does not emit its items again if it returns.
     let has_emitted_all = !node.inputs.is_empty() && states.iter().any(|state| state.end.is_some());
@@ -45,12 +43,12 @@ pub(super) fn is_worth_keeping(node: &NodeLayout, states: &[SavedState]) -> bool
 }
 
 /// Returns the node whose first replica carries the states.
-pub(super) fn carrier_of(layout: &FlowLayout) -> Option<&NodeLayout> {
+pub(in crate::flow) fn carrier_of(layout: &FlowLayout) -> Option<&NodeLayout> {
     layout.nodes.iter().find(|node| !node.ledgers.is_empty())
 }
 
 /// Adds `nodes` to the state of the `carrier`.
-pub(super) fn put_into(carrier: &mut SavedState, nodes: &[SetAsideNode]) -> Result<()> {
+pub(in crate::flow) fn put_into(carrier: &mut SavedState, nodes: &[SetAsideNode]) -> Result<()> {
     if nodes.is_empty() {
         return Ok(());
     }
@@ -64,7 +62,7 @@ pub(super) fn put_into(carrier: &mut SavedState, nodes: &[SetAsideNode]) -> Resu
 }
 
 /// Removes the nodes from the state of a `carrier`, and returns them, oldest first.
-pub(super) fn take_from(carrier: &mut SavedState) -> Result<Vec<SetAsideNode>> {
+pub(in crate::flow) fn take_from(carrier: &mut SavedState) -> Result<Vec<SetAsideNode>> {
     decode_chunks((0..).map_while(|number| carrier.entries.remove(&set_aside_key(number))))
 }
 
@@ -79,39 +77,30 @@ fn decode_chunks<T: DeserializeOwned>(chunks: impl Iterator<Item = Value>) -> Re
     if bytes.is_empty() { Ok(Vec::new()) } else { codec::decode(&mut &bytes[..]) }
 }
 
-impl NodeTask {
-    /// Adds the nodes whose states this one carries to its health, which reaches the host that plans a change.
-    ///
-    /// # Errors
-    /// The entries are corrupt.
-    pub(in crate::flow) fn report_set_aside(&self) -> Result<()> {
-        let Some(checkpoints) = &self.checkpoints else { return Ok(()) };
-        let chunks = (0..).map_while(|number| checkpoints.entry(&set_aside_key(number)).cloned());
-        let nodes: Vec<ReportedNode> = decode_chunks(chunks)?;
-        if nodes.is_empty() {
-            return Ok(());
-        }
-
-        let mut bytes = Vec::new();
-        codec::encode(&mut bytes, &nodes)?;
-        self.errors.counters.set_aside.get_or_init(|| bytes);
-        Ok(())
-    }
-}
-
-/// Returns the removed nodes of `layout`, oldest first, by the health of its `nodes`.
-pub(super) fn reported_nodes(
-    layout: &FlowLayout,
-    nodes: &[(NodeStats, NodeHealth)],
-) -> Result<Vec<NodeLayout>> {
-    let Some((_, health)) = nodes.iter().find(|(_, health)| !health.set_aside.is_empty()) else {
-        return Ok(Vec::new());
-    };
-    let reported: Vec<ReportedNode> = codec::decode(&mut &health.set_aside[..])?;
+/// Returns the removed nodes of `layout`, oldest first, by the [report](report_of) of its carrier.
+pub(in crate::flow) fn reported_nodes(layout: &FlowLayout, report: &[u8]) -> Result<Vec<NodeLayout>> {
+    let reported: Vec<ReportedNode> = codec::decode(&mut &report[..])?;
     let layout = LayoutIndex::new(layout);
     Ok(reported
         .into_iter()
         .map(|removed| removed.node)
         .filter(|node| layout.node(&node.id).is_none())
         .collect())
+}
+
+/// Encodes the nodes whose states `checkpoints` carry, if any. The health of the carrier takes this report to the host
+/// that plans a change.
+///
+/// # Errors
+/// The entries are corrupt.
+pub(in crate::flow) fn report_of(checkpoints: &CheckpointWriter) -> Result<Option<Vec<u8>>> {
+    let chunks = (0..).map_while(|number| checkpoints.entry(&set_aside_key(number)).cloned());
+    let nodes: Vec<ReportedNode> = decode_chunks(chunks)?;
+    if nodes.is_empty() {
+        return Ok(None);
+    }
+
+    let mut bytes = Vec::new();
+    codec::encode(&mut bytes, &nodes)?;
+    Ok(Some(bytes))
 }

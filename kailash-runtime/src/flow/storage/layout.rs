@@ -17,14 +17,12 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::shape::StateShape;
-use crate::{
-    flow::storage::{
-        codec,
-        durable::{DurableLinkId, LedgerOffset, changed_error, hash_of},
-    },
-    plan::{FlowLink, FlowMember, FlowPlan},
+use super::{
+    codec,
+    durable::{DurableLinkId, LedgerOffset, changed_error, hash_of},
+    shape::StateShape,
 };
+use crate::plan::{FlowLink, FlowMember, FlowPlan};
 
 const FORMAT: FormatVersion = FormatVersion::new(1, 0);
 const FILE: &str = "layout";
@@ -34,7 +32,7 @@ const FILE: &str = "layout";
 pub(in crate::flow) struct FlowLayout {
     format: FormatVersion,
     /// The number of changes of nodes or links so far. It makes the names of new ledgers unique.
-    pub(super) generation: u32,
+    pub(in crate::flow) generation: u32,
     /// In the order of the plan.
     pub(in crate::flow) nodes: Vec<NodeLayout>,
     /// In the order of the plan's durable links.
@@ -42,37 +40,37 @@ pub(in crate::flow) struct FlowLayout {
     /// The items that stayed with a node when their link went away. Each backlog is a link without a producer.
     pub(in crate::flow) backlogs: Vec<LinkLayout>,
     /// The nodes that were removed with a saved state, oldest first.
-    pub(super) removed: Vec<NodeLayout>,
+    pub(in crate::flow) removed: Vec<NodeLayout>,
     /// The nodes that the last change has renamed, each with its new id. Their dead letters move after the change.
-    pub(super) renamed: Vec<(Text, Text)>,
+    pub(in crate::flow) renamed: Vec<(Text, Text)>,
     /// The hash of the links before the last change, by which an undo is recognised.
-    pub(super) earlier_links: Option<Text>,
+    pub(in crate::flow) earlier_links: Option<Text>,
     /// Whether other hosts run some of the nodes, so that the links cannot change.
     pub(in crate::flow) is_part: bool,
     /// What is needed to run this version once more. A workflow of Rust functions has no document.
-    pub(super) version: Option<StoredVersion>,
+    pub(in crate::flow) version: Option<StoredVersion>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::flow) struct NodeLayout {
     pub(in crate::flow) id: Text,
-    pub(super) former_id: Option<Text>,
+    pub(in crate::flow) former_id: Option<Text>,
     /// The name of each replica's ledger. A node that saves nothing has none.
     pub(in crate::flow) ledgers: Vec<Text>,
-    pub(super) replicas: usize,
+    pub(in crate::flow) replicas: usize,
     /// The partition key of a node with several replicas.
-    pub(super) partition_by: Option<Vec<Text>>,
+    pub(in crate::flow) partition_by: Option<Vec<Text>>,
     /// The linked inputs, each with its index.
-    pub(super) inputs: Vec<(usize, Text)>,
-    pub(super) has_consumers: bool,
+    pub(in crate::flow) inputs: Vec<(usize, Text)>,
+    pub(in crate::flow) has_consumers: bool,
     /// Whether the node has ever been behind a durable link. It then continues to save its state.
     pub(in crate::flow) is_behind_durable_link: bool,
-    pub(super) shape: StateShape,
+    pub(in crate::flow) shape: StateShape,
     /// The hash of its type, its config and its inputs.
-    pub(super) digest: Text,
+    pub(in crate::flow) digest: Text,
     /// The file that it writes, if its config names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) file: Option<Text>,
+    pub(in crate::flow) file: Option<Text>,
     /// Whether the node is new if its ledger is empty. An earlier release may have left its position only with its peer.
     #[serde(default)]
     pub(in crate::flow) has_whole_history: bool,
@@ -81,9 +79,9 @@ pub(in crate::flow) struct NodeLayout {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::flow) struct LinkLayout {
     /// The producer with the name and the index of its output. A backlog has none.
-    pub(super) from: Option<(Text, Text)>,
-    pub(super) output: usize,
-    pub(super) path: Option<Vec<Text>>,
+    pub(in crate::flow) from: Option<(Text, Text)>,
+    pub(in crate::flow) output: usize,
+    pub(in crate::flow) path: Option<Vec<Text>>,
     pub(in crate::flow) to: Text,
     pub(in crate::flow) input: Text,
     /// One for each replica of the producer.
@@ -103,7 +101,7 @@ pub(in crate::flow) struct LinkFeed {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct StoredVersion {
+pub(in crate::flow) struct StoredVersion {
     document: Value,
     params: EncodedParams,
 }
@@ -223,12 +221,12 @@ impl FlowLayout {
     }
 
     /// Returns whether the ledgers were written by this document with these parameters.
-    pub(super) fn is_version(&self, workflow: &Workflow, params: &Params) -> bool {
+    pub(in crate::flow) fn is_version(&self, workflow: &Workflow, params: &Params) -> bool {
         self.version == StoredVersion::of(workflow, params)
     }
 
     /// Builds the version that has written the ledgers.
-    pub(super) fn build_version(&self, registry: &Registry) -> Result<(Workflow, Params)> {
+    pub(in crate::flow) fn build_version(&self, registry: &Registry) -> Result<(Workflow, Params)> {
         let Some(StoredVersion { document, params }) = &self.version else {
             return Err(Error::missing("flow.changed", "the folder has no document of the previous version"));
         };
@@ -253,13 +251,13 @@ impl FlowLayout {
     }
 
     /// Returns the names of all ledgers that are still needed.
-    pub(super) fn ledgers(&self) -> impl Iterator<Item = &Text> {
+    pub(in crate::flow) fn ledgers(&self) -> impl Iterator<Item = &Text> {
         let of_nodes = self.nodes.iter().chain(&self.removed).flat_map(|node| &node.ledgers);
         of_nodes.chain(self.backlogs.iter().flat_map(|backlog| &backlog.feeds).map(|feed| &feed.ledger))
     }
 
     /// Returns a hash of what the durable links connect.
-    pub(super) fn links_hash(&self) -> Text {
+    pub(in crate::flow) fn links_hash(&self) -> Text {
         let mut ends: Vec<_> = self.links.iter().map(|link| (&link.from, &link.to, &link.input)).collect();
         ends.sort_unstable();
 
@@ -283,7 +281,7 @@ impl StoredVersion {
 
 impl NodeLayout {
     /// Describes the node at `index`, whose replicas own `ledgers`.
-    pub(super) fn of(plan: &FlowPlan, index: usize, ledgers: Vec<Text>) -> Self {
+    pub(in crate::flow) fn of(plan: &FlowPlan, index: usize, ledgers: Vec<Text>) -> Self {
         let member = &plan.members[index];
         Self {
             id: member.id.clone(),
@@ -304,7 +302,12 @@ impl NodeLayout {
 
 impl LinkLayout {
     /// Describes a link that begins in `generation`, at the start of the ledgers of its `producer`.
-    pub(super) fn of(plan: &FlowPlan, link: &FlowLink, producer: &NodeLayout, generation: u32) -> Self {
+    pub(in crate::flow) fn of(
+        plan: &FlowPlan,
+        link: &FlowLink,
+        producer: &NodeLayout,
+        generation: u32,
+    ) -> Self {
         let output = &plan.members[link.from].outputs[link.output];
         let input = &plan.members[link.to].input_names[link.input];
 
@@ -328,7 +331,7 @@ impl LinkLayout {
     }
 
     /// Describes the backlog in `ledger`, which waits at `input` of the node `to`.
-    pub(super) fn of_backlog(ledger: Text, to: &Text, input: &Text, rank: u32) -> Self {
+    pub(in crate::flow) fn of_backlog(ledger: Text, to: &Text, input: &Text, rank: u32) -> Self {
         let id = DurableLinkId { from: ledger.clone(), output: Text::default(), input: input.clone() };
         let feeds = vec![LinkFeed { ledger, id, start: LedgerOffset::default() }];
         Self { from: None, output: 0, path: None, to: to.clone(), input: input.clone(), feeds, rank }
@@ -348,7 +351,7 @@ fn segments_of(path: &Path) -> Vec<Text> {
     path.segments().cloned().collect()
 }
 
-pub(super) fn path_of(segments: &[Text]) -> Path {
+pub(in crate::flow) fn path_of(segments: &[Text]) -> Path {
     Path::new(segments.iter().map(Text::as_str))
 }
 
