@@ -3,10 +3,11 @@
 pub(super) mod batch_sizer;
 pub(super) mod cycle_termination;
 pub(super) mod delivery;
+pub(super) mod lag;
 pub(super) mod link_gauge;
 pub(super) mod memory_link;
+pub(super) mod memory_receiver;
 pub(super) mod partitioning;
 pub(super) mod remote;
 pub(super) mod replica_order;
 pub(super) mod routed_links;
-pub(super) mod upstream;

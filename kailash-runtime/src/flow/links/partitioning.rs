@@ -18,8 +18,8 @@ use std::{
 use kailash_core::{locks::MutexExt, node::Item, workflow::Link as LinkConfig};
 use tokio::sync::Notify;
 
-use super::batch_sizer::MAX_BATCH_ITEMS;
-use crate::flow::{nodes::inbox::MemoryReceiver, storage::partition_key::PartitionKey};
+use super::{batch_sizer::MAX_BATCH_ITEMS, memory_receiver::MemoryReceiver};
+use crate::flow::storage::partition_key::PartitionKey;
 
 /// Distributes the items of an in-memory link to one queue for each replica.
 pub(in crate::flow) struct Partitioner {

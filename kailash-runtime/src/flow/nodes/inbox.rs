@@ -13,11 +13,11 @@ use std::{
 use kailash_core::{Result, RunId, Text, expr::Selector, node::Item};
 use tokio::sync::{Notify, futures::OwnedNotified};
 
-use super::reload::NodeReload;
+use super::{reload::NodeReload, upstream::ReplicaProgress};
 use crate::flow::{
     links::{
-        cycle_termination::CycleMember, memory_link::LinkConsumer, partitioning::Partitioner,
-        remote::RemoteLinkBuffer, replica_order::OrderTicket, upstream::ReplicaProgress,
+        cycle_termination::CycleMember, memory_receiver::MemoryReceiver, partitioning::Partitioner,
+        replica_order::OrderTicket,
     },
     operations::inspection::Mailbox,
     storage::{
@@ -25,36 +25,6 @@ use crate::flow::{
         durable::{LedgerPoll, LedgerSubscription},
     },
 };
-
-/// The receiving end of an in-memory link whose producer is in this process or in another.
-pub(in crate::flow) enum MemoryReceiver {
-    Local(LinkConsumer),
-    Remote(Arc<RemoteLinkBuffer>),
-}
-
-impl MemoryReceiver {
-    /// Removes up to `max` items, and returns them with the number of items dropped before them. Returns `None` if the
-    /// link is empty.
-    pub(in crate::flow) fn take(&self, max: usize) -> Option<(Vec<Item>, u64)> {
-        match self {
-            Self::Local(link) => link.take(max),
-            Self::Remote(buffer) => buffer.take(max),
-        }
-    }
-
-    /// Whether the producer is on the same cycle.
-    pub(in crate::flow) fn is_on_cycle(&self) -> bool {
-        matches!(self, Self::Local(link) if link.is_on_cycle())
-    }
-
-    /// Whether the link is empty and its producers have ended.
-    pub(in crate::flow) fn has_ended(&self) -> bool {
-        match self {
-            Self::Local(link) => link.has_ended(),
-            Self::Remote(buffer) => buffer.has_ended(),
-        }
-    }
-}
 
 /// The receiving end of a link of any kind.
 pub(in crate::flow) enum InputLink {
@@ -416,7 +386,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::flow::links::memory_link::{LinkProducer, MemoryLink};
+    use crate::flow::links::memory_link::{LinkConsumer, LinkProducer, MemoryLink};
 
     fn link(qos: Qos, capacity: Option<u32>) -> (LinkProducer, Inbox) {
         let wakeup = Arc::default();

@@ -26,3 +26,4 @@ mod stage_loop;
 pub(super) mod stats;
 pub(super) mod tap;
 pub(super) mod thread_placement;
+pub(super) mod upstream;

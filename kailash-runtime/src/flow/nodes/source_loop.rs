@@ -26,13 +26,13 @@ use super::{
     outbox::Outbox,
     reload::NodeReload,
     scope::{FlowPhase, FlowScope},
+    upstream::ReplicaProgress,
 };
 use crate::{
     flow::{
-        links::{batch_sizer::MAX_BATCH_ITEMS, upstream::ReplicaProgress},
+        links::batch_sizer::MAX_BATCH_ITEMS,
         operations::change::{ParkedBody, SourceScope},
-        storage::durable::CheckpointWriter,
-        storage::durable::PACING_PATIENCE,
+        storage::durable::{CheckpointWriter, PACING_PATIENCE},
     },
     plan::FlowMember,
 };

@@ -17,23 +17,23 @@ use crate::{
         links::{
             cycle_termination::{CycleMember, CycleTermination},
             delivery::deliveries,
+            lag::LinkContact,
             link_gauge::{LinkGauge, LinkLevel},
             memory_link::{LinkConsumer, LinkProducer, MemoryLink},
+            memory_receiver::MemoryReceiver,
             partitioning::Partitioner,
             remote::{LinkClient, LinkDestination, LinkServer, RemoteLinkBuffer},
             replica_order::OrderTicket,
             routed_links::{LinkSender, RoutedLink, RoutedProducer},
-            upstream::{
-                FlowProbes, Inlet, LinkContact, ReplicaProbe, ReplicaProgress, SenderLag, UpstreamView,
-            },
         },
         nodes::{
             error_handling::ErrorHandler,
-            inbox::{Inbox, InputLink, MemoryReceiver},
+            inbox::{Inbox, InputLink},
             node_task::NodeTask,
             outbox::{Outbox, OutputLink},
             reload::NodeReloader,
             scope::FlowScope,
+            upstream::{FlowProbes, Inlet, ReplicaProbe, ReplicaProgress, SenderLag, UpstreamView},
         },
         operations::{
             change::{Handover, ParkedBody},
@@ -189,7 +189,8 @@ impl FlowWiring {
         let nodes = endpoints.iter_mut().map(probes_of).collect();
         let probes = Arc::new(FlowProbes { flow: Arc::clone(flow), nodes });
         for (number, server) in &mut wiring.servers {
-            server.lag = SenderLag::new(&probes, &plan.links[(number >> REPLICA_PAIR_BITS) as usize]);
+            server.lag = SenderLag::new(&probes, &plan.links[(number >> REPLICA_PAIR_BITS) as usize])
+                .map(|lag| Box::new(lag) as _);
         }
 
         for (index, endpoints) in endpoints.into_iter().enumerate() {

@@ -15,7 +15,7 @@ use super::{
     protocol::{LinkMessage, ResumePosition},
 };
 use crate::flow::{
-    links::upstream::SendPosition,
+    links::lag::SendPosition,
     storage::durable::{Ledger, LedgerOffset, RecordId},
 };
 

@@ -26,7 +26,7 @@ use super::{
     when_woken,
 };
 use crate::flow::{
-    links::upstream::LinkContact,
+    links::lag::LinkContact,
     nodes::scope::{FlowPhase, FlowScope},
     storage::durable::{LedgerReplica, STATE_LOST, state_lost},
 };

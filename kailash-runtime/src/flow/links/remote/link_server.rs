@@ -20,7 +20,7 @@ use super::{
     when_woken,
 };
 use crate::flow::{
-    links::{memory_link::LinkConsumer, upstream::SenderLag},
+    links::{lag::LagMeter, memory_link::LinkConsumer},
     nodes::scope::FlowScope,
     storage::durable::Ledger,
 };
@@ -40,7 +40,7 @@ pub(in crate::flow) struct LinkServer {
     /// The number of the newest connection. Older connections may not have noticed yet that they are broken.
     generation: watch::Sender<u64>,
     /// What each session starts with, if the heartbeats say how far the nodes before the link are behind.
-    pub(in crate::flow) lag: Option<SenderLag>,
+    pub(in crate::flow) lag: Option<Box<dyn LagMeter>>,
 }
 
 enum LinkSender {
@@ -142,7 +142,8 @@ impl LinkServer {
         hello: &ClientHello,
     ) -> Result<()> {
         let (reader, writer) = split(transport);
-        let mut writer = LinkWriter::new(writer, self.lag.clone().filter(|_| hello.knows_lag()));
+        let lag = self.lag.as_ref().filter(|_| hello.knows_lag());
+        let mut writer = LinkWriter::new(writer, lag.map(|lag| lag.for_connection()));
         match &mut *self.sender.lock().await {
             LinkSender::Memory(link) => {
                 let next = link.resume(flow.id, hello.from);

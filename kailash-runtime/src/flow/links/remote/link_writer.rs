@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use super::{frame::write, protocol::LinkMessage};
-use crate::flow::links::upstream::{SendPosition, SenderLag};
+use crate::flow::links::lag::{LagMeter, SendPosition};
 
 /// The pause between two heartbeats. Each process before a node delays its timers by up to this.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,14 +20,14 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct LinkWriter<W> {
     transport: W,
     /// Set if the heartbeats say how far the nodes before the link are behind.
-    lag: Option<SenderLag>,
+    lag: Option<Box<dyn LagMeter>>,
     /// Fires when the next heartbeat is due.
     timer: Pin<Box<Sleep>>,
 }
 
 impl<W: AsyncWrite + Unpin> LinkWriter<W> {
     /// The first heartbeat is due at once, so that the client learns of the `lag` before it gets an item.
-    pub(super) fn new(transport: W, lag: Option<SenderLag>) -> Self {
+    pub(super) fn new(transport: W, lag: Option<Box<dyn LagMeter>>) -> Self {
         Self { transport, lag, timer: Box::pin(sleep(Duration::ZERO)) }
     }
 
@@ -53,7 +53,7 @@ impl<W: AsyncWrite + Unpin> LinkWriter<W> {
         let message = match &mut self.lag {
             Some(lag) => {
                 let millis = |lag: Duration| u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
-                LinkMessage::Lag { millis: lag.measure(position).map(millis) }
+                LinkMessage::Lag { millis: lag.measure(&position).map(millis) }
             }
             None => LinkMessage::Heartbeat,
         };

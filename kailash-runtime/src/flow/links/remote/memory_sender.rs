@@ -19,7 +19,7 @@ use super::{
     protocol::{Credit, LinkMessage, ResumePosition},
 };
 use crate::flow::{
-    links::{batch_sizer::MAX_BATCH_ITEMS, memory_link::LinkConsumer, upstream::SendPosition},
+    links::{batch_sizer::MAX_BATCH_ITEMS, lag::SendPosition, memory_link::LinkConsumer},
     nodes::scope::{FlowPhase, FlowScope},
 };
 

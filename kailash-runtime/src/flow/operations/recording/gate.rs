@@ -10,8 +10,9 @@ use crate::{
         links::{
             batch_sizer::MAX_BATCH_ITEMS,
             memory_link::{LinkConsumer, LinkProducer, MemoryLink},
+            memory_receiver::MemoryReceiver,
         },
-        nodes::inbox::{Inbox, InputLink, MemoryReceiver},
+        nodes::inbox::{Inbox, InputLink},
     },
     plan::FlowLink,
 };

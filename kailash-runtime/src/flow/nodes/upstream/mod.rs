@@ -19,12 +19,9 @@ use kailash_core::{
 };
 
 use self::{lanes::LaneMap, marker::Marker};
-pub(in crate::flow) use self::{
-    progress::ReplicaProgress,
-    remote::{LinkContact, SendPosition, SenderLag},
-};
-use super::{link_gauge::LinkLevel, partitioning::Partitioner};
-use crate::flow::nodes::scope::FlowScope;
+pub(in crate::flow) use self::{progress::ReplicaProgress, remote::SenderLag};
+use super::scope::FlowScope;
+use crate::flow::links::{lag::LinkContact, link_gauge::LinkLevel, partitioning::Partitioner};
 
 /// The end of a link at one replica of its consumer. A replica has one for each link of its inbox, in the same order.
 pub(in crate::flow) struct Inlet {
