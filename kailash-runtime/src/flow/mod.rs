@@ -24,11 +24,12 @@ pub use links::remote::{LinkTransport, PeerConnector};
 pub use links::remote::{RedisListener, RedisSockets};
 pub use nodes::health::{NodeHealth, PeerConnection, Stall};
 pub use nodes::item_hold::ItemHold;
+pub use nodes::mailbox::KeyQuery;
 pub use nodes::stats::{ItemAges, NodeStats};
 pub use nodes::tap::{Tap, TapFeed, TapMode, TappedItem};
 pub use operations::change::{FlowChange, NodeChange, NodeFate};
 pub use operations::health_log::HealthLog;
-pub use operations::inspection::{KeyPage, KeyQuery};
+pub use operations::inspection::KeyPage;
 #[cfg(feature = "isolated")]
 pub use operations::isolated::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime};
 #[doc(hidden)]

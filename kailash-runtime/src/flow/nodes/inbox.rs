@@ -13,13 +13,12 @@ use std::{
 use kailash_core::{Result, RunId, Text, expr::Selector, node::Item};
 use tokio::sync::{Notify, futures::OwnedNotified};
 
-use super::{reload::NodeReload, upstream::ReplicaProgress};
+use super::{mailbox::Mailbox, reload::NodeReload, upstream::ReplicaProgress};
 use crate::flow::{
     links::{
         cycle_termination::CycleMember, memory_receiver::MemoryReceiver, partitioning::Partitioner,
         replica_order::OrderTicket,
     },
-    operations::inspection::Mailbox,
     storage::{
         carried_key::take_carried_key,
         durable::{LedgerPoll, LedgerSubscription},

@@ -28,6 +28,7 @@ use tokio::{sync::Mutex, task::coop::consume_budget};
 use super::{
     adapted_body::AdaptedBody,
     error_handling::ErrorHandler,
+    handover::{ParkedBody, ParkedNode},
     health::{FieldStatus, FirstPull},
     inbox::Inbox,
     outbox::Outbox,
@@ -39,7 +40,6 @@ use super::{
 use crate::{
     flow::{
         links::batch_sizer::MAX_BATCH_ITEMS,
-        operations::change::{ParkedBody, ParkedNode},
         storage::{
             cancelled, dedup::Deduplicator, durable::CheckpointWriter, set_aside, shape::settle_shape,
         },

@@ -23,10 +23,8 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{
-    flow::{operations::inspection::Mailbox, storage::partition_key::PartitionKey},
-    plan::FlowMember,
-};
+use super::mailbox::Mailbox;
+use crate::{flow::storage::partition_key::PartitionKey, plan::FlowMember};
 
 /// The pending reload of one replica, which takes effect before its next batch.
 #[derive(Default)]

@@ -18,13 +18,13 @@ use kailash_core::{
 };
 use tokio::{runtime::Handle, sync::watch};
 
-use super::{inbox::DurableOrigin, item_hold::ItemHold, outbox::ItemObserver, stats::NodeCounters};
+use super::{
+    handover::Handover, inbox::DurableOrigin, item_hold::ItemHold, outbox::ItemObserver,
+    replay_gate::ReplayWiring, stats::NodeCounters,
+};
 use crate::{
     flow::{
-        operations::{
-            change::{DrainPlan, FlowChange, Handover},
-            recording::ReplayWiring,
-        },
+        operations::change::{DrainPlan, FlowChange},
         storage::{dead_letters::DeadLetters, durable::FlowCommits, layout::FlowLayout},
     },
     plan::{FlowLink, FlowPlan},

@@ -21,17 +21,18 @@ use tokio::{
 
 use super::{
     error_handling::ErrorHandler,
+    handover::ParkedBody,
     health::FirstPull,
     node_task::{NodeExit, NodeTask, catch_panic, elapsed},
     outbox::Outbox,
     reload::NodeReload,
     scope::{FlowPhase, FlowScope},
+    source_scope::SourceScope,
     upstream::ReplicaProgress,
 };
 use crate::{
     flow::{
         links::batch_sizer::MAX_BATCH_ITEMS,
-        operations::change::{ParkedBody, SourceScope},
         storage::durable::{CheckpointWriter, PACING_PATIENCE},
     },
     plan::FlowMember,

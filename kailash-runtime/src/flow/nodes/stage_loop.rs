@@ -14,11 +14,12 @@ use tokio::task::coop::consume_budget;
 
 use super::{
     error_handling::item_retry_delay,
+    handover::ParkedBody,
     node_task::{NodeExit, NodeTask, catch_panic, elapsed},
     outbox::{ItemRetry, RetryRule},
 };
 use crate::{
-    flow::{links::batch_sizer::BatchSizer, operations::change::ParkedBody},
+    flow::links::batch_sizer::BatchSizer,
     plan::{FlowMember, StreamForm},
 };
 

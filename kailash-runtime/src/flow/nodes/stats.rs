@@ -17,11 +17,12 @@ use kailash_core::{
 use serde::{Deserialize, Serialize};
 
 use super::{
+    first_items::FirstItems,
     health::{FieldStatus, FirstPull, NodeActivity, NodeHealth, PeerStatus},
     recent_items::RecentItems,
     tap::Taps,
 };
-use crate::flow::{operations::video::FirstItems, storage::router::RoutingSwitch};
+use crate::flow::storage::router::RoutingSwitch;
 
 /// The statistics of one node of a flow.
 #[derive(Clone, Debug)]

@@ -10,5 +10,5 @@ pub(super) mod isolated;
 pub mod recording;
 pub(super) mod runtime;
 pub mod standby;
-pub(super) mod video;
+mod video;
 mod warmup;

@@ -21,14 +21,16 @@ use kailash_core::{
 use tokio::sync::mpsc::UnboundedSender;
 
 pub(in crate::flow) use self::launch::Launch;
-use super::{
-    change::{DrainPlan, Handover},
-    recording::{LinkGate, ReplayWiring},
-};
+use super::change::DrainPlan;
 use crate::{
     flow::{
         links::remote::PeerConnector,
-        nodes::{outbox::ItemObserver, scope::FlowPhase},
+        nodes::{
+            handover::Handover,
+            outbox::ItemObserver,
+            replay_gate::{LinkGate, ReplayWiring},
+            scope::FlowPhase,
+        },
         part::handle::{Flow, FlowControl, FlowFolder},
         storage::{dead_letters::DeadLetters, durable::CommitSettings},
     },

@@ -1,43 +1,11 @@
 //! Finds the outputs of a running flow that carry video, and the reason why one has no frames.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-
-use kailash_core::{Error, Text, frames::find_frame, node::Item};
+use kailash_core::{Error, Text};
 
 use crate::flow::part::handle::FlowControl;
 
 /// The names of ports that promise frames. A camera that has failed from the start is recognised only by them.
 const FRAME_PORTS: [&str; 4] = ["frame", "frames", "image", "picture"];
-
-/// Remembers for the first 64 outputs of a node whether their first item had a frame.
-#[derive(Default)]
-pub(in crate::flow) struct FirstItems {
-    seen: AtomicU64,
-    with_frame: AtomicU64,
-}
-
-impl FirstItems {
-    pub(in crate::flow) fn record(&self, port: usize, items: &[Item]) {
-        if let (Some(bit), Some(item)) = (bit_of(port), items.first())
-            && self.seen.load(Relaxed) & bit == 0
-        {
-            if find_frame(&item.value).is_some() {
-                self.with_frame.fetch_or(bit, Relaxed);
-            }
-            self.seen.fetch_or(bit, Relaxed);
-        }
-    }
-
-    /// Returns `None` until the output has emitted an item.
-    fn had_frame(&self, port: usize) -> Option<bool> {
-        let bit = bit_of(port)?;
-        (self.seen.load(Relaxed) & bit != 0).then(|| self.with_frame.load(Relaxed) & bit != 0)
-    }
-}
-
-fn bit_of(port: usize) -> Option<u64> {
-    1_u64.checked_shl(u32::try_from(port).ok()?)
-}
 
 impl FlowControl {
     /// Returns each local node and output whose first item had a frame, in workflow order. Until it has emitted one,

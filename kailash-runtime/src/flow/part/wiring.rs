@@ -28,16 +28,14 @@ use crate::{
         },
         nodes::{
             error_handling::ErrorHandler,
+            handover::{Handover, ParkedBody},
             inbox::{Inbox, InputLink},
             node_task::NodeTask,
             outbox::{Outbox, OutputLink},
             reload::NodeReloader,
+            replay_gate::REPLAY_ID_BIT,
             scope::FlowScope,
             upstream::{FlowProbes, Inlet, ReplicaProbe, ReplicaProgress, SenderLag, UpstreamView},
-        },
-        operations::{
-            change::{Handover, ParkedBody},
-            recording::REPLAY_ID_BIT,
         },
         storage::{
             dead_letters::DeadLetterWriter,

@@ -12,7 +12,6 @@
 
 mod census;
 mod drain;
-mod handover;
 mod inheritance;
 mod leftovers;
 mod migration;
@@ -20,12 +19,13 @@ mod redistribution;
 mod release;
 mod report;
 mod saved_states;
-mod source_scope;
 mod transition;
 mod undo;
 mod waiting_items;
 
-use kailash_core::{Result, Text, Workflow, validate::Issues, workflow::Params};
+use std::collections::HashSet;
+
+use kailash_core::{Result, Text, Workflow, locks::MutexExt, validate::Issues, workflow::Params};
 
 #[cfg(feature = "isolated")]
 pub(in crate::flow) use self::drain::{DrainGoal, supervise_drain};
@@ -37,14 +37,13 @@ use self::{
 };
 pub(in crate::flow) use self::{
     drain::DrainPlan,
-    handover::{Handover, ParkedBody, ParkedNode},
     inheritance::{FormerLedgers, Inheritance},
-    source_scope::SourceScope,
 };
 use super::runtime::FlowRuntime;
 use crate::{
     flow::{
         nodes::{health::NodeHealth, stats::NodeStats},
+        part::handle::FlowControl,
         storage::{durable::LedgerStore, layout::FlowLayout, layout_index::LayoutIndex, set_aside},
     },
     plan::FlowPlan,
@@ -174,5 +173,22 @@ impl FlowRuntime {
         };
         let restart = if self.predecessor().is_some() { Restart::InProcess } else { Restart::FromDisk };
         Transition::between(&layout, plan, census, has_store)?.describe(census, restart)
+    }
+}
+
+impl FlowControl {
+    /// Stops the flow like [`stop`](Self::stop), for the version that `change` describes. The nodes that this version
+    /// leaves as they are keep their state in memory, and its sources their connections, for a runtime that
+    /// [succeeds](crate::FlowRuntime::succeeding) this flow.
+    pub fn stop_for(&self, change: &FlowChange) {
+        let mut cut_off = HashSet::new();
+        for (member, counters) in self.scope.plan.members.iter().zip(&self.scope.counters) {
+            if counters.peer.locked().loss().is_some() {
+                cut_off.insert(member.id.clone());
+            }
+        }
+
+        self.scope.handover.expect_successor(&change.handed_over, &change.kept_open, cut_off);
+        self.stop();
     }
 }

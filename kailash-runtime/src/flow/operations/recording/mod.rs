@@ -9,13 +9,12 @@
 //! stream, so a reader skips those of other streams unread.
 
 mod format;
-mod gate;
 mod recorder;
 
 pub use format::{
     BatchIndex, Header, PartEntry, RecordedItem, RecordedLink, RecordedNode, Stream, StreamKind,
     config_digest, decode_part,
 };
-pub(in crate::flow) use gate::ReplayWiring;
-pub use gate::{LinkGate, REPLAY_ID_BIT};
 pub use recorder::Recorder;
+
+pub use crate::flow::nodes::replay_gate::{LinkGate, REPLAY_ID_BIT};

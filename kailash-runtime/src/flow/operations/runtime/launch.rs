@@ -18,6 +18,7 @@ use crate::{
     flow::{
         links::link_gauge::LinkGauges,
         nodes::{
+            handover::Handover,
             health::watch_peer,
             item_hold::ItemHold,
             node_task::NodeTask,
@@ -25,7 +26,7 @@ use crate::{
             stats::NodeCounters,
             thread_placement::{run_bounded, spawn_on_thread},
         },
-        operations::change::{FlowChange, Handover},
+        operations::change::FlowChange,
         part::{
             handle::{Flow, FlowControl},
             wiring::FlowWiring,

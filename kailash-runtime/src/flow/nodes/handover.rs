@@ -14,12 +14,9 @@ use kailash_core::{
     node::{Source, Stage, StageState},
 };
 
-use super::{FlowChange, SourceScope};
+use super::source_scope::SourceScope;
 use crate::{
-    flow::{
-        part::handle::FlowControl,
-        storage::{durable::RecoveredCheckpoint, layout::FlowLayout},
-    },
+    flow::storage::{durable::RecoveredCheckpoint, layout::FlowLayout},
     plan::FlowMember,
 };
 
@@ -76,6 +73,18 @@ impl Handover {
         *self.layout.locked() = Arc::new(layout);
     }
 
+    /// Records what the successor takes over, and which nodes are `cut_off` from their peers.
+    pub(in crate::flow) fn expect_successor(
+        &self,
+        wanted: &[(Text, Text)],
+        kept_open: &[Text],
+        cut_off: HashSet<Text>,
+    ) {
+        *self.wanted.locked() = wanted.iter().cloned().collect();
+        *self.kept_open.locked() = kept_open.iter().cloned().collect();
+        *self.cut_off.locked() = cut_off;
+    }
+
     pub(in crate::flow) fn wants(&self, node: &Text) -> bool {
         self.wanted.locked().contains_key(node)
     }
@@ -84,7 +93,7 @@ impl Handover {
         self.kept_open.locked().contains(source)
     }
 
-    pub(super) fn is_cut_off(&self, node: &Text) -> bool {
+    pub(in crate::flow) fn is_cut_off(&self, node: &Text) -> bool {
         self.cut_off.locked().contains(node)
     }
 
@@ -120,24 +129,5 @@ impl Handover {
     /// Drops what the successor has not taken, so that a later restart cannot find it.
     pub(in crate::flow) fn clear(&self) {
         self.parked.locked().clear();
-    }
-}
-
-impl FlowControl {
-    /// Stops the flow like [`stop`](Self::stop), for the version that `change` describes. The nodes that this version
-    /// leaves as they are keep their state in memory, and its sources their connections, for a runtime that
-    /// [succeeds](crate::FlowRuntime::succeeding) this flow.
-    pub fn stop_for(&self, change: &FlowChange) {
-        *self.scope.handover.wanted.locked() = change.handed_over.iter().cloned().collect();
-        *self.scope.handover.kept_open.locked() = change.kept_open.iter().cloned().collect();
-
-        let mut cut_off = HashSet::new();
-        for (member, counters) in self.scope.plan.members.iter().zip(&self.scope.counters) {
-            if counters.peer.locked().loss().is_some() {
-                cut_off.insert(member.id.clone());
-            }
-        }
-        *self.scope.handover.cut_off.locked() = cut_off;
-        self.stop();
     }
 }

@@ -11,7 +11,7 @@ use kailash_core::{
 };
 use tokio::runtime::Handle;
 
-use crate::flow::nodes::scope::FlowScope;
+use super::scope::FlowScope;
 
 /// What the contexts of a source refer to. It passes each call on to the version that runs the source at that moment.
 pub(in crate::flow) struct SourceScope {

@@ -5,14 +5,12 @@ use std::sync::Arc;
 use kailash_core::{Result, Text, node::Item, workflow::Link};
 use tokio::sync::mpsc::UnboundedSender;
 
+use super::inbox::{Inbox, InputLink};
 use crate::{
-    flow::{
-        links::{
-            batch_sizer::MAX_BATCH_ITEMS,
-            memory_link::{LinkConsumer, LinkProducer, MemoryLink},
-            memory_receiver::MemoryReceiver,
-        },
-        nodes::inbox::{Inbox, InputLink},
+    flow::links::{
+        batch_sizer::MAX_BATCH_ITEMS,
+        memory_link::{LinkConsumer, LinkProducer, MemoryLink},
+        memory_receiver::MemoryReceiver,
     },
     plan::FlowLink,
 };
