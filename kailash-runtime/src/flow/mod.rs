@@ -27,7 +27,6 @@ pub use nodes::item_hold::ItemHold;
 pub use nodes::mailbox::KeyQuery;
 pub use nodes::stats::{ItemAges, NodeStats};
 pub use nodes::tap::{Tap, TapFeed, TapMode, TappedItem};
-pub use operations::change::{FlowChange, NodeChange, NodeFate};
 pub use operations::health_log::HealthLog;
 pub use operations::inspection::KeyPage;
 #[cfg(feature = "isolated")]
@@ -36,6 +35,7 @@ pub use operations::isolated::{FlowPart, IsolatedControl, IsolatedFlow, Isolated
 pub use operations::recording;
 pub use operations::runtime::FlowRuntime;
 pub use operations::standby;
+pub use part::flow_change::{FlowChange, NodeChange, NodeFate};
 pub use part::handle::{Flow, FlowControl, FlowFolder};
 pub use storage::completion::FlowCompletion;
 pub use storage::dead_letters::{DeadLetters, FailedItem};

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     flow::{
-        operations::change::{DrainPlan, FlowChange},
+        operations::change::DrainPlan,
         storage::{dead_letters::DeadLetters, durable::FlowCommits, layout::FlowLayout},
     },
     plan::{FlowLink, FlowPlan},
@@ -59,8 +59,6 @@ pub(in crate::flow) struct FlowScope {
     pub(in crate::flow) ledger_folder: Option<PathBuf>,
     /// Set if the ledgers write to a commit log.
     pub(in crate::flow) commits: Option<Arc<FlowCommits>>,
-    /// What this start has changed in the stored flow.
-    pub(in crate::flow) change: FlowChange,
     /// Takes the nodes that the next version continues.
     pub(in crate::flow) handover: Arc<Handover>,
     /// What the previous version has left, for as long as that may run again.
@@ -162,7 +160,7 @@ impl FlowScope {
     }
 
     /// Waits until the setup steps before `step` have ended, or all of them for any other node.
-    pub(super) async fn wait_for_setup(&self, step: Option<usize>) {
+    pub(in crate::flow) async fn wait_for_setup(&self, step: Option<usize>) {
         let count = step.unwrap_or(self.plan.setup_step_count);
         // This cannot fail, because `self` owns the sender.
         drop(self.finished_setup_steps.subscribe().wait_for(|finished| *finished >= count).await);

@@ -61,7 +61,7 @@ impl NodeStats {
 pub(in crate::flow) struct NodeCounters {
     clock: Arc<dyn Clock>,
     has_peer: bool,
-    received: AtomicU64,
+    pub(in crate::flow) received: AtomicU64,
     emitted: AtomicU64,
     failed: AtomicU64,
     dropped: AtomicU64,

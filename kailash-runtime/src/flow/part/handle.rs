@@ -14,6 +14,7 @@ use kailash_core::{
 };
 use tokio::task::JoinSet;
 
+use super::flow_change::FlowChange;
 use crate::flow::{
     links::{
         link_gauge::LinkGauges,
@@ -25,7 +26,6 @@ use crate::flow::{
         stats::{ItemAges, NodeCounters, NodeStats},
         tap::{Tap, TapFeed, TapMode},
     },
-    operations::change::FlowChange,
     storage::{cancelled, disk_writes::DiskWrites, durable::LedgerStore},
 };
 
@@ -153,6 +153,7 @@ impl Drop for Flow {
 #[derive(Clone)]
 pub struct FlowControl {
     pub(in crate::flow) scope: Arc<FlowScope>,
+    pub(in crate::flow) change: Arc<FlowChange>,
     pub(in crate::flow) gauges: LinkGauges,
     pub(in crate::flow) counters: Arc<[(usize, Arc<NodeCounters>)]>,
     /// The meter of each local ledger, with the index of its node, in the order of the plan.
@@ -178,7 +179,7 @@ impl FlowControl {
     /// Returns what this start has changed in the flow that its folder held.
     #[must_use]
     pub fn change(&self) -> &FlowChange {
-        &self.scope.change
+        &self.change
     }
 
     /// Abandons all work in progress. A node that computes continues until it calls

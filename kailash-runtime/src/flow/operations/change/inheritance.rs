@@ -21,13 +21,13 @@ use super::{
     census::Census,
     leftovers::removed_error,
     migration::converted_states,
-    report::FlowChange,
     transition::{NodeStep, Transition},
     waiting_items::{FeedReader, WaitingItem},
 };
 use crate::{
     flow::{
         operations::standby::RecordRange,
+        part::flow_change::FlowChange,
         storage::{
             dead_letters::{LetterBatch, stage_renamings},
             durable::{BacklogWriter, CheckpointStore, OPEN_BATCH_KEY, RecoveredCheckpoint, SavedState},

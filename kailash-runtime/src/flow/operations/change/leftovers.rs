@@ -10,15 +10,17 @@ use kailash_core::{Error, Result, Text, exec::Timestamp};
 
 use super::{
     census::StoredCensus,
-    report::FlowChange,
     transition::Transition,
     waiting_items::{FeedReader, WaitingItem},
 };
-use crate::flow::storage::{
-    dead_letters::LetterBatch,
-    durable::BacklogWriter,
-    layout::{FlowLayout, LinkFeed, LinkLayout, NodeLayout},
-    layout_index::LayoutIndex,
+use crate::flow::{
+    part::flow_change::FlowChange,
+    storage::{
+        dead_letters::LetterBatch,
+        durable::BacklogWriter,
+        layout::{FlowLayout, LinkFeed, LinkLayout, NodeLayout},
+        layout_index::LayoutIndex,
+    },
 };
 
 /// Writes the leftovers of one change. Nothing of it counts before the next layout is stored.

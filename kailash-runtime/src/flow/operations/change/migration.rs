@@ -11,13 +11,13 @@ use super::{
     census::{Census, LiveCensus, StoredCensus},
     leftovers::Leftovers,
     redistribution::redistribute,
-    report::{FlowChange, NodeFate},
     transition::{NodeStep, Transition},
 };
 use crate::{
     flow::{
         nodes::input_join::renumber_inputs,
         operations::runtime::FlowRuntime,
+        part::flow_change::{FlowChange, NodeFate},
         storage::{
             dead_letters::{DeadLetters, LetterBatch},
             durable::{CheckpointStore, LedgerStore, SavedState},

@@ -29,7 +29,6 @@ use kailash_core::{Result, Text, Workflow, locks::MutexExt, validate::Issues, wo
 
 #[cfg(feature = "isolated")]
 pub(in crate::flow) use self::drain::{DrainGoal, supervise_drain};
-pub use self::report::{FlowChange, NodeChange, NodeFate};
 use self::{
     census::{Census, LiveCensus, StoredCensus},
     report::Restart,
@@ -43,7 +42,7 @@ use super::runtime::FlowRuntime;
 use crate::{
     flow::{
         nodes::{health::NodeHealth, stats::NodeStats},
-        part::handle::FlowControl,
+        part::{flow_change::FlowChange, handle::FlowControl},
         storage::{durable::LedgerStore, layout::FlowLayout, layout_index::LayoutIndex, set_aside},
     },
     plan::FlowPlan,

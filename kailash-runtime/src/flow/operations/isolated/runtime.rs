@@ -28,10 +28,10 @@ use crate::{
             stats::{ItemAges, NodeStats},
         },
         operations::{
-            change::{DrainGoal, DrainPlan, FlowChange, supervise_drain},
+            change::{DrainGoal, DrainPlan, supervise_drain},
             runtime::FlowRuntime,
         },
-        part::handle::FlowFolder,
+        part::{flow_change::FlowChange, handle::FlowFolder},
         storage::{cancelled, disk_writes::DiskWrites},
     },
     plan::colocation_groups,

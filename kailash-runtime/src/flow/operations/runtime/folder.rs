@@ -11,7 +11,7 @@ use kailash_core::{Error, Result, Workflow, workflow::Params};
 use super::{FlowRuntime, Launch};
 use crate::{
     flow::{
-        operations::change::FlowChange,
+        part::flow_change::FlowChange,
         storage::{
             durable::{FlowCommits, LedgerStore, LinkSignature, RestorePoints},
             layout::FlowLayout,

@@ -19,16 +19,16 @@ use crate::{
         links::link_gauge::LinkGauges,
         nodes::{
             handover::Handover,
-            health::watch_peer,
             item_hold::ItemHold,
             node_task::NodeTask,
             scope::{FlowPhase, FlowScope},
             stats::NodeCounters,
             thread_placement::{run_bounded, spawn_on_thread},
         },
-        operations::change::FlowChange,
         part::{
+            flow_change::FlowChange,
             handle::{Flow, FlowControl},
+            monitoring::watch_peer,
             wiring::FlowWiring,
         },
         storage::{
@@ -90,7 +90,6 @@ impl FlowRuntime {
             layout,
             ledger_folder,
             commits,
-            change,
             handover,
             predecessor: self.predecessor.as_ref().map(Arc::downgrade).unwrap_or_default(),
             drain: self.drain.clone(),
@@ -142,6 +141,7 @@ impl FlowRuntime {
 
         let control = FlowControl {
             scope: Arc::clone(&scope),
+            change: Arc::new(change),
             gauges: LinkGauges::new(gauges),
             counters: counters.into(),
             write_meters: write_meters.into(),

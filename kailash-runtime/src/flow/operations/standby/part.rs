@@ -12,11 +12,8 @@ use super::Primary;
 use crate::{
     flow::{
         links::remote::PeerConnector,
-        operations::{
-            change::FlowChange,
-            runtime::{FlowRuntime, Launch},
-        },
-        part::handle::Flow,
+        operations::runtime::{FlowRuntime, Launch},
+        part::{flow_change::FlowChange, handle::Flow},
         storage::{durable::hash_of, layout::FlowLayout},
     },
     plan::{FlowEnvironment, FlowPlan},

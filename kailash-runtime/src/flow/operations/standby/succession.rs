@@ -16,7 +16,8 @@ use super::{MovablePart, PartCopy, read_chunk, write_chunk};
 use crate::{
     flow::{
         links::remote::{LinkTransport, PeerConnector, split_records},
-        operations::change::{FlowChange, FormerLedgers, Inheritance},
+        operations::change::{FormerLedgers, Inheritance},
+        part::flow_change::FlowChange,
         storage::{
             commit_gate::CHUNK_BYTES,
             durable::{
