@@ -3,6 +3,7 @@
 mod adapted_body;
 mod call_guard;
 mod call_loop;
+pub(super) mod dead_letter_writer;
 mod delay_loop;
 pub(super) mod error_handling;
 mod first_items;

@@ -13,11 +13,12 @@ use kailash_core::{
 use tokio::{sync::futures::OwnedNotified, task::coop::consume_budget};
 
 use super::{
+    dead_letter_writer::DeadLetterWriter,
     inbox::DurableOrigin,
     node_task::NodeTask,
     scope::{FlowPhase, FlowScope},
 };
-use crate::{flow::storage::dead_letters::DeadLetterWriter, task::next_tick};
+use crate::task::next_tick;
 
 /// The wait of a node for its next items. It borrows nothing, so that the node can be lent meanwhile.
 pub(super) struct Arrival {

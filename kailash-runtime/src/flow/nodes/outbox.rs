@@ -10,14 +10,12 @@ use kailash_core::{
 };
 
 use super::{
+    dead_letter_writer::{DeadLetterWriter, LetterRoom},
     error_handling::{ErrorHandler, item_retry_delay},
     scope::FlowScope,
 };
 use crate::{
-    flow::{
-        links::{replica_order::OrderTicket, routed_links::LinkSender},
-        storage::dead_letters::{DeadLetterWriter, LetterRoom},
-    },
+    flow::links::{replica_order::OrderTicket, routed_links::LinkSender},
     run::jitter,
 };
 

@@ -27,6 +27,7 @@ use crate::{
             routed_links::{LinkSender, RoutedLink, RoutedProducer},
         },
         nodes::{
+            dead_letter_writer::DeadLetterWriter,
             error_handling::ErrorHandler,
             handover::{Handover, ParkedBody},
             inbox::{Inbox, InputLink},
@@ -38,7 +39,6 @@ use crate::{
             upstream::{FlowProbes, Inlet, ReplicaProbe, ReplicaProgress, SenderLag, UpstreamView},
         },
         storage::{
-            dead_letters::DeadLetterWriter,
             dedup::Deduplicator,
             durable::{
                 CheckpointStore, CheckpointWriter, Delivery, ItemFilter, LedgerReplica, LedgerSource,

@@ -5,12 +5,14 @@ use std::collections::HashMap;
 use kailash_core::{Path, Result, Text, Value, node::is_runtime_entry};
 
 use crate::{
-    flow::storage::{
-        dead_letters::is_dead_letter_key,
-        durable::SavedState,
-        layout::{NodeLayout, path_of},
-        partition_key::PartitionRule,
-        shape::refusal,
+    flow::{
+        nodes::dead_letter_writer::is_dead_letter_key,
+        storage::{
+            durable::SavedState,
+            layout::{NodeLayout, path_of},
+            partition_key::PartitionRule,
+            shape::refusal,
+        },
     },
     plan::FlowMember,
 };

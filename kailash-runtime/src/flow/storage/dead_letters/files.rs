@@ -14,7 +14,7 @@ use super::create_parent;
 /// Creates or replaces `files` in `folder`, each by its name. Each appears whole or not at all, also after a crash.
 ///
 /// Until then their names end with `suffix`, which no other writer of the same files may use meanwhile.
-pub(super) fn write_all(folder: &Path, files: &[(String, Bytes)], suffix: &str) -> Result<()> {
+pub(in crate::flow) fn write_all(folder: &Path, files: &[(String, Bytes)], suffix: &str) -> Result<()> {
     let temporary: Vec<PathBuf> =
         files.iter().map(|(name, _)| folder.join(format!("{name}.{suffix}"))).collect();
     let Some(first) = temporary.first() else { return Ok(()) };

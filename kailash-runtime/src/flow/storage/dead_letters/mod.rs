@@ -9,9 +9,8 @@
 //! Each letter is a file, so other processes can list, edit and send letters again without a lock, also while the flow
 //! is stopped.
 
-mod files;
+pub(in crate::flow) mod files;
 mod moving;
-mod writer;
 
 use std::{
     fs, io,
@@ -26,15 +25,12 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize};
 
-pub(in crate::flow) use self::{
-    moving::{LetterBatch, stage_renamings},
-    writer::{DeadLetterWriter, LetterRoom, is_dead_letter_key},
-};
+pub(in crate::flow) use self::moving::{LetterBatch, stage_renamings};
 use super::{codec, durable::hash_of};
 use crate::journal::StoredError;
 
-const FORMAT: FormatVersion = FormatVersion::new(1, 0);
-const RESEND_FOLDER: &str = "resend";
+pub(in crate::flow) const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+pub(in crate::flow) const RESEND_FOLDER: &str = "resend";
 const ENDED_FOLDER: &str = "ended";
 /// The number of hexadecimal digits in an id.
 const ID_DIGITS: usize = 16;
@@ -61,27 +57,27 @@ pub struct FailedItem {
 
 /// The content of a letter's file.
 #[derive(Serialize, Deserialize)]
-struct StoredLetter {
-    format: FormatVersion,
-    node: Text,
-    replica: usize,
+pub(in crate::flow) struct StoredLetter {
+    pub(in crate::flow) format: FormatVersion,
+    pub(in crate::flow) node: Text,
+    pub(in crate::flow) replica: usize,
     /// The input at which the item arrived, or `None` for the map of a join. That of a source has no name.
-    input: Option<Text>,
-    metadata: codec::ItemMetadata<Map>,
-    item: Value,
-    error: StoredError,
-    failed_at: Timestamp,
+    pub(in crate::flow) input: Option<Text>,
+    pub(in crate::flow) metadata: codec::ItemMetadata<Map>,
+    pub(in crate::flow) item: Value,
+    pub(in crate::flow) error: StoredError,
+    pub(in crate::flow) failed_at: Timestamp,
 }
 
 impl StoredLetter {
-    fn read(path: &Path) -> Result<Self> {
+    pub(in crate::flow) fn read(path: &Path) -> Result<Self> {
         let bytes = fs::read(path).map_err(|error| Error::io(path, error))?;
         let letter: Self =
             codec::decode(&mut &bytes[..]).map_err(|error| error.at(path.display().to_string()))?;
         FORMAT.check(letter.format).map(|()| letter)
     }
 
-    fn encode(&self) -> Result<Bytes> {
+    pub(in crate::flow) fn encode(&self) -> Result<Bytes> {
         let mut bytes = Vec::new();
         codec::check_depth(&self.item)?;
         codec::encode(&mut bytes, self)?;
@@ -107,7 +103,7 @@ fn create_parent(path: &Path) -> Result<()> {
 }
 
 /// Returns the entries of `folder`, or none if it does not exist.
-fn entries(folder: &Path) -> Result<Vec<fs::DirEntry>> {
+pub(in crate::flow) fn entries(folder: &Path) -> Result<Vec<fs::DirEntry>> {
     match fs::read_dir(folder).and_then(Iterator::collect) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         entries => entries.map_err(|error| Error::io(folder, error)),
@@ -119,7 +115,7 @@ fn is_id(name: &str) -> bool {
 }
 
 /// Returns the letters in the `folder` of a node.
-fn letter_files(folder: &Path) -> Result<Vec<fs::DirEntry>> {
+pub(in crate::flow) fn letter_files(folder: &Path) -> Result<Vec<fs::DirEntry>> {
     let mut files = entries(folder)?;
     files.retain(|file| file.file_name().to_str().is_some_and(is_id));
     Ok(files)
@@ -132,7 +128,7 @@ impl DeadLetters {
         Self(folder.join("dead-letters"))
     }
 
-    fn node_folder(&self, node: &str) -> PathBuf {
+    pub(in crate::flow) fn node_folder(&self, node: &str) -> PathBuf {
         self.0.join(hash_of(node))
     }
 

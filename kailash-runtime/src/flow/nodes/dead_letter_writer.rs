@@ -22,18 +22,16 @@ use kailash_core::{
 };
 use tokio::time::Instant;
 
-use super::{FORMAT, RESEND_FOLDER, StoredLetter, entries, files, letter_files};
+use super::{
+    node_task::{NodeTask, deferred},
+    scope::{FlowPhase, FlowScope},
+    stats::NodeCounters,
+};
 use crate::{
-    flow::{
-        nodes::{
-            node_task::{NodeTask, deferred},
-            scope::{FlowPhase, FlowScope},
-            stats::NodeCounters,
-        },
-        storage::{
-            codec,
-            durable::{CheckpointWriter, LedgerIndex, hash_of},
-        },
+    flow::storage::{
+        codec,
+        dead_letters::{FORMAT, RESEND_FOLDER, StoredLetter, entries, files, letter_files},
+        durable::{CheckpointWriter, LedgerIndex, hash_of},
     },
     task::{blocking, next_tick},
 };
