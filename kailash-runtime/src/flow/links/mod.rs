@@ -3,8 +3,11 @@
 pub(super) mod batch_sizer;
 pub(super) mod cycle_termination;
 pub(super) mod delivery;
+pub(super) mod extent;
 pub(super) mod lag;
+pub(super) mod lifecycle;
 pub(super) mod link_gauge;
+pub(super) mod local_end;
 pub(super) mod memory_link;
 pub(super) mod memory_receiver;
 pub(super) mod partitioning;

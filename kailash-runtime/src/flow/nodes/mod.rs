@@ -21,6 +21,7 @@ pub(super) mod node_task;
 mod open_batch;
 pub(super) mod outbox;
 pub(super) mod pure_loop;
+pub(super) mod purpose;
 mod recent_items;
 pub(super) mod reload;
 pub(super) mod replay_gate;

@@ -109,7 +109,7 @@ impl NodeTask {
             if let Some(batch) = self.next_resent().await? {
                 return Ok(Poll::Ready(Some(batch)));
             }
-            if !self.inbox.drains_on_stop() && *self.flow.phase.borrow() != FlowPhase::Running {
+            if !self.inbox.drains_on_stop() && self.flow.lifecycle.phase() != FlowPhase::Running {
                 self.inbox.pause();
             }
             let mut batch = match self.inbox.try_recv(limit).await? {

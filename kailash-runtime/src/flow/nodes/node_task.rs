@@ -33,6 +33,7 @@ use super::{
     inbox::Inbox,
     outbox::Outbox,
     pure_loop::{is_quick_and_pure, run_pure},
+    purpose::Purpose,
     row::{RowLink, Seat},
     scope::{FlowPhase, FlowScope},
     thread_placement::CallCost,
@@ -106,7 +107,7 @@ impl NodeTask {
             () = flow.wait_for_phase(FlowPhase::Cancelled) => Err(cancelled()),
             result = run_to_end(&node) => result,
             () = is_cut_off => {
-                flow.is_resumable.store(true, Relaxed);
+                flow.lifecycle.mark_resumable();
                 Ok(Outputs::default())
             }
         };
@@ -120,12 +121,12 @@ impl NodeTask {
         // Only a new start of the flow brings a node back that has ended.
         self.inbox.reload.set_allowed(false);
         if result.as_ref().is_err_and(|error| error.kind() != ErrorKind::Cancelled) {
-            flow.advance_to(FlowPhase::Cancelled);
+            flow.lifecycle.advance_to(FlowPhase::Cancelled);
         }
         for link in self.inbox.durable_links() {
             link.close().await;
         }
-        if let Some(checkpoints) = self.checkpoints.as_ref().filter(|_| flow.drain.is_some()) {
+        if let Some(checkpoints) = self.checkpoints.as_ref().filter(|_| flow.purpose.drain().is_some()) {
             checkpoints.ledger().index().close();
         }
         // A node that has failed stays starting, so that its flow never looks ready before it reports that failure.
@@ -142,7 +143,7 @@ impl NodeTask {
 
     /// Gives an open source that this version has never pulled back to the previous one, which may have to run again.
     fn return_unused_source(&mut self) {
-        let is_wanted = self.flow.handover.keeps_open(&self.plan.id) || self.flow.drain.is_some();
+        let is_wanted = self.flow.handover.keeps_open(&self.plan.id) || self.flow.purpose.drain().is_some();
         let Some(body) = self.parked.take_if(|body| matches!(body, ParkedBody::Source(..)) && !is_wanted)
         else {
             return;
@@ -181,14 +182,14 @@ impl NodeTask {
             self.errors.counters.set_aside.get_or_init(|| report);
         }
 
-        if self.flow.has_ended {
-            return Ok(Some(Outputs::default()));
-        }
-        let drain = self.flow.drain.clone();
-        if drain.as_ref().is_some_and(|drain| !drain.runs(&self.plan.id)) {
-            self.flow.is_resumable.store(true, Relaxed);
-            return Ok(Some(Outputs::default()));
-        }
+        let is_draining = match &self.flow.purpose {
+            Purpose::Serve => return Ok(Some(Outputs::default())),
+            Purpose::Drain(drain) if !drain.plan.runs(&self.plan.id) => {
+                self.flow.lifecycle.mark_resumable();
+                return Ok(Some(Outputs::default()));
+            }
+            purpose => purpose.drain().is_some(),
+        };
 
         if let Some(outputs) =
             self.checkpoints.as_mut().map(CheckpointWriter::take_final_outputs).transpose()?.flatten()
@@ -198,15 +199,13 @@ impl NodeTask {
             self.mark_started();
             // Keep draining the inputs, because their producers also feed other nodes.
             self.inbox.pause();
-            while drain.is_none()
-                && !self.plan.ports.is_empty()
-                && self.recv(MAX_BATCH_ITEMS).await?.is_some()
-            {}
+            while !is_draining && !self.plan.ports.is_empty() && self.recv(MAX_BATCH_ITEMS).await?.is_some() {
+            }
             return Ok(Some(outputs));
         }
 
         // The setup steps of a version have run before its drain.
-        if drain.is_none() {
+        if !is_draining {
             self.flow.wait_for_setup(self.plan.setup_step).await;
         }
         Ok(None)
@@ -219,7 +218,7 @@ impl NodeTask {
         }
         let exit = match exit {
             Err(error) if error.code() == DEFERRED_CODE => {
-                self.flow.is_resumable.store(true, Relaxed);
+                self.flow.lifecycle.mark_resumable();
                 return Ok(Outputs::default());
             }
             exit => exit?,
@@ -231,7 +230,7 @@ impl NodeTask {
         match exit {
             NodeExit::Finished(outputs) => Ok(outputs),
             NodeExit::Paused(outputs) => {
-                self.flow.is_resumable.store(true, Relaxed);
+                self.flow.lifecycle.mark_resumable();
                 Ok(outputs)
             }
         }
@@ -279,7 +278,7 @@ impl NodeTask {
 
     /// Whether the flow is running and no reload is pending.
     pub(in crate::flow) fn should_continue(&self) -> bool {
-        *self.flow.phase.borrow() == FlowPhase::Running && !self.inbox.reload.is_pending()
+        self.flow.lifecycle.phase() == FlowPhase::Running && !self.inbox.reload.is_pending()
     }
 }
 
@@ -324,7 +323,7 @@ const CUT_OFF_INTERVAL: Duration = Duration::from_millis(100);
 /// Waits until the flow stops while the node at `index` has lost its peer, and would only wait for a timeout. It never
 /// returns for a node that would lose items by giving up: one with a link in memory, or a source that has connected.
 async fn wait_until_cut_off(flow: &FlowScope, index: usize, has_only_durable_links: bool) {
-    if flow.plan.members[index].has_peer && flow.drain.is_none() {
+    if flow.plan.members[index].has_peer && flow.purpose.drain().is_none() {
         flow.wait_for_phase(FlowPhase::Stopping).await;
         loop {
             tokio::time::sleep(CUT_OFF_INTERVAL).await;

@@ -123,7 +123,7 @@ impl NodeTask {
         loop {
             // Register before checking, so that no notification is lost.
             let changed = seat.changed.notified();
-            if !seat.is_open.load(Relaxed) || *self.flow.phase.borrow() != FlowPhase::Running {
+            if !seat.is_open.load(Relaxed) || self.flow.lifecycle.phase() != FlowPhase::Running {
                 return None;
             }
             if let Ok(follower) = seat.node.get()?.upgrade()?.try_lock_owned()

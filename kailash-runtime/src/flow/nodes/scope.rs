@@ -1,12 +1,9 @@
-//! [`FlowScope`]: the state that all nodes of a flow share, including its lifecycle phase.
+//! [`FlowScope`]: the state that all nodes of a flow share.
 
 use std::{
     collections::BTreeMap,
     path::PathBuf,
-    sync::{
-        Arc, Mutex, Weak,
-        atomic::{AtomicBool, AtomicI64, Ordering::SeqCst},
-    },
+    sync::{Arc, Mutex, Weak, atomic::AtomicI64},
 };
 
 use kailash_core::{
@@ -19,12 +16,12 @@ use kailash_core::{
 use tokio::{runtime::Handle, sync::watch};
 
 use super::{
-    handover::Handover, inbox::DurableOrigin, item_hold::ItemHold, outbox::ItemObserver,
-    replay_gate::ReplayWiring, stats::NodeCounters,
+    handover::Handover, inbox::DurableOrigin, item_hold::ItemHold, purpose::Purpose, stats::NodeCounters,
 };
+pub(in crate::flow) use crate::flow::links::lifecycle::FlowPhase;
 use crate::{
     flow::{
-        operations::change::DrainPlan,
+        links::{extent::Extent, lifecycle::Lifecycle, local_end::LocalEnd},
         storage::{dead_letters::DeadLetters, durable::FlowCommits, layout::FlowLayout},
     },
     plan::{FlowLink, FlowPlan},
@@ -34,19 +31,12 @@ use crate::{
 /// How long the state of a node that may be moving stays in memory. The target has started by then.
 const FREE_DELAY: std::time::Duration = std::time::Duration::from_millis(200);
 
-/// The lifecycle phase of a flow.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::flow) enum FlowPhase {
-    Running,
-    /// Sources emit no new items, and the items in flight are drained.
-    Stopping,
-    /// All work in progress is abandoned.
-    Cancelled,
-}
-
 /// The state that the nodes of a flow share.
 pub(in crate::flow) struct FlowScope {
     pub(in crate::flow) id: RunId,
+    pub(in crate::flow) extent: Extent,
+    pub(in crate::flow) purpose: Purpose,
+    pub(in crate::flow) lifecycle: Arc<Lifecycle>,
     /// The id that persists across processes and restarts, if the flow has durable links.
     pub(in crate::flow) durable_id: Option<RunId>,
     /// The origin of the last item from each durable link, by the node number in the call key.
@@ -63,36 +53,17 @@ pub(in crate::flow) struct FlowScope {
     pub(in crate::flow) handover: Arc<Handover>,
     /// What the previous version has left, for as long as that may run again.
     pub(in crate::flow) predecessor: Weak<Handover>,
-    /// Set if the flow has started only to drain some of its links, and whether that drain has been given up.
-    pub(in crate::flow) drain: Option<Arc<DrainPlan>>,
-    pub(in crate::flow) is_drain_over: Arc<AtomicBool>,
     /// The names of all replicas of all nodes.
     pub(in crate::flow) names: Box<[Text]>,
     /// The fingerprint of the workflow.
     pub(in crate::flow) fingerprint: Text,
     /// For each node, whether it runs in this process.
     pub(in crate::flow) is_local: Box<[bool]>,
-    /// Whether the flow has already ended and runs only to serve its links to other processes.
-    pub(in crate::flow) has_ended: bool,
-    /// Whether the local nodes start and stop independently of the others.
-    pub(in crate::flow) is_standalone: bool,
-    /// Whether the local nodes may move to another host.
-    pub(in crate::flow) is_movable: bool,
-    /// Whether this is a test, a replay or a recording. Its sources ask no peer to keep items for a later start.
-    pub(in crate::flow) is_trial: bool,
     /// `None` for a flow without a folder.
     pub(in crate::flow) hold: Option<ItemHold>,
     pub(in crate::flow) dead_letters: Option<DeadLetters>,
-    /// Set in a test, which also keeps all nodes on its executor.
-    pub(in crate::flow) observer: Option<Arc<ItemObserver>>,
-    pub(in crate::flow) replay: Option<Arc<ReplayWiring>>,
     pub(in crate::flow) finished_setup_steps: watch::Sender<usize>,
     pub(in crate::flow) clock: Arc<dyn Clock>,
-    pub(in crate::flow) phase: watch::Sender<FlowPhase>,
-    /// Whether the phase is `Cancelled`. Each item asks that several times, which the lock of `phase` would make slow.
-    pub(in crate::flow) is_cancelled: AtomicBool,
-    /// Whether any node has work left for the next start.
-    pub(in crate::flow) is_resumable: AtomicBool,
     /// The origin, in microseconds, up to which items have no age: that of the youngest dead letter that was sent again, or
     /// the time at which this version has replaced another. What such items have waited says nothing about this version,
     /// and would fail the gates of its rollout.
@@ -130,33 +101,12 @@ impl FlowScope {
 
     /// Drops the state of a node that has stopped. Freeing a large one takes long, so a move does not wait for that.
     pub(super) fn free_later(&self, state: impl Send + 'static) {
-        if self.is_movable {
+        if let Extent::Movable(_) = self.extent {
             self.tokio.spawn(async move {
                 tokio::time::sleep(FREE_DELAY).await;
                 tokio::task::spawn_blocking(move || drop(state));
             });
         }
-    }
-
-    /// Advances to `phase`, unless the flow is already in a later phase.
-    pub(in crate::flow) fn advance_to(&self, phase: FlowPhase) {
-        self.is_cancelled.fetch_or(phase == FlowPhase::Cancelled, SeqCst);
-        self.phase.send_if_modified(|current| {
-            let is_later = *current < phase;
-            *current = phase.max(*current);
-            is_later
-        });
-        if let Some(commits) = &self.commits {
-            commits.begin_stop();
-        }
-    }
-
-    /// Waits until a standalone part stops while remote nodes may keep running. Never returns for any other flow.
-    pub(in crate::flow) async fn standalone_stopping(&self) {
-        if !self.is_standalone {
-            std::future::pending::<()>().await;
-        }
-        self.wait_for_phase(FlowPhase::Stopping).await;
     }
 
     /// Waits until the setup steps before `step` have ended, or all of them for any other node.
@@ -168,8 +118,18 @@ impl FlowScope {
 
     /// Waits until the flow has reached `phase`.
     pub(in crate::flow) async fn wait_for_phase(&self, phase: FlowPhase) {
-        // This cannot fail, because `self` owns the sender.
-        drop(self.phase.subscribe().wait_for(|current| *current >= phase).await);
+        self.lifecycle.wait_for_phase(phase).await;
+    }
+
+    /// Returns what the links to other processes know of this one.
+    pub(in crate::flow) fn local_end(&self) -> LocalEnd {
+        LocalEnd {
+            id: self.id,
+            fingerprint: self.fingerprint.clone(),
+            extent: self.extent.clone(),
+            lifecycle: Arc::clone(&self.lifecycle),
+            clock: Arc::clone(&self.clock),
+        }
     }
 }
 
@@ -196,7 +156,7 @@ impl RunScope for FlowScope {
     }
 
     fn is_cancelled(&self) -> bool {
-        self.is_cancelled.load(SeqCst)
+        self.lifecycle.is_cancelled()
     }
 
     fn clock(&self) -> &dyn Clock {

@@ -222,7 +222,7 @@ impl NodeTask {
                 errors: &self.errors,
                 idle: is_idle.then(|| (Arc::clone(&self.flow), Arc::clone(&self.inbox.reload))),
                 letter_poll,
-                is_trial: self.flow.is_trial,
+                is_trial: self.flow.purpose.is_trial(),
                 has_whole_history: self.flow.layout.nodes[self.node_index].has_whole_history,
             };
             let progress = match catch_panic(source.pull(&self.cx, &mut out)).await {

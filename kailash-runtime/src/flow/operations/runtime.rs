@@ -4,7 +4,6 @@ mod folder;
 mod launch;
 
 use std::{
-    collections::HashSet,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -21,13 +20,16 @@ use kailash_core::{
 use tokio::sync::mpsc::UnboundedSender;
 
 pub(in crate::flow) use self::launch::Launch;
-use super::change::DrainPlan;
 use crate::{
     flow::{
-        links::remote::PeerConnector,
+        links::{
+            extent::{Extent, PartNodes},
+            remote::PeerConnector,
+        },
         nodes::{
             handover::Handover,
             outbox::ItemObserver,
+            purpose::{Drain, DrainPlan, Purpose, TestHooks},
             replay_gate::{LinkGate, ReplayWiring},
             scope::FlowPhase,
         },
@@ -68,17 +70,14 @@ pub struct FlowRuntime {
     commit_settings: Option<CommitSettings>,
     /// Whether the ledgers stay on disk after the flow has ended.
     retains_ledgers: bool,
-    /// Whether the flow ended before this start.
-    has_ended: bool,
-    part: Option<LocalPart>,
+    extent: Extent,
+    /// Connects a part to the other nodes.
+    peers: Option<Arc<dyn PeerConnector>>,
+    purpose: Purpose,
     dead_letters: Option<DeadLetters>,
-    test_hooks: Option<(Arc<BodyInterceptor>, Arc<ItemObserver>)>,
-    replay: Option<Arc<ReplayWiring>>,
     before_start: Option<Arc<StartHook>>,
     /// What the version of the flow that this runtime succeeds has left in memory.
     predecessor: Option<Arc<Handover>>,
-    /// Set if the flow starts only to drain some of its links.
-    drain: Option<Arc<DrainPlan>>,
 }
 
 type StartHook = dyn Fn(&FlowControl) -> Result<()> + Send + Sync;
@@ -96,17 +95,6 @@ impl Clock for ExecutorClock {
     }
 }
 
-/// The nodes that run in this process, and the connector to the other nodes.
-#[derive(Clone)]
-struct LocalPart {
-    /// In the given order, which is part of the name of a standalone part's folder.
-    nodes: Arc<[Text]>,
-    ids: Arc<HashSet<Text>>,
-    peers: Arc<dyn PeerConnector>,
-    /// Whether these nodes start and stop independently of the others.
-    is_standalone: bool,
-}
-
 impl FlowRuntime {
     /// Creates a runtime with the services of a host.
     #[must_use]
@@ -117,14 +105,12 @@ impl FlowRuntime {
             folder: None,
             commit_settings: Some(CommitSettings::default()),
             retains_ledgers: false,
-            has_ended: false,
-            part: None,
+            extent: Extent::Whole,
+            peers: None,
+            purpose: Purpose::Live,
             dead_letters: None,
-            test_hooks: None,
-            replay: None,
             before_start: None,
             predecessor: None,
-            drain: None,
         }
     }
 
@@ -137,7 +123,7 @@ impl FlowRuntime {
         bodies: Arc<BodyInterceptor>,
         observer: Arc<ItemObserver>,
     ) -> Self {
-        Self { clock, test_hooks: Some((bodies, observer)), ..Self::new(services) }
+        Self { clock, purpose: Purpose::Test(TestHooks { bodies, observer }), ..Self::new(services) }
     }
 
     /// Replaces the clock. Not a stable interface.
@@ -152,14 +138,18 @@ impl FlowRuntime {
     #[doc(hidden)]
     #[must_use]
     pub fn replaying(mut self, stand_ins: Vec<Text>, gates: UnboundedSender<LinkGate>) -> Self {
-        self.replay = Some(Arc::new(ReplayWiring { stand_ins, gates }));
+        if let Some(hooks) = self.purpose.test_hooks() {
+            self.purpose = Purpose::Replay(hooks.clone(), Arc::new(ReplayWiring { stand_ins, gates }));
+        }
         self
     }
 
-    /// Calls `hook` before any node runs, so that the taps of a recording miss no item. Not a stable interface.
+    /// Starts the flow for a recording, and calls `hook` before any node runs, so that its taps miss no item. Not a stable
+    /// interface.
     #[doc(hidden)]
     #[must_use]
     pub fn before_start(mut self, hook: impl Fn(&FlowControl) -> Result<()> + Send + Sync + 'static) -> Self {
+        self.purpose = Purpose::Record;
         self.before_start = Some(Arc::new(hook));
         self
     }
@@ -201,7 +191,7 @@ impl FlowRuntime {
     /// Marks the flow as already ended. Its nodes do not run, but other processes can still read its durable links.
     #[must_use]
     pub fn already_ended(mut self) -> Self {
-        self.has_ended = true;
+        self.purpose = Purpose::Serve;
         self.retain_ledgers()
     }
 
@@ -210,9 +200,8 @@ impl FlowRuntime {
     /// [`FlowControl::serve`].
     #[must_use]
     pub fn only(mut self, nodes: impl IntoIterator<Item = Text>, peers: Arc<dyn PeerConnector>) -> Self {
-        let nodes: Arc<[Text]> = nodes.into_iter().collect();
-        let ids = Arc::new(nodes.iter().cloned().collect());
-        self.part = Some(LocalPart { nodes, ids, peers, is_standalone: false });
+        self.extent = Extent::Joined(PartNodes::new(nodes));
+        self.peers = Some(peers);
         self
     }
 
@@ -225,10 +214,16 @@ impl FlowRuntime {
     /// Call this after [`only`](Self::only). Otherwise it is the same as [`retain_ledgers`](Self::retain_ledgers).
     #[must_use]
     pub fn standalone(mut self) -> Self {
-        if let Some(part) = &mut self.part {
-            part.is_standalone = true;
+        if let Extent::Joined(nodes) = self.extent {
+            self.extent = Extent::Standalone(nodes);
         }
         self.retain_ledgers()
+    }
+
+    /// Runs only `nodes`, as a standalone part that may move to another host.
+    pub(super) fn movable(self, nodes: &[Text], peers: Arc<dyn PeerConnector>) -> Self {
+        let extent = Extent::Movable(PartNodes::new(nodes.iter().cloned()));
+        Self { extent, peers: Some(peers), ..self.retain_ledgers() }
     }
 
     /// Returns, for each node of `workflow`, the index of the first node on its cycle, or its own index if it is on
@@ -282,7 +277,7 @@ impl FlowRuntime {
         params: &Params,
     ) -> Result<bool, Issues> {
         let plan = self.plan(workflow, params)?;
-        if !flow.scope.plan.is_replaceable_by(&plan) || *flow.scope.phase.borrow() != FlowPhase::Running {
+        if !flow.scope.plan.is_replaceable_by(&plan) || flow.scope.lifecycle.phase() != FlowPhase::Running {
             return Ok(false);
         }
         if !flow.reloaders.iter().all(|node| node.can_reload(&plan.members[node.node_index])) {
@@ -361,36 +356,31 @@ impl FlowRuntime {
         self.clock.now()
     }
 
-    /// Lets the flow start only for `drain`.
-    pub(super) fn draining(mut self, drain: DrainPlan) -> Self {
-        self.drain = Some(Arc::new(drain));
+    /// Lets the flow start only to drain what `plan` names.
+    pub(super) fn draining(mut self, plan: DrainPlan) -> Self {
+        self.purpose = Purpose::Drain(Arc::new(Drain { plan, is_over: Arc::default() }));
         self.before_start = None;
         self.retain_ledgers()
     }
 
     #[cfg(feature = "isolated")]
     pub(super) fn drain_plan(&self) -> Option<&DrainPlan> {
-        self.drain.as_deref()
+        self.purpose.drain().map(|drain| &drain.plan)
     }
 
     pub(in crate::flow) fn is_standalone(&self) -> bool {
-        self.part.as_ref().is_some_and(|part| part.is_standalone)
+        self.extent.is_standalone()
     }
 
     pub(super) fn environment(&self) -> FlowEnvironment<'_> {
-        let interceptor = self.test_hooks.as_ref().map(|(bodies, _)| &**bodies);
-        let stand_ins = self.replay.as_ref().map(|replay| &*replay.stand_ins);
-        let has_storage = self.folder.is_some() || self.replay.is_some();
+        let interceptor = self.purpose.test_hooks().map(|hooks| &*hooks.bodies);
+        let stand_ins = self.purpose.replay().map(|replay| &*replay.stand_ins);
+        let has_storage = self.folder.is_some() || stand_ins.is_some();
         FlowEnvironment { services: &self.services, has_storage, interceptor, stand_ins }
     }
 
-    /// Whether `node` runs in this process.
-    fn is_local(&self, node: &Text) -> bool {
-        self.part.as_ref().is_none_or(|part| part.ids.contains(node))
-    }
-
     pub(in crate::flow) fn plan(&self, workflow: &Workflow, params: &Params) -> Result<FlowPlan, Issues> {
-        FlowPlan::new(workflow, self.environment(), params, |node| self.is_local(node))
+        FlowPlan::new(workflow, self.environment(), params, |node| self.extent.contains(node))
     }
 
     /// Plans only the nodes and links of `workflow`, as those of a flow that has a folder.

@@ -77,8 +77,8 @@ impl Flow {
     pub async fn wait(mut self) -> Result<Map> {
         let scope = Arc::clone(&self.control.scope);
         let results = self.join_nodes().await?;
-        let is_resumable = scope.is_resumable.load(Relaxed);
-        if scope.is_standalone && is_resumable {
+        let is_resumable = scope.lifecycle.is_resumable();
+        if scope.extent.is_standalone() && is_resumable {
             let drained = join_all(self.control.servers.values().map(LinkServer::drain));
             tokio::select! {
                 _ = drained => {}
@@ -169,9 +169,9 @@ pub struct FlowControl {
 impl FlowControl {
     /// Stops the sources. The flow ends after the items in flight have arrived.
     pub fn stop(&self) {
-        self.scope.advance_to(FlowPhase::Stopping);
-        if self.scope.drain.is_some() {
-            self.scope.is_drain_over.store(true, Relaxed);
+        self.scope.lifecycle.advance_to(FlowPhase::Stopping);
+        if let Some(drain) = self.scope.purpose.drain() {
+            drain.is_over.store(true, Relaxed);
             self.reloaders.iter().for_each(NodeReloader::wake);
         }
     }
@@ -185,7 +185,7 @@ impl FlowControl {
     /// Abandons all work in progress. A node that computes continues until it calls
     /// [`Context::check`](kailash_core::node::Context::check).
     pub fn cancel(&self) {
-        self.scope.advance_to(FlowPhase::Cancelled);
+        self.scope.lifecycle.advance_to(FlowPhase::Cancelled);
     }
 
     /// Stops serving links to other processes. The ledgers can then be reopened.
@@ -199,8 +199,7 @@ impl FlowControl {
     /// Whether all local nodes have finished, so that no work remains for another start.
     #[must_use]
     pub fn has_ended(&self) -> bool {
-        self.counters.iter().all(|(_, counters)| counters.has_ended())
-            && !self.scope.is_resumable.load(Relaxed)
+        self.counters.iter().all(|(_, counters)| counters.has_ended()) && !self.scope.lifecycle.is_resumable()
     }
 
     /// Returns a local node that would lose or repeat data if it were stopped and started again, because it has state
@@ -311,9 +310,10 @@ impl FlowControl {
     /// # Errors
     /// The reason for the disconnect; kind `Cancelled` if the flow was cancelled.
     pub async fn serve(&self, transport: Box<dyn LinkTransport>) -> Result<()> {
+        let local = self.scope.local_end();
         tokio::select! {
             () = when_woken(self.scope.wait_for_phase(FlowPhase::Cancelled)) => Err(cancelled()),
-            served = serve(&self.servers, &self.scope, transport) => served,
+            served = serve(&self.servers, &local, transport) => served,
         }
     }
 }

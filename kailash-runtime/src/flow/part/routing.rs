@@ -41,7 +41,7 @@ fn selector_of(flow: &FlowScope, link: &FlowLink) -> Option<Selector> {
     let consumer = &flow.plan.members[link.to];
     let is_local = flow.is_local[link.from] && flow.is_local[link.to];
     // A replay decides by itself which items pass a link. A node with `distinct` counts duplicates among all items.
-    let needs_all_items = flow.replay.is_some() || consumer.flow.distinct.is_some();
+    let needs_all_items = flow.purpose.replay().is_some() || consumer.flow.distinct.is_some();
     let has_plain_inbox = consumer.replicas == 1 && consumer.cycle.is_none();
     if is_local && has_plain_inbox && !needs_all_items { consumer.selector() } else { None }
 }

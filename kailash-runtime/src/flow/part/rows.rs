@@ -13,7 +13,7 @@ use crate::{
 /// Gives each of the local `nodes` its follower, if it has one.
 pub(super) fn connect_rows(flow: &FlowScope, nodes: &mut [NodeTask]) {
     // A replay decides at each link when its items pass.
-    if flow.replay.is_some() {
+    if flow.purpose.replay().is_some() {
         return;
     }
 

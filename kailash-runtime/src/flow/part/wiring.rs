@@ -230,7 +230,9 @@ impl FlowWiring {
             inbox.cycle = cycle_member;
             inbox.progress = progress;
             inbox.ticket = ticket.clone();
-            inbox.is_drain_over = Arc::clone(&flow.is_drain_over);
+            if let Some(drain) = flow.purpose.drain() {
+                inbox.is_drain_over = Arc::clone(&drain.is_over);
+            }
             reloads.push(Arc::clone(&inbox.reload));
             mailboxes.push(Arc::clone(&inbox.mailbox));
 
@@ -251,8 +253,8 @@ impl FlowWiring {
                     inbox.durable_links().filter_map(|link| link.early_source()).collect();
             }
             outbox.split_outputs.clone_from(&plan.split_outputs);
-            outbox.observer.clone_from(&flow.observer);
-            if flow.replay.is_some() {
+            outbox.observer = flow.purpose.test_hooks().map(|hooks| Arc::clone(&hooks.observer));
+            if flow.purpose.replay().is_some() {
                 outbox.next_id |= REPLAY_ID_BIT;
             }
             let upstream = Arc::new(UpstreamView::new(probes, index, replica));
@@ -267,7 +269,7 @@ impl FlowWiring {
                 outbox,
                 errors: Arc::clone(errors),
                 calls: 0,
-                cost: (plan.is_bounded() && flow.observer.is_none()).then(Arc::default),
+                cost: (plan.is_bounded() && flow.purpose.test_hooks().is_none()).then(Arc::default),
                 checkpoints,
                 dedup: dedup.clone(),
                 parked,
@@ -295,7 +297,7 @@ impl FlowWiring {
         let cycle = flow.plan.members[link.from]
             .cycle
             .filter(|index| flow.plan.members[link.to].cycle == Some(*index));
-        let replay = flow.replay.as_ref().filter(|_| cycle.is_none());
+        let replay = flow.purpose.replay().filter(|_| cycle.is_none());
         let settings = if replay.is_some() { Link::default() } else { link.link };
         let queue = MemoryLink::new(settings, cycle.is_some(), &wakeup);
         let entry = replay.map_or_else(
@@ -440,7 +442,7 @@ impl FlowWiring {
                         subscription.route(selector, &flow.counters[link.from].routing);
                     }
                     subscription.is_drained =
-                        flow.drain.as_ref().is_some_and(|drain| drain.reads(&layout.to, &feed.id));
+                        flow.purpose.drain().is_some_and(|drain| drain.plan.reads(&layout.to, &feed.id));
                     subscription
                 });
             }
@@ -489,7 +491,7 @@ impl FlowWiring {
                     LedgerSubscription::new(feed.id.clone(), (source, offset), (filter, usize::MAX), number);
                 subscription.backlog_rank = Some(backlog.rank);
                 subscription.is_drained =
-                    flow.drain.as_ref().is_some_and(|drain| drain.reads(&backlog.to, &feed.id));
+                    flow.purpose.drain().is_some_and(|drain| drain.plan.reads(&backlog.to, &feed.id));
                 subscription
             });
         }
@@ -506,7 +508,7 @@ impl FlowWiring {
     ) -> Arc<LinkContact> {
         let contact = Arc::<LinkContact>::default();
         self.clients.push(LinkClient {
-            scope: Arc::clone(flow),
+            local: flow.local_end(),
             link: number,
             node: flow.plan.members[link.from].id.clone(),
             destination,

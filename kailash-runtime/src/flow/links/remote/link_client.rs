@@ -1,9 +1,6 @@
 //! The client side of a remote link: it receives items from the upstream process and reconnects after failures.
 
-use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use kailash_core::{
@@ -26,8 +23,7 @@ use super::{
     when_woken,
 };
 use crate::flow::{
-    links::lag::LinkContact,
-    nodes::scope::{FlowPhase, FlowScope},
+    links::{extent::Extent, lag::LinkContact, lifecycle::FlowPhase, local_end::LocalEnd},
     storage::durable::{LedgerReplica, STATE_LOST, state_lost},
 };
 
@@ -45,7 +41,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Receives the items of one link from a remote node.
 pub(in crate::flow) struct LinkClient {
-    pub(in crate::flow) scope: Arc<FlowScope>,
+    pub(in crate::flow) local: LocalEnd,
     /// The number of the link in the plan, and its upstream node.
     pub(in crate::flow) link: u32,
     pub(in crate::flow) node: Text,
@@ -106,12 +102,12 @@ impl LinkClient {
             let error = match ended {
                 Ok(SessionEnd::Finished) => return Ok(()),
                 Ok(SessionEnd::LocalStopped) => break,
-                Ok(SessionEnd::UpstreamStopped) if self.scope.is_standalone => {
+                Ok(SessionEnd::UpstreamStopped) if self.local.extent.is_standalone() => {
                     refused("flow.away", "the upstream flow has stopped")
                 }
                 Ok(SessionEnd::UpstreamStopped) => {
                     // Stop this flow too, so that the downstream node pauses instead of finishing.
-                    self.scope.advance_to(FlowPhase::Stopping);
+                    self.local.lifecycle.advance_to(FlowPhase::Stopping);
                     break;
                 }
                 Err(error) if error.kind() == ErrorKind::Unavailable => error,
@@ -125,10 +121,10 @@ impl LinkClient {
             tokio::select! {
                 () = tokio::time::sleep(delay.unwrap_or(Duration::from_secs(2))) => {}
                 () = rerouted => attempt = 0,
-                () = self.scope.standalone_stopping() => break,
+                () = self.local.standalone_stopping() => break,
             }
         }
-        self.scope.is_resumable.store(true, Relaxed);
+        self.local.lifecycle.mark_resumable();
         // A durable link stays open: its items remain in the ledger for the next start.
         if let LinkDestination::Memory(buffer) = &self.destination {
             buffer.end();
@@ -150,12 +146,12 @@ impl LinkClient {
             |error: std::io::Error| Error::new(ErrorKind::Unavailable, "link.away", error.to_string());
         let transport = tokio::select! {
             transport = peers.reach(&self.node) => transport.map_err(unreachable)?,
-            () = self.scope.standalone_stopping() => return Ok(SessionEnd::LocalStopped),
+            () = self.local.standalone_stopping() => return Ok(SessionEnd::LocalStopped),
         };
         let (reader, mut writer) = split(transport);
         let mut reader = BufReader::new(ReadTimeout::new(reader, IDLE_TIMEOUT));
         let from = self.destination.position(*instance);
-        let flow = self.scope.fingerprint.clone();
+        let flow = self.local.fingerprint.clone();
         let last = match &self.destination {
             LinkDestination::Memory(_) => None,
             LinkDestination::Ledger(replica) => replica.last_record(),
@@ -199,12 +195,12 @@ impl LinkClient {
         let end = tokio::select! {
             end = receiving => end?,
             error = when_woken(acknowledging) => return Err(error),
-            () = when_woken(self.scope.standalone_stopping()) => SessionEnd::LocalStopped,
+            () = when_woken(self.local.standalone_stopping()) => SessionEnd::LocalStopped,
         };
         if let LinkDestination::Memory(buffer) = &self.destination {
             // Acknowledge the received items, so that the next process does not get them again.
             write(&mut writer, &buffer.final_credit(), &[]).await?;
-            if self.scope.is_movable {
+            if matches!(self.local.extent, Extent::Movable(_)) {
                 // That process may connect at once. The server closes the connection when it has read the credit.
                 let closed = async {
                     writer.shutdown().await?;
@@ -233,7 +229,7 @@ impl LinkClient {
                 }
                 (LinkMessage::Heartbeat, _) => {}
                 (LinkMessage::Lag { millis }, _) => {
-                    self.contact.record_lag(self.scope.clock.monotonic(), millis.map(Duration::from_millis));
+                    self.contact.record_lag(self.local.clock.monotonic(), millis.map(Duration::from_millis));
                 }
                 (LinkMessage::End, LinkDestination::Memory(_)) => {
                     self.destination.end();

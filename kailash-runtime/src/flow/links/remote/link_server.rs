@@ -20,8 +20,7 @@ use super::{
     when_woken,
 };
 use crate::flow::{
-    links::{lag::LagMeter, memory_link::LinkConsumer},
-    nodes::scope::FlowScope,
+    links::{lag::LagMeter, local_end::LocalEnd, memory_link::LinkConsumer},
     storage::durable::Ledger,
 };
 
@@ -119,7 +118,7 @@ impl LinkServer {
     /// Serves a client until its connection breaks or a newer connection replaces it.
     async fn serve(
         &self,
-        flow: &FlowScope,
+        flow: &LocalEnd,
         transport: Box<dyn LinkTransport>,
         hello: &ClientHello,
     ) -> Result<()> {
@@ -137,7 +136,7 @@ impl LinkServer {
 
     async fn run_session(
         &self,
-        flow: &FlowScope,
+        flow: &LocalEnd,
         transport: Box<dyn LinkTransport>,
         hello: &ClientHello,
     ) -> Result<()> {
@@ -198,7 +197,7 @@ async fn receive_updates<T: DeserializeOwned>(
 /// The reason for the disconnect.
 pub(in crate::flow) async fn serve(
     links: &BTreeMap<u32, LinkServer>,
-    flow: &FlowScope,
+    flow: &LocalEnd,
     mut transport: Box<dyn LinkTransport>,
 ) -> Result<()> {
     let (hello, _) = read::<ClientHello>(&mut ReadTimeout::new(&mut transport, HELLO_TIMEOUT)).await?;

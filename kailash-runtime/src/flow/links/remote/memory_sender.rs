@@ -18,9 +18,9 @@ use super::{
     link_writer::LinkWriter,
     protocol::{Credit, LinkMessage, ResumePosition},
 };
-use crate::flow::{
-    links::{batch_sizer::MAX_BATCH_ITEMS, lag::SendPosition, memory_link::LinkConsumer},
-    nodes::scope::{FlowPhase, FlowScope},
+use crate::flow::links::{
+    batch_sizer::MAX_BATCH_ITEMS, lag::SendPosition, lifecycle::FlowPhase, local_end::LocalEnd,
+    memory_link::LinkConsumer,
 };
 
 /// Consumes an in-memory link on behalf of a remote node.
@@ -93,7 +93,7 @@ impl MemoryLinkSender {
     /// The error that ended the session.
     pub(super) async fn send(
         &mut self,
-        flow: &FlowScope,
+        flow: &LocalEnd,
         writer: &mut LinkWriter<impl AsyncWrite + Unpin>,
         credits: &mut watch::Receiver<Credit>,
         wakeup: &Notify,
@@ -114,7 +114,7 @@ impl MemoryLinkSender {
             }
             if !has_ended && next == self.end_sequence() && self.link.has_ended() {
                 has_ended = true;
-                let phase = *flow.phase.borrow();
+                let phase = flow.lifecycle.phase();
                 match phase {
                     FlowPhase::Running => writer.send(&LinkMessage::End, &[]).await?,
                     FlowPhase::Stopping => writer.send(&LinkMessage::Stopped, &[]).await?,

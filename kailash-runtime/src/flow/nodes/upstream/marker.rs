@@ -70,7 +70,7 @@ impl Marker {
             }
 
             // The nodes of a flow that stops end too, but their items continue at the next start.
-            self.has_ended = !round.has_open_source && *probes.flow.phase.borrow() == FlowPhase::Running;
+            self.has_ended = !round.has_open_source && probes.flow.lifecycle.phase() == FlowPhase::Running;
             self.cleared_at = self.cleared_at.max(round.follows);
             self.round = None;
             if is_new {

@@ -3,18 +3,17 @@
 //! It is a start of that version which is stopping from its first moment. Only the consumers of those links run, with
 //! the nodes that they feed through links in memory. A node that exits closes its ledger, so its consumers end too.
 
-use std::{collections::HashSet, future::Future, pin::pin, time::Duration};
+use std::{future::Future, pin::pin, time::Duration};
 
-use kailash_core::{Map, Registry, Result, Text, Workflow, validate::Issues, workflow::Params};
-use serde::{Deserialize, Serialize};
+use kailash_core::{Map, Registry, Result, Workflow, validate::Issues, workflow::Params};
 use tokio::time::{Instant, timeout};
 
 use super::{census::StoredCensus, transition::Transition};
 use crate::{
     flow::{
-        nodes::stats::NodeStats,
+        nodes::{purpose::DrainPlan, stats::NodeStats},
         operations::runtime::FlowRuntime,
-        storage::{durable::DurableLinkId, layout_index::LayoutIndex},
+        storage::layout_index::LayoutIndex,
     },
     task,
 };
@@ -24,24 +23,6 @@ const MAX_DURATION: Duration = Duration::from_secs(60);
 
 /// How long a drain continues without progress, and then how long it waits for the calls in progress.
 const PATIENCE: Duration = Duration::from_secs(5);
-
-/// What runs during a drain.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(in crate::flow) struct DrainPlan {
-    nodes: HashSet<Text>,
-    /// The links that are read, each with its consumer.
-    links: HashSet<(Text, DurableLinkId)>,
-}
-
-impl DrainPlan {
-    pub(in crate::flow) fn runs(&self, node: &Text) -> bool {
-        self.nodes.contains(node)
-    }
-
-    pub(in crate::flow) fn reads(&self, node: &Text, link: &DurableLinkId) -> bool {
-        self.links.contains(&(node.clone(), link.clone()))
-    }
-}
 
 /// Which links a drain empties.
 pub(in crate::flow) enum DrainGoal {

@@ -29,14 +29,11 @@ use kailash_core::{Result, Text, Workflow, locks::MutexExt, validate::Issues, wo
 
 #[cfg(feature = "isolated")]
 pub(in crate::flow) use self::drain::{DrainGoal, supervise_drain};
+pub(in crate::flow) use self::inheritance::{FormerLedgers, Inheritance};
 use self::{
     census::{Census, LiveCensus, StoredCensus},
     report::Restart,
     transition::Transition,
-};
-pub(in crate::flow) use self::{
-    drain::DrainPlan,
-    inheritance::{FormerLedgers, Inheritance},
 };
 use super::runtime::FlowRuntime;
 use crate::{

@@ -18,7 +18,8 @@ use crate::{
     MemoryLimits,
     flow::{
         links::remote::{PeerConnector, SocketFolder, read, write},
-        operations::{change::DrainPlan, runtime::FlowRuntime},
+        nodes::purpose::DrainPlan,
+        operations::runtime::FlowRuntime,
         part::handle::{Flow, FlowControl},
         storage::layout::EncodedParams,
     },

@@ -9,9 +9,9 @@ use crate::{
     flow::{
         nodes::{
             health::NodeHealth,
+            purpose::DrainPlan,
             stats::{ItemAges, NodeStats},
         },
-        operations::change::DrainPlan,
         part::handle::FlowControl,
         storage::{disk_writes::DiskWrites, layout::EncodedParams},
     },

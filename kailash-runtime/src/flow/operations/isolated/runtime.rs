@@ -25,10 +25,11 @@ use crate::{
         links::remote::SocketFolder,
         nodes::{
             health::NodeHealth,
+            purpose::DrainPlan,
             stats::{ItemAges, NodeStats},
         },
         operations::{
-            change::{DrainGoal, DrainPlan, supervise_drain},
+            change::{DrainGoal, supervise_drain},
             runtime::FlowRuntime,
         },
         part::{flow_change::FlowChange, handle::FlowFolder},

@@ -163,7 +163,7 @@ impl Recorder {
 
     fn is_unchanged(&self) -> bool {
         let mut nodes = self.control.reloaders.iter().zip(&self.members);
-        *self.control.scope.phase.borrow() == FlowPhase::Running
+        self.control.scope.lifecycle.phase() == FlowPhase::Running
             && nodes.all(|(node, member)| Arc::ptr_eq(&node.plan(), member))
     }
 

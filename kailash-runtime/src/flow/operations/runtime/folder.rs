@@ -11,6 +11,8 @@ use kailash_core::{Error, Result, Workflow, workflow::Params};
 use super::{FlowRuntime, Launch};
 use crate::{
     flow::{
+        links::extent::Extent,
+        nodes::purpose::Purpose,
         part::flow_change::FlowChange,
         storage::{
             durable::{FlowCommits, LedgerStore, LinkSignature, RestorePoints},
@@ -80,8 +82,8 @@ impl FlowRuntime {
     pub(super) fn join_commit_log(&self, store: &mut LedgerStore) -> Option<Arc<FlowCommits>> {
         // Processes that share a folder cannot share a log, and the first start after an upgrade must leave a way back,
         // whatever becomes of it.
-        let shares_folder = self.part.is_some() && !self.is_standalone();
-        if shares_folder || store.is_inherited || self.has_ended {
+        let shares_folder = matches!(self.extent, Extent::Joined(_));
+        if shares_folder || store.is_inherited || matches!(self.purpose, Purpose::Serve) {
             return None;
         }
 
@@ -96,7 +98,7 @@ impl FlowRuntime {
     /// Describes the durable links and, for a standalone part, its nodes, because the folder holds only their ledgers.
     /// The text is hashed into a folder name and must not change.
     fn link_signature(&self, plan: &FlowPlan) -> LinkSignature {
-        let part = self.part.iter().filter(|part| part.is_standalone).flat_map(|part| part.nodes.iter());
+        let part = self.extent.standalone_nodes().unwrap_or_default().iter();
         let local_nodes: String = part.map(|node| format!("{node:?} here\n")).collect();
         LinkSignature { text: describe_links(plan) + &local_nodes, is_part: self.is_standalone() }
     }
@@ -111,7 +113,6 @@ impl FlowRuntime {
         let mut launch = Launch {
             fingerprint: format!("{:032x}", workflow.fingerprint()).into(),
             durable_id: None,
-            is_movable: false,
             layout: FlowLayout::first(plan),
             ledger_folder: None,
             commits: None,
@@ -121,7 +122,7 @@ impl FlowRuntime {
             return Ok((None, Launch { layout: launch.layout.without_ledgers(), ..launch }));
         };
 
-        let store = if self.part.is_some() && !self.is_standalone() {
+        let store = if matches!(self.extent, Extent::Joined(_)) {
             let store = LedgerStore::join(folder)?;
             launch.layout = FlowLayout::read(store.folder())?.unwrap_or(launch.layout);
             launch.layout.check_matches(plan)?;
@@ -138,7 +139,7 @@ impl FlowRuntime {
 
     /// Returns whether the flow starts only to drain the links that it has stored.
     pub(in crate::flow) fn is_draining(&self) -> bool {
-        self.drain.is_some()
+        self.purpose.drain().is_some()
     }
 
     /// Returns the stored flow that `plan` would continue, without locking it.

@@ -2,7 +2,7 @@
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, atomic::AtomicBool},
+    sync::{Arc, Mutex},
 };
 
 use kailash_core::{
@@ -16,7 +16,7 @@ use super::FlowRuntime;
 use crate::{
     MemoryLimits,
     flow::{
-        links::link_gauge::LinkGauges,
+        links::{lifecycle::Lifecycle, link_gauge::LinkGauges},
         nodes::{
             handover::Handover,
             item_hold::ItemHold,
@@ -46,7 +46,6 @@ pub(in crate::flow) struct Launch {
     /// Parts connect only if they have the same fingerprint.
     pub(in crate::flow) fingerprint: Text,
     pub(in crate::flow) durable_id: Option<RunId>,
-    pub(in crate::flow) is_movable: bool,
     pub(in crate::flow) layout: FlowLayout,
     /// The folder in which the layout is stored.
     pub(in crate::flow) ledger_folder: Option<PathBuf>,
@@ -60,7 +59,7 @@ impl FlowRuntime {
     pub(in crate::flow) fn launch(
         &self,
         plan: FlowPlan,
-        Launch { fingerprint, durable_id, is_movable, layout, ledger_folder, commits, change }: Launch,
+        Launch { fingerprint, durable_id, layout, ledger_folder, commits, change }: Launch,
         store: Option<&dyn CheckpointStore>,
     ) -> Result<Flow, Issues> {
         let clock = Arc::clone(&self.clock);
@@ -71,19 +70,20 @@ impl FlowRuntime {
         };
 
         // A drain stands between two versions, so it leaves its nodes to the same successor as the flow before it.
-        let handover = match (&self.predecessor, &self.drain) {
+        let handover = match (&self.predecessor, self.purpose.drain()) {
             (Some(predecessor), Some(_)) => Arc::clone(predecessor),
             _ => Arc::new(Handover::new(Arc::clone(&layout), memory.clone())),
         };
-        let phase = if self.drain.is_some() { FlowPhase::Stopping } else { FlowPhase::Running };
+        let phase = if self.is_draining() { FlowPhase::Stopping } else { FlowPhase::Running };
         let ageless_until = if self.predecessor.is_some() { clock.now().unix_micros() } else { i64::MIN };
         let counters = plan.members.iter().map(|member| Arc::new(NodeCounters::new(&clock, member.has_peer)));
         let scope = Arc::new(FlowScope {
             id: RunId::generate(),
+            extent: self.extent.clone(),
+            purpose: self.purpose.clone(),
+            lifecycle: Arc::new(Lifecycle::new(phase, commits.clone())),
             memory,
             durable_id,
-            is_movable,
-            is_trial: self.test_hooks.is_some() || self.before_start.is_some(),
             hold: self.folder.as_deref().map(ItemHold::in_folder),
             dead_letters: self.dead_letters(),
             counters: counters.collect(),
@@ -92,10 +92,6 @@ impl FlowRuntime {
             commits,
             handover,
             predecessor: self.predecessor.as_ref().map(Arc::downgrade).unwrap_or_default(),
-            drain: self.drain.clone(),
-            is_drain_over: Arc::default(),
-            observer: self.test_hooks.as_ref().map(|(_, observer)| Arc::clone(observer)),
-            replay: self.replay.clone(),
             finished_setup_steps: watch::Sender::new(0),
             origins: Mutex::default(),
             fingerprint,
@@ -104,18 +100,13 @@ impl FlowRuntime {
                 .iter()
                 .flat_map(|node| (0..node.replicas).map(|index| node.name(index)))
                 .collect(),
-            has_ended: self.has_ended,
             is_local: plan
                 .members
                 .iter()
-                .map(|member| member.setup_step.is_some() || self.is_local(&member.id))
+                .map(|member| member.setup_step.is_some() || self.extent.contains(&member.id))
                 .collect(),
-            is_standalone: self.is_standalone(),
             plan,
             clock,
-            phase: watch::Sender::new(phase),
-            is_cancelled: AtomicBool::new(false),
-            is_resumable: AtomicBool::new(false),
             ageless_until: ageless_until.into(),
             warnings: WarningLog::eager(),
             tokio: Handle::current(),
@@ -123,7 +114,7 @@ impl FlowRuntime {
 
         let members = &scope.plan.members;
         let wiring = FlowWiring::new(&scope, store, self.predecessor())?;
-        if let Some(predecessor) = self.predecessor().filter(|_| self.drain.is_none()) {
+        if let Some(predecessor) = self.predecessor().filter(|_| !self.is_draining()) {
             predecessor.clear();
         }
         let FlowWiring { nodes, gauges, servers, clients, reloaders, .. } = wiring;
@@ -153,13 +144,13 @@ impl FlowRuntime {
 
         let mut tasks = JoinSet::new();
         let mut links = JoinSet::new();
-        for (client, part) in clients.into_iter().zip(self.part.iter().cycle()) {
-            links.spawn(client.run(Arc::clone(&part.peers)));
+        for (client, peers) in clients.into_iter().zip(self.peers.iter().cycle()) {
+            links.spawn(client.run(Arc::clone(peers)));
         }
         for task in nodes {
             let index = task.node_index;
             let name = scope.names[task.slot].clone();
-            if members[index].peer_check.is_some() && task.replica == 0 && self.runs_live() {
+            if members[index].peer_check.is_some() && task.replica == 0 && self.purpose.is_live() {
                 links.spawn(watch_peer(control.clone(), index, task.cx.clone()));
             }
             let node = self.drive(&scope, task)?;
@@ -175,7 +166,7 @@ impl FlowRuntime {
         let name = scope.names[task.slot].clone();
         let node: BoxFuture<'static, _> = match task.cost.clone() {
             Some(cost) => Box::pin(run_bounded(name, task, cost)),
-            None if member.has_thread && self.test_hooks.is_none() => {
+            None if member.has_thread && self.purpose.test_hooks().is_none() => {
                 return Ok(Box::pin(spawn_on_thread(&name, task.run())?));
             }
             None => Box::pin(task.run()),
@@ -183,14 +174,9 @@ impl FlowRuntime {
 
         // Replicas exist to work in parallel, and a link that drops items exists so that its consumer delays no producer.
         let may_lag = scope.plan.links.incoming(index).any(|link| !link.link.qos.waits());
-        if member.replicas > 1 || may_lag || self.test_hooks.is_some() {
+        if member.replicas > 1 || may_lag || self.purpose.test_hooks().is_some() {
             return Ok(node);
         }
         Ok(Box::pin(run_chained(scope.id, node)))
-    }
-
-    /// Whether the nodes do their real work, unlike those of a test, of a drain or of a flow that has ended.
-    fn runs_live(&self) -> bool {
-        self.test_hooks.is_none() && self.drain.is_none() && !self.has_ended
     }
 }

@@ -115,11 +115,10 @@ impl MovablePart {
         primary: &Primary,
         peers: Arc<dyn PeerConnector>,
     ) -> Result<Flow, Issues> {
-        let runtime = self.runtime.clone().only(self.nodes.iter().cloned(), peers).standalone();
+        let runtime = self.runtime.clone().movable(&self.nodes, peers);
         let launch = Launch {
             fingerprint: flow.to_string().into(),
             durable_id: Some(flow),
-            is_movable: true,
             layout: self.layout.clone(),
             ledger_folder: None,
             commits: None,
