@@ -11,6 +11,8 @@
 //! A node with durable links commits a checkpoint at each arrow. If a node cannot continue, the flow fails.
 
 use std::{
+    error::Error as StdError,
+    fmt,
     future::Future,
     panic::AssertUnwindSafe,
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -54,6 +56,22 @@ pub(in crate::flow) enum NodeExit {
     Finished(Outputs),
     /// The flow is stopping, and the node resumes at the next start.
     Paused(Outputs),
+    /// The flow has stopped while the node waited with some items. It commits nothing more, so the next start delivers
+    /// them again.
+    Deferred,
+}
+
+impl NodeExit {
+    /// Returns how a node exits whose loop has ended with `error`.
+    ///
+    /// # Errors
+    /// `error`, if it is a failure.
+    fn after(error: Error) -> Result<Self> {
+        match error.source() {
+            Some(cause) if cause.is::<Deferral>() => Ok(Self::Deferred),
+            _ => Err(error),
+        }
+    }
 }
 
 /// One running replica of a node.
@@ -213,27 +231,25 @@ impl NodeTask {
 
     /// Sends and stores the final outputs of the node's last loop.
     async fn conclude(&mut self, exit: Result<NodeExit>) -> Result<Outputs> {
-        if exit.is_ok() && self.plan.setup_step.is_some() {
-            self.flow.finished_setup_steps.send_modify(|count| *count += 1);
-        }
-        let exit = match exit {
-            Err(error) if error.code() == DEFERRED_CODE => {
+        let (outputs, is_finished) = match exit.or_else(NodeExit::after)? {
+            NodeExit::Finished(outputs) => (outputs, true),
+            NodeExit::Paused(outputs) => (outputs, false),
+            NodeExit::Deferred => {
                 self.flow.lifecycle.mark_resumable();
                 return Ok(Outputs::default());
             }
-            exit => exit?,
         };
-        let (NodeExit::Finished(outputs) | NodeExit::Paused(outputs)) = &exit;
-        self.send_final(outputs).await?;
-        self.commit(if let NodeExit::Finished(outputs) = &exit { Some(outputs) } else { None }).await?;
-        self.flush().await?;
-        match exit {
-            NodeExit::Finished(outputs) => Ok(outputs),
-            NodeExit::Paused(outputs) => {
-                self.flow.lifecycle.mark_resumable();
-                Ok(outputs)
-            }
+        if self.plan.setup_step.is_some() {
+            self.flow.finished_setup_steps.send_modify(|count| *count += 1);
         }
+
+        self.send_final(&outputs).await?;
+        self.commit(is_finished.then_some(&outputs)).await?;
+        self.flush().await?;
+        if !is_finished {
+            self.flow.lifecycle.mark_resumable();
+        }
+        Ok(outputs)
     }
 
     /// Sends each final output over its links as one item.
@@ -338,11 +354,22 @@ async fn wait_until_cut_off(flow: &FlowScope, index: usize, has_only_durable_lin
     std::future::pending::<()>().await;
 }
 
-/// The error code with which a node defers its items to the next start of the flow.
-const DEFERRED_CODE: &str = "flow.left";
+/// The cause of the error by which a node leaves its items to the next start. That has to be an error, because it
+/// passes through the code of a stage.
+#[derive(Debug)]
+struct Deferral;
 
+impl fmt::Display for Deferral {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the next start delivers the items again")
+    }
+}
+
+impl StdError for Deferral {}
+
+/// Returns the error that ends the loop of a node with [`NodeExit::Deferred`].
 pub(in crate::flow) fn deferred() -> Error {
-    Error::new(ErrorKind::Cancelled, DEFERRED_CODE, "the flow is stopping")
+    Error::new(ErrorKind::Cancelled, "flow.left", "the flow is stopping").with_source(Deferral)
 }
 
 /// Waits for `wait`, or forever. Unlike a timer, a wait of zero ends without a turn of the executor.
