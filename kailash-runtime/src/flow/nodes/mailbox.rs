@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{
-        Arc, Mutex,
+        Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
@@ -15,7 +15,7 @@ use kailash_core::{
 };
 use tokio::sync::{Notify, oneshot};
 
-use super::node_task::NodeTask;
+use super::stage_loop::{StageLoop, record_state};
 
 /// The most test items that wait for one replica.
 const MAX_INJECTED: usize = 100;
@@ -177,25 +177,20 @@ fn list_keys(stage: &mut dyn Stage, spec: &StateSpec, query: &KeyQuery) -> Found
     FoundKeys { first, total: selection.total, by_state: BTreeMap::new() }
 }
 
-impl NodeTask {
-    /// Answers `request` between two batches of `stage`. A reset of the whole state replaces the stage.
+impl StageLoop<'_> {
+    /// Answers `request` between two batches of the stage. A reset of the whole state replaces the stage.
     ///
     /// # Errors
     /// A checkpoint cannot be written, or the stage cannot be opened again.
-    pub(in crate::flow) async fn answer(
-        &mut self,
-        request: NodeRequest,
-        stage: &mut Box<dyn Stage>,
-    ) -> Result<()> {
-        let plan = Arc::clone(&self.plan);
-        let Some(spec) = &plan.state else { return Ok(()) };
+    pub(super) async fn answer(&mut self, request: NodeRequest) -> Result<()> {
+        let Some(spec) = &self.plan.state else { return Ok(()) };
         let (key, answer) = match request {
             NodeRequest::ListKeys(query, answer) => {
-                let found = if stage.keys().is_some() || stage.state().is_some() {
-                    Ok(list_keys(&mut **stage, spec, &query))
+                let found = if self.stage.keys().is_some() || self.stage.state().is_some() {
+                    Ok(list_keys(&mut *self.stage, spec, &query))
                 } else {
                     let message =
-                        format!("the node `{}` lists its state only behind a durable link", plan.id);
+                        format!("the node `{}` lists its state only behind a durable link", self.plan.id);
                     Err(Error::invalid("flow.inspect", message))
                 };
                 // The caller may have stopped waiting.
@@ -205,22 +200,22 @@ impl NodeTask {
             NodeRequest::Reset(key, answer) => (key, answer),
         };
 
-        let deleted = match (key, stage.keys()) {
-            (Some(key), Some(keys)) => keys.forget(&key, &self.cx).map(u64::from),
+        let deleted = match (key, self.stage.keys()) {
+            (Some(key), Some(keys)) => keys.forget(&key, &self.task.cx).map(u64::from),
             (Some(_), None) => {
-                let message = format!("the node `{}` cannot reset a single key", plan.id);
+                let message = format!("the node `{}` cannot reset a single key", self.plan.id);
                 Err(Error::invalid("flow.inspect", message).with_hint("reset the whole node"))
             }
             (None, _) => {
-                let found = list_keys(&mut **stage, spec, &KeyQuery { limit: 0, ..KeyQuery::default() });
-                self.reopen_without_state(stage).await?;
+                let found = list_keys(&mut *self.stage, spec, &KeyQuery { limit: 0, ..KeyQuery::default() });
+                self.reopen_without_state().await?;
                 Ok(found.total)
             }
         };
 
-        self.record_state(&mut **stage);
-        self.commit(None).await?;
-        self.flush().await?;
+        record_state(self.task, &mut *self.stage);
+        self.task.commit(None).await?;
+        self.task.flush().await?;
         drop(answer.send(deleted));
         Ok(())
     }

@@ -38,6 +38,8 @@ use super::{
     purpose::Purpose,
     row::{RowLink, Seat},
     scope::{FlowPhase, FlowScope},
+    source_loop::SourceLoop,
+    stage_loop::StageLoop,
     thread_placement::CallCost,
 };
 use crate::{
@@ -321,8 +323,12 @@ async fn run_loop(shared: &Mutex<NodeTask>) -> Result<NodeExit> {
     }
 
     match (&plan.form, AdaptedBody::of(plan)) {
-        (Some(StreamForm::Native(Streaming::Source(factory))), _) => node.run_source(plan, &**factory).await,
-        (Some(StreamForm::Native(Streaming::Stage(factory))), _) => node.run_stage(plan, &**factory).await,
+        (Some(StreamForm::Native(Streaming::Source(factory))), _) => {
+            SourceLoop::new(&mut node, plan, &**factory).run().await
+        }
+        (Some(StreamForm::Native(Streaming::Stage(factory))), _) => {
+            StageLoop::open(&mut node, plan, &**factory).await?.run().await
+        }
         (_, Some(adapted)) if plan.suspends => node.run_suspending(&adapted).await,
         (_, Some(adapted)) if is_quick_and_pure(plan) => {
             drop(node);

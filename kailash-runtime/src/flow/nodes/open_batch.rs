@@ -11,15 +11,12 @@ use kailash_core::{
     Error, Result,
     exec::Timestamp,
     from_value,
-    node::{Emit, Item, Stage, StageState},
+    node::{Emit, Item, StageState},
     to_value,
 };
 use serde::{Deserialize, Serialize};
 
-use super::{
-    node_task::{NodeTask, catch_panic},
-    outbox::Outbox,
-};
+use super::{node_task::catch_panic, outbox::Outbox, stage_loop::StageLoop};
 use crate::flow::storage::durable::{CheckpointWriter, DurableLinkId, OPEN_BATCH_KEY};
 
 #[derive(Serialize, Deserialize)]
@@ -40,17 +37,17 @@ impl OpenBatch {
     }
 }
 
-impl NodeTask {
-    fn stored_batch(&self) -> Result<Option<OpenBatch>> {
-        let stored = self.checkpoints.as_ref().and_then(|checkpoints| checkpoints.entry(OPEN_BATCH_KEY));
+impl StageLoop<'_> {
+    fn stored_batch(&mut self) -> Result<Option<OpenBatch>> {
+        let stored = self.task.checkpoints.as_ref().and_then(|checkpoints| checkpoints.entry(OPEN_BATCH_KEY));
         let Some(stored) = stored else { return Ok(None) };
         Ok(Some(from_value(stored)?))
     }
 
     /// Returns the batch that the node has just received, unless it has not come by a durable link.
-    fn received_batch(&self) -> Option<OpenBatch> {
-        let time = Some(self.cx.logical_time().unix_micros());
-        let mut ends = self.inbox.batch_ends().into_iter();
+    fn received_batch(&mut self) -> Option<OpenBatch> {
+        let time = Some(self.task.cx.logical_time().unix_micros());
+        let mut ends = self.task.inbox.batch_ends().into_iter();
         let (link, end) = ends.next()?;
         Some(OpenBatch { link, end, time, further: ends.collect() })
     }
@@ -61,7 +58,7 @@ impl NodeTask {
     /// The stored entry is corrupt.
     pub(super) fn resume_open_batch(&mut self) -> Result<()> {
         if let Some(batch) = self.stored_batch()? {
-            self.inbox.repeat(&batch.ends());
+            self.task.inbox.repeat(&batch.ends());
         }
         Ok(())
     }
@@ -71,43 +68,39 @@ impl NodeTask {
     ///
     /// # Errors
     /// The error that failed the ledger.
-    pub(in crate::flow) fn open_batch(&mut self) -> Result<()> {
+    pub(super) fn open_batch(&mut self) -> Result<()> {
         let Some(mut batch) = self.received_batch() else { return Ok(()) };
-        let has_rivals = self.inbox.durable_links().any(|link| !link.has_delivered() && !link.has_ended());
+        let has_rivals =
+            self.task.inbox.durable_links().any(|link| !link.has_delivered() && !link.has_ended());
         if !has_rivals && batch.further.is_empty() && !self.plan.writes_time {
             return Ok(());
         }
 
         let interrupted = self.stored_batch()?.filter(|stored| stored.ends().ends_with(&batch.ends()));
         batch.time = interrupted.and_then(|interrupted| interrupted.time).or(batch.time);
-        self.cx.fix_logical_time(batch.time.map(Timestamp::from_unix_micros));
+        self.task.cx.fix_logical_time(batch.time.map(Timestamp::from_unix_micros));
 
-        let Some(checkpoints) = &mut self.checkpoints else { return Ok(()) };
+        let Some(checkpoints) = &mut self.task.checkpoints else { return Ok(()) };
         checkpoints.commit_entry(&OPEN_BATCH_KEY.into(), Some(to_value(&batch)?))
     }
 
-    /// Lets `stage` process `items`. A writer may store its batch meanwhile.
-    pub(super) async fn process_in(
-        &mut self,
-        stage: &mut dyn Stage,
-        port: usize,
-        items: Vec<Item>,
-    ) -> Result<()> {
+    /// Lets the stage process `items`. A writer may store its batch meanwhile.
+    pub(super) async fn process_in(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
         let batch = if self.plan.writes_files { self.received_batch() } else { None };
-        match self.checkpoints.as_mut().filter(|_| self.plan.writes_files) {
+        match self.task.checkpoints.as_mut().filter(|_| self.plan.writes_files) {
             Some(checkpoints) => {
-                let mut out = WriterOutput { outbox: &mut self.outbox, checkpoints, batch };
-                catch_panic(stage.process(port, items, &self.cx, &mut out)).await
+                let mut out = WriterOutput { outbox: &mut self.task.outbox, checkpoints, batch };
+                catch_panic(self.stage.process(port, items, &self.task.cx, &mut out)).await
             }
-            None => catch_panic(stage.process(port, items, &self.cx, &mut self.outbox)).await,
+            None => catch_panic(self.stage.process(port, items, &self.task.cx, &mut self.task.outbox)).await,
         }
     }
 
     /// Removes the entry of the batch with the checkpoint that passes its last item.
     pub(super) fn close_batch(&mut self) {
-        self.cx.fix_logical_time(None);
-        if let Some(checkpoints) = &mut self.checkpoints
-            && !self.inbox.durable_links().any(|link| link.is_repeating())
+        self.task.cx.fix_logical_time(None);
+        if let Some(checkpoints) = &mut self.task.checkpoints
+            && !self.task.inbox.durable_links().any(|link| link.is_repeating())
         {
             checkpoints.remove_entry(OPEN_BATCH_KEY);
         }

@@ -55,73 +55,81 @@ enum PullExit {
     Failed(Error),
 }
 
-impl NodeTask {
-    /// Runs a source until it is exhausted or the flow stops.
-    pub(super) async fn run_source(
-        &mut self,
-        plan: &FlowMember,
-        factory: &dyn SourceFactory,
-    ) -> Result<NodeExit> {
-        let flow = Arc::clone(&self.flow);
-        let mut attempt = 0;
+/// Runs a source, and opens it again after each failure.
+pub(super) struct SourceLoop<'t> {
+    task: &'t mut NodeTask,
+    plan: &'t FlowMember,
+    factory: &'t dyn SourceFactory,
+    /// The number of failures since the last pull that has succeeded.
+    attempt: u32,
+}
+
+impl<'t> SourceLoop<'t> {
+    pub(super) fn new(task: &'t mut NodeTask, plan: &'t FlowMember, factory: &'t dyn SourceFactory) -> Self {
+        Self { task, plan, factory, attempt: 0 }
+    }
+
+    /// Runs the source until it is exhausted or the flow stops.
+    pub(super) async fn run(mut self) -> Result<NodeExit> {
+        let flow = Arc::clone(&self.task.flow);
         loop {
-            let Some((mut source, scope)) = self.take_or_open_source(plan, factory).await? else {
+            let Some((mut source, scope)) = self.take_or_open_source().await? else {
                 return Ok(NodeExit::Paused(Outputs::default()));
             };
             // A source that cannot resume restarts from its first item.
-            let can_resume = self.checkpoints.is_some() && source.state().is_some()
+            let can_resume = self.task.checkpoints.is_some() && source.state().is_some()
                 || source.pressure() == Backpressure::Lossy;
-            self.inbox.reload.set_allowed(can_resume);
-            if self.is_starting && (plan.has_peer || source.loads_in_first_pull()) {
-                self.errors.counters.peer.locked().first_pull = FirstPull::Connecting;
+            self.task.inbox.reload.set_allowed(can_resume);
+            if self.task.is_starting && (self.plan.has_peer || source.loads_in_first_pull()) {
+                self.task.errors.counters.peer.locked().first_pull = FirstPull::Connecting;
             } else {
-                self.mark_started();
+                self.task.mark_started();
             }
 
-            let emitted_before = self.errors.counters.emitted();
-            let exit = self.pull_until_exit(&mut *source, &mut attempt).await?;
+            let emitted_before = self.task.errors.counters.emitted();
+            let exit = self.pull_until_exit(&mut *source).await?;
             if matches!(exit, PullExit::Failed(_)) {
-                self.errors.counters.peer.locked().first_pull = FirstPull::Over;
+                self.task.errors.counters.peer.locked().first_pull = FirstPull::Over;
             } else {
-                self.mark_started();
+                self.task.mark_started();
             }
 
-            let is_stopped = matches!(exit, PullExit::Stopped) && !self.inbox.reload.is_pending();
-            if is_stopped && flow.handover.keeps_open(&plan.id) {
+            let is_stopped = matches!(exit, PullExit::Stopped) && !self.task.inbox.reload.is_pending();
+            if is_stopped && flow.handover.keeps_open(&self.plan.id) {
                 scope.detach();
-                self.parked = Some(ParkedBody::Source(Mutex::new(source), scope));
+                self.task.parked = Some(ParkedBody::Source(Mutex::new(source), scope));
                 return Ok(NodeExit::Paused(Outputs::default()));
             }
 
-            if self.checkpoints.is_none() && !matches!(exit, PullExit::Failed(_)) {
-                self.parked = source.state().map(|position| ParkedBody::State(position.clone()));
+            if self.task.checkpoints.is_none() && !matches!(exit, PullExit::Failed(_)) {
+                self.task.parked = source.state().map(|position| ParkedBody::State(position.clone()));
             }
             let error = match exit {
                 PullExit::Exhausted => {
-                    if attempt > 0 {
-                        self.errors.counters.record_success();
+                    if self.attempt > 0 {
+                        self.task.errors.counters.record_success();
                     }
                     return self.finish_source(&mut *source).await.map(NodeExit::Finished);
                 }
                 PullExit::Stopped => {
                     // The source may acknowledge its last items to its peer.
-                    self.flush().await?;
+                    self.task.flush().await?;
                     return self.finish_source(&mut *source).await.map(NodeExit::Paused);
                 }
                 PullExit::Failed(error) => error,
             };
-            self.errors.counters.record_pull(Err(&error));
-            self.outbox.truncate_uncommitted(0);
-            let would_repeat_items = !can_resume && self.errors.counters.emitted() > emitted_before;
+            self.task.errors.counters.record_pull(Err(&error));
+            self.task.outbox.truncate_uncommitted(0);
+            let would_repeat_items = !can_resume && self.task.errors.counters.emitted() > emitted_before;
             if would_repeat_items || error.kind() == ErrorKind::Cancelled {
                 return Err(error);
             }
             // The source may have failed in its flush, and only a new start of the flow opens the ledger again.
-            self.is_on_disk()?;
+            self.task.is_on_disk()?;
 
-            attempt += 1;
+            self.attempt += 1;
             tokio::select! {
-                waited = self.wait_to_reopen(error, attempt) => waited?,
+                waited = self.task.wait_to_reopen(error, self.attempt) => waited?,
                 () = flow.wait_for_phase(FlowPhase::Stopping) => return Ok(NodeExit::Paused(Outputs::default())),
             }
         }
@@ -129,8 +137,8 @@ impl NodeTask {
 
     /// Closes a source. What it stores meanwhile goes into the last checkpoint.
     async fn finish_source(&mut self, source: &mut dyn Source) -> Result<Outputs> {
-        let outputs = catch_panic(source.finish(&self.cx)).await?;
-        if let Some(checkpoints) = &mut self.checkpoints {
+        let outputs = catch_panic(source.finish(&self.task.cx)).await?;
+        if let Some(checkpoints) = &mut self.task.checkpoints {
             checkpoints.record_changes(source.state());
         }
         Ok(outputs)
@@ -138,21 +146,17 @@ impl NodeTask {
 
     /// Returns the source that the previous version has left open, or else opens one at its last position. Returns `None`
     /// if the flow stops first.
-    async fn take_or_open_source(
-        &mut self,
-        plan: &FlowMember,
-        factory: &dyn SourceFactory,
-    ) -> Result<Option<(Box<dyn Source>, Arc<SourceScope>)>> {
-        let flow = Arc::clone(&self.flow);
-        let unit = self.cx.key();
-        if matches!(self.parked, Some(ParkedBody::Source(..))) {
-            self.mark_started();
+    async fn take_or_open_source(&mut self) -> Result<Option<(Box<dyn Source>, Arc<SourceScope>)>> {
+        let flow = Arc::clone(&self.task.flow);
+        let unit = self.task.cx.key();
+        if matches!(self.task.parked, Some(ParkedBody::Source(..))) {
+            self.task.mark_started();
             if !wait_for_other_nodes(&flow).await {
                 return Ok(None);
             }
         }
 
-        let position = match self.parked.take() {
+        let position = match self.task.parked.take() {
             Some(ParkedBody::Source(source, scope)) => {
                 let mut source = source.into_inner().unwrap_or_else(PoisonError::into_inner);
                 // The node may have a ledger only from this version on.
@@ -160,7 +164,7 @@ impl NodeTask {
                     state.mark_all_changed();
                 }
                 scope.attach(&flow, unit);
-                self.cx = Context::new(Arc::clone(&scope) as _, unit, 1, None);
+                self.task.cx = Context::new(Arc::clone(&scope) as _, unit, 1, None);
                 return Ok(Some((source, scope)));
             }
             Some(ParkedBody::State(position)) => Some(position),
@@ -168,18 +172,18 @@ impl NodeTask {
         };
 
         let scope = Arc::new(SourceScope::new(&flow, unit));
-        if plan.has_peer {
-            self.cx = Context::new(Arc::clone(&scope) as _, unit, 1, None);
+        if self.plan.has_peer {
+            self.task.cx = Context::new(Arc::clone(&scope) as _, unit, 1, None);
         }
         let mut source = tokio::select! {
-            opened = self.open_with_retry(|cx| factory.open(plan.inputs.clone(), cx)) => opened?,
+            opened = self.task.open_with_retry(|cx| self.factory.open(self.plan.inputs.clone(), cx)) => opened?,
             () = flow.wait_for_phase(FlowPhase::Stopping) => {
-                self.parked = position.map(ParkedBody::State);
+                self.task.parked = position.map(ParkedBody::State);
                 return Ok(None);
             }
         };
 
-        match (source.state(), position, &mut self.checkpoints) {
+        match (source.state(), position, &mut self.task.checkpoints) {
             (Some(state), Some(position), _) => {
                 *state = position;
                 state.mark_all_changed();
@@ -194,58 +198,58 @@ impl NodeTask {
     ///
     /// # Errors
     /// A checkpoint cannot be written.
-    async fn pull_until_exit(&mut self, source: &mut dyn Source, attempt: &mut u32) -> Result<PullExit> {
+    async fn pull_until_exit(&mut self, source: &mut dyn Source) -> Result<PullExit> {
         let mut is_idle = false;
         let mut is_first = true;
         let mut is_paced = true;
-        let mut flushed_items = self.errors.counters.emitted();
-        while self.should_continue() {
-            if let Some((port, items)) = self.next_resent().await? {
-                self.outbox.emit(port, items).await?;
-                self.checkpoint().await?;
+        let mut flushed_items = self.task.errors.counters.emitted();
+        while self.task.should_continue() {
+            if let Some((port, items)) = self.task.next_resent().await? {
+                self.task.outbox.emit(port, items).await?;
+                self.task.checkpoint().await?;
                 // A source that is idle would otherwise stay failing after the repair of its last message.
-                self.errors.counters.record_success();
+                self.task.errors.counters.record_success();
                 continue;
             }
 
-            let letters = self.outbox.dead_letters.as_ref().filter(|letters| letters.has_letters());
+            let letters = self.task.outbox.dead_letters.as_ref().filter(|letters| letters.has_letters());
             let letter_poll = letters.map(|letters| letters.poll_interval());
-            let emitted_before = self.errors.counters.emitted();
-            self.next_call(None);
-            self.inbox.progress.begin_pull(source, &*self.flow.clock);
+            let emitted_before = self.task.errors.counters.emitted();
+            self.task.next_call(None);
+            self.task.inbox.progress.begin_pull(source, &*self.task.flow.clock);
             let mut out = SourceEmitter {
-                progress: &self.inbox.progress,
-                clock: &*self.flow.clock,
-                outbox: &mut self.outbox,
-                checkpoints: self.checkpoints.as_mut(),
+                progress: &self.task.inbox.progress,
+                clock: &*self.task.flow.clock,
+                outbox: &mut self.task.outbox,
+                checkpoints: self.task.checkpoints.as_mut(),
                 flushed_items: &mut flushed_items,
-                errors: &self.errors,
-                idle: is_idle.then(|| (Arc::clone(&self.flow), Arc::clone(&self.inbox.reload))),
+                errors: &self.task.errors,
+                idle: is_idle.then(|| (Arc::clone(&self.task.flow), Arc::clone(&self.task.inbox.reload))),
                 letter_poll,
-                is_trial: self.flow.purpose.is_trial(),
-                has_whole_history: self.flow.layout.nodes[self.node_index].has_whole_history,
+                is_trial: self.task.flow.purpose.is_trial(),
+                has_whole_history: self.task.flow.layout.nodes[self.task.node_index].has_whole_history,
             };
-            let progress = match catch_panic(source.pull(&self.cx, &mut out)).await {
+            let progress = match catch_panic(source.pull(&self.task.cx, &mut out)).await {
                 Ok(progress) => progress,
                 Err(error) => return Ok(PullExit::Failed(error)),
             };
-            self.inbox.progress.begin_handover(&*self.flow.clock);
+            self.task.inbox.progress.begin_handover(&*self.task.flow.clock);
             if std::mem::take(&mut is_first) {
-                self.errors.counters.record_pull(Ok(()));
-                self.mark_started();
+                self.task.errors.counters.record_pull(Ok(()));
+                self.task.mark_started();
             }
-            if let Some(checkpoints) = &mut self.checkpoints {
+            if let Some(checkpoints) = &mut self.task.checkpoints {
                 checkpoints.record_changes(source.state());
-                self.checkpoint().await?;
+                self.task.checkpoint().await?;
             }
             if progress == Progress::End {
                 return Ok(PullExit::Exhausted);
             }
-            if std::mem::take(attempt) > 0 {
-                self.errors.counters.record_success();
+            if std::mem::take(&mut self.attempt) > 0 {
+                self.task.errors.counters.record_success();
             }
             // A write that is still in flight may fail, which only the next checkpoint reports.
-            is_idle = self.errors.counters.emitted() == emitted_before && self.is_on_disk()?;
+            is_idle = self.task.errors.counters.emitted() == emitted_before && self.task.is_on_disk()?;
 
             if source.has_backlog() {
                 is_paced = self.keep_pace(is_paced).await;
@@ -253,8 +257,12 @@ impl NodeTask {
 
             // Items that a consumer on the same thread takes at once are still in the processor's cache, and need not be
             // decoded from the ledger.
-            let has_filled_batch = self.errors.counters.emitted() - emitted_before >= MAX_BATCH_ITEMS as u64;
-            if has_filled_batch && self.checkpoints.is_some() && source.pressure() == Backpressure::Pausable {
+            let has_filled_batch =
+                self.task.errors.counters.emitted() - emitted_before >= MAX_BATCH_ITEMS as u64;
+            if has_filled_batch
+                && self.task.checkpoints.is_some()
+                && source.pressure() == Backpressure::Pausable
+            {
                 yield_now().await;
             } else {
                 consume_budget().await;
@@ -267,7 +275,7 @@ impl NodeTask {
     ///
     /// Items that the source reads further ahead would only fill the memory, and be written and decoded once more.
     async fn keep_pace(&mut self, is_paced: bool) -> bool {
-        let Some(checkpoints) = &self.checkpoints else { return true };
+        let Some(checkpoints) = &self.task.checkpoints else { return true };
         let index = checkpoints.ledger().index();
         if !index.is_ahead() {
             return true;
@@ -278,7 +286,7 @@ impl NodeTask {
 
         tokio::select! {
             waited = timeout(PACING_PATIENCE, index.wait_for_readers()) => waited.is_ok(),
-            () = self.flow.wait_for_phase(FlowPhase::Stopping) => false,
+            () = self.task.flow.wait_for_phase(FlowPhase::Stopping) => false,
         }
     }
 }
