@@ -1,15 +1,17 @@
 //! Flows: workflows that process streams continuously.
 //!
-//! Each node is a task, which quick nodes lend each other (`nodes/chain.rs`), and each connection is a link with a quality of service.
+//! Each node is a task, which quick nodes lend each other (`task/chain.rs`), and each connection is a link with a
+//! quality of service.
 //!
 //! ```text
 //! camera ──[ realtime ]──> detect ──[ reliable ]──> store
 //!                             └────[ balanced ]──> gateway
 //! ```
 //! [`FlowRuntime::start`] plans the workflow once (`plan/flow`), connects the nodes (`part/wiring.rs`) and spawns
-//! [`NodeTask::run`](nodes::node_task::NodeTask::run) for each node. `storage/durable/` persists links, `operations/change/` brings them to a
-//! new version, `links/remote/` carries links between processes, `operations/standby/` copies ledgers to other hosts, and `operations/isolated/`
-//! runs each node in its own process. `links/upstream/` tells a stage whether items wait before it.
+//! [`NodeTask::run`](nodes::node_task::NodeTask::run) for each node.
+//!
+//! The modules are layers, and each imports only those before it: [`storage`], [`links`], [`nodes`], [`part`] and
+//! [`operations`].
 
 mod links;
 mod nodes;

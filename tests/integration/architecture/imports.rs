@@ -1,4 +1,5 @@
-//! Forbids import cycles between the top-level modules of a crate. Test modules may import anything.
+//! Forbids import cycles between the top-level modules of a crate, and imports that run upwards in the flow engine. Test
+//! modules may import anything.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,6 +10,10 @@ use std::{
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 use super::{is_punct, is_word, layered_crates};
+
+/// The layers of the flow engine, from the bottom.
+const FLOW_LAYERS: [&str; 5] =
+    ["flow::storage", "flow::links", "flow::nodes", "flow::part", "flow::operations"];
 
 /// A path as it is written, and the name that it binds in a `use`.
 #[derive(Clone, Default)]
@@ -52,6 +57,13 @@ fn is_test_attribute(token: &TokenTree) -> bool {
     }
 }
 
+/// Whether `token` is the restriction in a visibility such as `pub(super)`, whose path imports nothing.
+fn is_restriction(token: &TokenTree) -> bool {
+    let TokenTree::Group(group) = token else { return false };
+    let tokens: Vec<_> = group.stream().into_iter().collect();
+    tokens.len() == 1 || tokens.first().is_some_and(|first| is_word(first, "in"))
+}
+
 fn lex(file: &Path) -> TokenStream {
     fs::read_to_string(file).expect("a source file").parse().expect("Rust source")
 }
@@ -78,6 +90,10 @@ impl ImportGraph {
                     if !std::mem::take(&mut is_test) {
                         self.scan_submodule(&name.to_string(), body, module, folder);
                     }
+                    rest = following;
+                    continue;
+                }
+                (_, [next, following @ ..]) if is_word(token, "pub") && is_restriction(next) => {
                     rest = following;
                     continue;
                 }
@@ -152,13 +168,33 @@ impl ImportGraph {
         };
         self.uses.keys().map(String::as_str).filter(is_in_cycle).collect()
     }
+
+    /// Returns each module of the flow engine with what it imports from the engine, unless that is a lower layer. A name
+    /// that the engine exports counts too, because it hides its layer.
+    fn upward_imports(&self) -> BTreeSet<(&str, &str)> {
+        let mut upward = BTreeSet::new();
+        for module in self.uses.keys().filter(|module| module.starts_with("flow::")) {
+            let height = FLOW_LAYERS.iter().position(|layer| layer == module).unwrap_or(0);
+            for used in self.imports(module) {
+                let is_in_engine = used == "flow" || used.starts_with("flow::");
+                if is_in_engine && !FLOW_LAYERS[..height].contains(&used) {
+                    upward.insert((module.as_str(), used));
+                }
+            }
+        }
+        upward
+    }
 }
 
-fn assert_no_cycle(folder: &str, groups: &'static [&'static str]) {
+fn graph_of(folder: &str, groups: &'static [&'static str]) -> ImportGraph {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).join("src");
     let mut graph = ImportGraph { groups, ..ImportGraph::default() };
     graph.scan(lex(&sources.join("lib.rs")), &[], &sources);
+    graph
+}
 
+fn assert_no_cycle(folder: &str, groups: &'static [&'static str]) {
+    let graph = graph_of(folder, groups);
     let modules = graph.modules_in_cycles();
     assert!(modules.is_empty(), "these modules of {folder} import each other: {modules:?}");
 }
@@ -175,6 +211,26 @@ fn modules_of_the_command_line_form_no_import_cycle() {
     let groups =
         &["analysis", "client", "clusters", "documents", "everyday", "host", "local", "shell", "terminal"];
     assert_no_cycle("cli", groups);
+}
+
+#[test]
+fn imports_of_the_flow_engine_run_only_downwards() {
+    let graph = graph_of("kailash-runtime", &["flow"]);
+
+    assert_eq!(graph.upward_imports(), BTreeSet::new(), "see the layers in guides/architecture.md");
+}
+
+#[test]
+fn upward_import_is_found_also_through_an_export() {
+    let code = "pub use flow::Flow; mod flow {
+        mod storage { pub(in crate::flow) struct Ledger; use super::links::Link; }
+        mod links { pub(super) struct Link; use crate::flow::storage::Ledger; }
+        mod nodes { use crate::Flow; }
+    }";
+    let mut graph = ImportGraph { groups: &["flow"], ..ImportGraph::default() };
+    graph.scan(code.parse().expect("Rust source"), &[], Path::new(""));
+
+    assert_eq!(graph.upward_imports(), [("flow::nodes", "flow"), ("flow::storage", "flow::links")].into());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What a flow keeps on disk: ledgers, the commit log, dead letters and the record of its end.
+//! What a flow keeps on disk: ledgers, the commit log, its layout, dead letters and the record of its end.
 
 pub(super) mod carried_key;
 pub(super) mod codec;
