@@ -67,15 +67,16 @@ async fn run(flow: &TestWorkflow, folder: &Path) -> FlowControl {
     control
 }
 
-/// Returns whether the middle of a row writes less than half as much as its end.
+/// Returns whether the middle of a row writes next to nothing, compared with its end.
 async fn skips_inner_ledger(link: Link) -> bool {
     let folder = tempfile::tempdir().expect("a folder");
     let seen = Seen::default();
-    let control = run(&row(steps(ITEMS), adding(0, i64::MAX), link, &seen), folder.path()).await;
-    assert!(seen.locked().iter().copied().eq(1..=ITEMS));
+    let flow = start(&row(endless_steps(ITEMS), adding(0, i64::MAX), link, &seen), folder.path());
+    wait_until("the items arrive", || seen.locked().iter().copied().eq(1..=ITEMS)).await;
 
-    let writes = control.disk_writes();
-    2 * writes[2].bytes < writes[3].bytes
+    // A stop would add the files of the ledgers, which get only the records that are still needed then.
+    let writes = flow.control().disk_writes();
+    20 * writes[2].bytes < writes[3].bytes
 }
 
 #[tokio::test]
