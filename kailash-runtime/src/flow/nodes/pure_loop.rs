@@ -22,7 +22,7 @@ use crate::{
 /// Returns whether a node only computes a bounded result from each item, so that it can take whole batches.
 pub(in crate::flow) fn is_quick_and_pure(plan: &FlowMember) -> bool {
     let Some(StreamForm::Adapted { body: Whole::Compute(body), .. }) = &plan.form else { return false };
-    body.is_bounded() && !plan.has_effects && !plan.suspends && plan.ports.len() == 1
+    body.is_bounded() && plan.is_pure && !plan.suspends && plan.ports.len() == 1
 }
 
 /// Runs a node until its input ends. While it waits for items, it leaves `shared` to the node before it in its row.

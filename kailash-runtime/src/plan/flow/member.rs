@@ -287,9 +287,7 @@ impl FlowGraph<'_> {
             let error = node_error(node, "flow.replicas", message);
             return Err(error.with_hint("set `partition_by` to the field of the key"));
         }
-        let is_durable =
-            |link: &FlowLink| (link.from == index || link.to == index) && link.link.qos == Qos::Durable;
-        if flow.in_order && self.links.iter().any(is_durable) {
+        if flow.in_order && self.links.has_durable_link(index) {
             let message = "replicas on durable links each have their own ledger and no common order";
             return Err(
                 node_error(node, "flow.order", message).with_hint("make the links to and from it `reliable`")
@@ -322,10 +320,9 @@ impl FlowGraph<'_> {
             (Some(source), ..) if self.stand_ins.contains(&node.id) => Ok(StreamForm::Native(source)),
             (_, Some(whole), None) if is_setup => Ok(StreamForm::Native(once::source_of(whole))),
             (Some(source @ Streaming::Source(_)), _, None) => {
-                let emits_list = |link: &FlowLink| {
-                    link.from == index && !link.is_stream && ports.outputs[link.output].kind == Kind::List
-                };
-                if self.links.iter().any(emits_list) {
+                let emits_list =
+                    |link: &FlowLink| !link.is_stream && ports.outputs[link.output].kind == Kind::List;
+                if self.links.outgoing(index).any(emits_list) {
                     let error =
                         node_error(node, "flow.list", "it would emit all its items at once, as a list");
                     return Err(error.with_hint("make it a stream connection: `stream: true`"));
