@@ -304,7 +304,7 @@ impl<'a> FilterPredicate<'a> {
 
 #[cfg(test)]
 mod tests {
-    use kailash_core::{Services, testing::NodeTest, value};
+    use kailash_core::{Error, Services, testing::NodeTest, value};
     use proptest::prelude::*;
 
     use super::*;
