@@ -16,7 +16,6 @@ pub mod python;
 mod python_code;
 mod python_node;
 pub mod script;
-mod script_body;
 mod sdk;
 
 pub use async_python_code::AsyncPythonCode;

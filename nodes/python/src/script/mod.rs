@@ -1,5 +1,7 @@
 //! Shared code of the Python nodes: builds pool calls and converts their replies and errors.
 
+mod body;
+
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -16,11 +18,11 @@ use kailash_nodes_kit::{files::WorkDir, policy::NodePolicy};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use self::body::ScriptBody;
 use crate::{
     environment::ScriptEnvironment,
     non_finite,
     python::{Call, CallAnswer, Mode, PythonError, PythonPool, Sandbox},
-    script_body::ScriptBody,
 };
 
 /// The name of the pool service in error messages.

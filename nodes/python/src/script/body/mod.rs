@@ -13,13 +13,11 @@ use kailash_core::{
 use kailash_nodes_kit::variables;
 
 use self::stage::ScriptStage;
-use crate::{
-    python::{CallAnswer, PythonPool},
-    script::{SandboxMode, Script},
-};
+use super::{SandboxMode, Script};
+use crate::python::{CallAnswer, PythonPool};
 
 #[derive(Clone)]
-pub(crate) struct ScriptBody {
+pub(super) struct ScriptBody {
     script: Arc<Script>,
     pool: PythonPool,
     /// The names of the inputs, which become variables.
@@ -29,7 +27,7 @@ pub(crate) struct ScriptBody {
 }
 
 impl ScriptBody {
-    pub(crate) fn new(script: Script, pool: PythonPool, names: &[Text], has_capped_timeout: bool) -> Self {
+    pub(super) fn new(script: Script, pool: PythonPool, names: &[Text], has_capped_timeout: bool) -> Self {
         Self { script: Arc::new(script), pool, names: names.into(), has_capped_timeout }
     }
 
