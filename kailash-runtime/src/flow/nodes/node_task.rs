@@ -36,7 +36,7 @@ use super::{
     outbox::Outbox,
     pure_loop::{is_quick_and_pure, run_pure},
     purpose::Purpose,
-    row::{RowLink, Seat},
+    row::{RowEntry, RowLink},
     scope::{FlowPhase, FlowScope},
     source_loop::SourceLoop,
     stage_loop::StageLoop,
@@ -103,7 +103,7 @@ pub(in crate::flow) struct NodeTask {
     /// Whether the replica counts among those that are starting.
     pub(in crate::flow) is_starting: bool,
     /// Where the node before it in a row finds it, and where it finds the next one.
-    pub(in crate::flow) seat: Arc<Seat>,
+    pub(in crate::flow) row_entry: Arc<RowEntry>,
     pub(in crate::flow) row_link: Option<RowLink>,
 }
 
@@ -118,9 +118,9 @@ impl NodeTask {
         let is_cut_off = wait_until_cut_off(&flow, self.node_index, self.inbox.has_only_durable_links());
 
         // The task holds this lock all the time, unless its node waits for items in a row.
-        let seat = Arc::clone(&self.seat);
+        let row_entry = Arc::clone(&self.row_entry);
         let node = Arc::new(Mutex::new(self));
-        seat.register(&node);
+        row_entry.register(&node);
 
         let result = tokio::select! {
             biased;

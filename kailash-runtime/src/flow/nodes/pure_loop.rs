@@ -29,7 +29,7 @@ pub(in crate::flow) fn is_quick_and_pure(plan: &FlowMember) -> bool {
 pub(super) async fn run_pure(shared: &Mutex<NodeTask>, adapted: &AdaptedBody<'_>) -> Result<NodeExit> {
     let mut node = shared.lock().await;
     node.begin_calls(true);
-    let seat = Arc::clone(&node.seat).open();
+    let row_entry = Arc::clone(&node.row_entry).open();
 
     let mut sizer = BatchSizer::ADAPTIVE;
     loop {
@@ -44,7 +44,7 @@ pub(super) async fn run_pure(shared: &Mutex<NodeTask>, adapted: &AdaptedBody<'_>
             Poll::Ready(None) => return Ok(node.end_calls()),
             Poll::Pending => {
                 drop(node);
-                seat.announce();
+                row_entry.announce();
                 arrival.wait().await;
                 node = shared.lock().await;
             }

@@ -24,7 +24,7 @@ use crate::{flow::storage::durable::EncodedCheckpoint, plan::FlowLink};
 
 /// The place at which the node before it finds a follower.
 #[derive(Default)]
-pub(in crate::flow) struct Seat {
+pub(in crate::flow) struct RowEntry {
     /// It is weak, because the links of a node end when the node is dropped.
     node: OnceLock<Weak<Mutex<NodeTask>>>,
     /// Whether the node is in the loop that lends it.
@@ -33,34 +33,34 @@ pub(in crate::flow) struct Seat {
     changed: Notify,
 }
 
-/// Keeps a seat open until it is dropped.
-pub(super) struct OpenSeat(Arc<Seat>);
+/// Keeps an entry open until it is dropped.
+pub(super) struct OpenRowEntry(Arc<RowEntry>);
 
 /// The only link of a node, if it leads to a follower.
 pub(in crate::flow) struct RowLink {
-    seat: Arc<Seat>,
+    row_entry: Arc<RowEntry>,
     output: usize,
     capacity: usize,
 }
 
-impl Seat {
+impl RowEntry {
     pub(super) fn register(&self, node: &Arc<Mutex<NodeTask>>) {
         self.node.get_or_init(|| Arc::downgrade(node));
     }
 
-    pub(super) fn open(self: Arc<Self>) -> OpenSeat {
+    pub(super) fn open(self: Arc<Self>) -> OpenRowEntry {
         self.is_open.store(true, Relaxed);
-        OpenSeat(self)
+        OpenRowEntry(self)
     }
 }
 
-impl OpenSeat {
+impl OpenRowEntry {
     pub(super) fn announce(&self) {
         self.0.changed.notify_waiters();
     }
 }
 
-impl Drop for OpenSeat {
+impl Drop for OpenRowEntry {
     fn drop(&mut self) {
         self.0.is_open.store(false, Relaxed);
         self.announce();
@@ -69,7 +69,7 @@ impl Drop for OpenSeat {
 
 impl RowLink {
     pub(in crate::flow) fn new(link: &FlowLink, follower: &NodeTask) -> Self {
-        Self { seat: Arc::clone(&follower.seat), output: link.output, capacity: link.link.holds() }
+        Self { row_entry: Arc::clone(&follower.row_entry), output: link.output, capacity: link.link.holds() }
     }
 }
 
@@ -113,7 +113,7 @@ impl NodeTask {
     /// Waits until the follower has worked off its link, and borrows it. Returns `None` if the gathered items must go by
     /// that link.
     async fn idle_follower(&mut self) -> Option<OwnedMutexGuard<Self>> {
-        let RowLink { seat, output, capacity } = self.row_link.as_ref()?;
+        let RowLink { row_entry, output, capacity } = self.row_link.as_ref()?;
         // What the follower leaves must fit into its link, because it cannot read that while it is borrowed.
         let fits = (1..=*capacity).contains(&self.outbox.gathered_len(*output));
         if !fits || self.outbox.uncommitted_len() > 0 {
@@ -122,14 +122,14 @@ impl NodeTask {
 
         loop {
             // Register before checking, so that no notification is lost.
-            let changed = seat.changed.notified();
-            if !seat.is_open.load(Relaxed) || self.flow.lifecycle.phase() != FlowPhase::Running {
+            let changed = row_entry.changed.notified();
+            if !row_entry.is_open.load(Relaxed) || self.flow.lifecycle.phase() != FlowPhase::Running {
                 return None;
             }
-            if let Ok(follower) = seat.node.get()?.upgrade()?.try_lock_owned()
+            if let Ok(follower) = row_entry.node.get()?.upgrade()?.try_lock_owned()
                 && follower.inbox.is_empty()
             {
-                return follower.can_follow(seat).then_some(follower);
+                return follower.can_follow(row_entry).then_some(follower);
             }
 
             tokio::select! {
@@ -140,8 +140,8 @@ impl NodeTask {
     }
 
     /// A slow node needs its own thread, and a tap must see each item once, as it comes from the link.
-    fn can_follow(&self, seat: &Seat) -> bool {
-        seat.is_open.load(Relaxed) && !self.is_slow() && !self.errors.counters.input_taps.has_feeds()
+    fn can_follow(&self, row_entry: &RowEntry) -> bool {
+        row_entry.is_open.load(Relaxed) && !self.is_slow() && !self.errors.counters.input_taps.has_feeds()
     }
 
     /// Lets `follower` work on the gathered items. Returns whether it has taken them all; the others go by its link.

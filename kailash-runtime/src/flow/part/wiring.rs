@@ -274,7 +274,7 @@ impl FlowWiring {
                 dedup: dedup.clone(),
                 parked,
                 is_starting: true,
-                seat: Arc::default(),
+                row_entry: Arc::default(),
                 row_link: None,
             });
         }
