@@ -1,7 +1,7 @@
 //! The records that wait for the next commit, and the time at which that is due.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{HashMap, HashSet, VecDeque},
     sync::{Arc, Condvar, Mutex, OnceLock, PoisonError},
     thread::{self, Thread},
     time::{Duration, Instant},
@@ -318,7 +318,7 @@ impl QueueState {
 
     /// Removes the records that may overtake, unless an earlier record of their ledger stays.
     fn remove_overtaking(&mut self) -> Vec<QueuedRecord> {
-        let mut waiting_ledgers = Vec::new();
+        let mut waiting_ledgers = HashSet::new();
         let mut total = 0;
         self.remove(|record| {
             let ledger = Arc::as_ptr(&record.ledger);
@@ -326,7 +326,7 @@ impl QueueState {
                 return false;
             }
             if !record.may_overtake || !fits_into_commit(total, record.entry.stored_bytes()) {
-                waiting_ledgers.push(ledger);
+                waiting_ledgers.insert(ledger);
                 return false;
             }
 
