@@ -86,9 +86,10 @@ pub(super) async fn node_that_waits_past_its_limit_fails_its_attempt(make: Runti
         let mut harness = Harness::new(&make);
         let calls = Counter::default();
         let retry = RetryPolicy { max_attempts: 2, delay_ms: 0, ..RetryPolicy::default() };
+        // An attempt whose thread does not start within the limit never calls the body.
         harness.node(
             "waits",
-            waiting_node(flavour, &calls, || Wake::At(in_ms(60_000))).timeout_ms(20).retry(retry),
+            waiting_node(flavour, &calls, || Wake::At(in_ms(60_000))).timeout_ms(400).retry(retry),
         );
         harness.node(
             "in_time",
