@@ -66,7 +66,10 @@ fn video_plays_with_a_key_and_says_why_it_stands_still() {
     wait_for_part(&mut browser, "yard.frames", ".signal", "The flow has stopped");
     browser.click("[aria-label='Start site']");
     browser.wait_until("document.querySelector('[data-video=\"yard.frames\"] .signal').hidden");
-    assert_eq!(browser.take_errors(), [""; 0]);
+    // The page opens the failing `door` by itself, and may ask for its items just when the flow is stopped.
+    let mut errors = browser.take_errors();
+    errors.retain(|error| !error.contains("status of 503") || !error.contains("/tap?"));
+    assert_eq!(errors, [""; 0]);
     host.kill_and_wait();
     wait_for_part(&mut browser, "yard.frames", ".signal", "host");
 }
