@@ -24,7 +24,7 @@ use kailash_core::{
 use kailash_runtime::{
     Flow, FlowControl, FlowRuntime, NodeStats,
     recording::Recorder,
-    testing::{TestNode, TestWorkflow, one},
+    testing::{TestNode, TestWorkflow, one, registry},
 };
 use kailash_test_support::wait::Wait;
 use proptest::{
@@ -337,6 +337,46 @@ async fn items_that_were_left_out_before_a_stop_do_not_meet_a_new_constant() {
     let ids = hall.finish(hall.start(folder.path())).await;
 
     assert_eq!(ids[2], [21, 23]);
+}
+
+/// Returns a hall that has crashed in `folder` after 20 of its 24 readings. Its third chooser has got only the first.
+async fn crashed_hall(folder: &Path) -> Hall {
+    let hall = Hall::new(readings(24), &CONDITIONS, Qos::Durable.into());
+    let flow = hall.start(folder);
+    hall.pass(&flow.control(), 1).await;
+    hall.pass(&flow.control(), 20).await;
+    flow.control().cancel();
+    flow.wait().await.expect_err("it was cancelled");
+    hall
+}
+
+#[tokio::test]
+async fn items_that_were_left_out_before_a_crash_do_not_meet_a_new_constant() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut hall = crashed_hall(folder.path()).await;
+    let runtime = FlowRuntime::new(hall.workflow().services()).in_folder(folder.path());
+
+    hall.conditions[2] = "press == 'south'";
+    runtime.drain_for(&hall.workflow().workflow(), &Params::new(), &registry()).await.expect("it drains");
+    let ids = hall.finish(hall.start(folder.path())).await;
+
+    assert_eq!(ids[2], [21, 23]);
+}
+
+#[tokio::test]
+async fn stop_right_after_a_crash_passes_the_items_that_were_left_out() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut hall = crashed_hall(folder.path()).await;
+
+    // The executor has one thread, so no node runs before the stop.
+    let flow = hall.start(folder.path());
+    flow.control().stop();
+    flow.wait().await.expect("it stops");
+    hall.conditions[2] = "press == 'south'";
+    let ids = hall.finish(hall.start(folder.path())).await;
+
+    assert_eq!(ids[2], [21, 23]);
+    assert_eq!(ids[1], (1..24).step_by(2).collect::<Vec<_>>());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -157,7 +157,6 @@ impl Inbox {
     /// Stops reading durable links, except those that are drained. Their items stay in the ledgers.
     pub(super) fn pause(&mut self) {
         self.paused = true;
-        self.durable_links().for_each(LedgerSubscription::pass_left_out);
     }
 
     /// Replaces the selector of the routed links. Without one, they carry all items.
@@ -174,11 +173,14 @@ impl Inbox {
     /// Lets all items in, because the next plan may choose others. Returns whether the node can switch to that plan.
     ///
     /// A link in memory cannot bring back what was left out between its items, so the present plan must judge those too.
-    fn prepare_reload(&mut self) -> bool {
+    async fn prepare_reload(&mut self) -> Result<bool> {
+        for link in self.durable_links() {
+            link.pass_left_out().await?;
+        }
         self.select(None);
-        !self.links.iter().any(|(_, link)| {
+        Ok(!self.links.iter().any(|(_, link)| {
             matches!(link, InputLink::Memory(MemoryReceiver::Local(link)) if link.has_selected_items())
-        })
+        }))
     }
 
     /// Whether the inbox reads its active links to their end, even when the flow stops.
@@ -252,7 +254,7 @@ impl Inbox {
         }
         loop {
             self.progress.begin_turn();
-            if self.reload.is_pending() && self.prepare_reload() {
+            if self.reload.is_pending() && self.prepare_reload().await? {
                 return Ok(Poll::Ready(None));
             }
             let is_congested = self.cycle.as_ref().is_some_and(CycleMember::mark_active);
@@ -314,7 +316,10 @@ impl Inbox {
                         None if partitioner.has_ended(*replica) => ended += 1,
                         None => open += usize::from(!partitioner.is_on_cycle()),
                     },
-                    InputLink::Durable(_) if is_paused => ended += 1,
+                    InputLink::Durable(link) if is_paused => {
+                        link.pass_left_out().await?;
+                        ended += 1;
+                    }
                     InputLink::Durable(link) => {
                         let mut polled = link.poll(max);
                         while matches!(polled, LedgerPoll::NeedsLoad) {

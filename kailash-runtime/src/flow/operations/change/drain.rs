@@ -2,6 +2,9 @@
 //!
 //! It is a start of that version which is stopping from its first moment. Only the consumers of those links run, with
 //! the nodes that they feed through links in memory. A node that exits closes its ledger, so its consumers end too.
+//!
+//! A changed node with routed links runs too, but takes no item. It only passes those that were left out for it before a
+//! crash, which its new condition must not get.
 
 use std::{future::Future, pin::pin, time::Duration};
 
@@ -15,6 +18,7 @@ use crate::{
         operations::runtime::FlowRuntime,
         storage::layout_index::LayoutIndex,
     },
+    plan::FlowPlan,
     task,
 };
 
@@ -40,7 +44,8 @@ pub(in crate::flow) struct PreparedDrain {
 
 impl FlowRuntime {
     /// Lets the version that has stopped in this runtime's folder process the items of the links that `workflow` no
-    /// longer has. Call it before [`start`](Self::start). `registry` needs the node types of that version.
+    /// longer has. After a crash, it also lets that version pass the items that its routes had left out. Call it before
+    /// [`start`](Self::start). `registry` needs the node types of that version.
     ///
     /// It returns at once if no such item waits. It gives up after 5 s without progress, and after a minute in all.
     /// The start then leaves the remaining items with their nodes, or makes them dead letters.
@@ -103,6 +108,7 @@ impl FlowRuntime {
         };
         let census = StoredCensus::new(&store);
         let plan;
+        let mut changed = Vec::new();
         let links = match goal {
             DrainGoal::AllLinks => {
                 let index = LayoutIndex::new(&layout);
@@ -112,7 +118,13 @@ impl FlowRuntime {
             DrainGoal::Change(workflow, params) if layout.is_version(workflow, params) => return Ok(None),
             DrainGoal::Change(workflow, params) => {
                 plan = self.plan(workflow, params)?;
-                Transition::between(&layout, &plan, &census, true)?.closed_links()
+                let transition = Transition::between(&layout, &plan, &census, true)?;
+                for (link, consumer) in transition.links_to_changed_nodes() {
+                    if census.waiting_in(link, consumer)? > 0 {
+                        changed.push(&consumer.id);
+                    }
+                }
+                transition.closed_links()
             }
         };
 
@@ -126,36 +138,38 @@ impl FlowRuntime {
             drain.nodes.insert(consumer.id.clone());
             drain.links.extend(link.feeds.iter().map(|feed| (consumer.id.clone(), feed.id.clone())));
         }
-        if waiting == 0 {
+        if waiting == 0 && changed.is_empty() {
             return Ok(None);
         }
 
         let prepared = layout.build_version(registry).and_then(|(workflow, params)| {
-            self.add_nodes_behind_memory_links(&mut drain, &workflow, &params)?;
-            Ok(PreparedDrain { runtime: self.clone().draining(drain), workflow, params })
+            let stored = self.plan(&workflow, &params)?;
+            changed.retain(|id| {
+                stored.position(id).is_some_and(|index| stored.members[index].selector().is_some())
+            });
+            if waiting == 0 && changed.is_empty() {
+                return Ok(None);
+            }
+
+            drain.nodes.extend(changed.into_iter().cloned());
+            add_nodes_behind_memory_links(&mut drain, &stored);
+            Ok(Some(PreparedDrain { runtime: self.clone().draining(drain), workflow, params }))
         });
         if let Err(error) = &prepared {
             tracing::warn!(%error, "the previous version of the flow cannot be built to drain its links");
         }
-        Ok(prepared.ok())
+        Ok(prepared.unwrap_or_default())
     }
+}
 
-    fn add_nodes_behind_memory_links(
-        &self,
-        drain: &mut DrainPlan,
-        workflow: &Workflow,
-        params: &Params,
-    ) -> Result<()> {
-        let plan = self.plan_without_bodies(workflow, params)?;
-        let mut pending: Vec<usize> = drain.nodes.iter().filter_map(|node| plan.position(node)).collect();
-        while let Some(index) = pending.pop() {
-            for link in plan.links.outgoing(index).filter(|link| !link.is_durable()) {
-                if drain.nodes.insert(plan.members[link.to].id.clone()) {
-                    pending.push(link.to);
-                }
+fn add_nodes_behind_memory_links(drain: &mut DrainPlan, plan: &FlowPlan) {
+    let mut pending: Vec<usize> = drain.nodes.iter().filter_map(|node| plan.position(node)).collect();
+    while let Some(index) = pending.pop() {
+        for link in plan.links.outgoing(index).filter(|link| !link.is_durable()) {
+            if drain.nodes.insert(plan.members[link.to].id.clone()) {
+                pending.push(link.to);
             }
         }
-        Ok(())
     }
 }
 

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     flow::storage::{
         durable::{changed_error, hash_of},
-        layout::{FlowLayout, LinkLayout, NodeLayout},
+        layout::{FlowLayout, LinkLayout, NodeLayout, path_of},
         layout_index::LayoutIndex,
         shape::{StateFit, refusal},
     },
@@ -293,6 +293,18 @@ impl<'l> Transition<'l> {
 
         let closed = backlogs.chain(links.map(|(_, link)| link));
         closed.filter_map(|link| Some((link, self.old.node(&link.to)?))).collect()
+    }
+
+    /// Returns the stored links that continue with another path or to a consumer with other settings, each with that
+    /// consumer.
+    pub(super) fn links_to_changed_nodes(&self) -> impl Iterator<Item = (&'l LinkLayout, &'l NodeLayout)> {
+        self.links.iter().filter_map(|(link, continued)| {
+            let stored = &self.old.layout.links[(*continued)?];
+            let step = &self.steps[link.to];
+            let consumer = step.earlier?;
+            let has_same_path = stored.path.as_deref().map(path_of) == link.path;
+            (consumer.digest != step.next.digest || !has_same_path).then_some((stored, consumer))
+        })
     }
 
     pub(super) fn keeps_backlog(&self, backlog: &LinkLayout) -> bool {

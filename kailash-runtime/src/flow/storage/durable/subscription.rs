@@ -33,6 +33,8 @@ pub(in crate::flow) struct LedgerSubscription {
     is_urgent: bool,
     /// Whether it gets only the items that may concern its node.
     is_routed: bool,
+    /// The selector of a routed link, and the number of items that the ledger held at the start. No route covers those.
+    before_start: Option<(Selector, u64)>,
     /// Whether a routed link needs a checkpoint, even if its node gets no item.
     owes_checkpoint: bool,
     filter: ItemFilter,
@@ -89,6 +91,7 @@ impl LedgerSubscription {
             is_early: false,
             is_urgent: false,
             is_routed: false,
+            before_start: None,
             owes_checkpoint: false,
             filter,
             capacity,
@@ -113,7 +116,8 @@ impl LedgerSubscription {
     /// Lets the node get only the items that `selector` may choose, if their ledger is in this process.
     pub(in crate::flow) fn route(&mut self, selector: &Selector, switch: &RoutingSwitch) {
         if let LedgerSource::Local(ledger, reader) = &self.source {
-            ledger.index().route(*reader, self.filter.path.as_ref(), (selector, switch));
+            let emitted = ledger.index().route(*reader, self.filter.path.as_ref(), (selector, switch));
+            self.before_start = Some((selector.clone(), emitted));
             self.is_routed = true;
         }
     }
@@ -123,13 +127,51 @@ impl LedgerSubscription {
         if let LedgerSource::Local(ledger, reader) = &self.source {
             ledger.index().select(*reader, selector, self.offset.consumed);
         }
+        self.before_start = None;
         // Otherwise a crash would bring the items back that were left out so far, now for another selector.
         self.owes_checkpoint = true;
     }
 
-    /// Moves the offset of a routed link past the items that were left out of it.
-    pub(in crate::flow) fn pass_left_out(&mut self) {
+    /// Moves the offset of a routed link past the items that were left out of it, so that no other condition gets them.
+    ///
+    /// # Errors
+    /// As [`load`](Self::load).
+    pub(in crate::flow) async fn pass_left_out(&mut self) -> Result<()> {
+        while self.pass_left_out_before_start().is_err() {
+            self.load().await?;
+        }
         self.follow_route();
+        Ok(())
+    }
+
+    /// A crash forgets which items were left out, so the selector finds them again.
+    fn pass_left_out_before_start(&mut self) -> Result<(), CacheMiss> {
+        let Some((selector, end)) = self.before_start.clone() else { return Ok(()) };
+        let may_choose =
+            |item: Item| selector.field.key_of(&item.value).is_none_or(|key| key == selector.key);
+
+        while self.offset.consumed < end
+            && let Some(batch) = self.current_batch()?
+        {
+            for (output, item) in batch.items.get(self.offset.item as usize..).unwrap_or_default() {
+                let is_on_link = *output == self.filter.output;
+                if is_on_link && self.filter.select(item, self.offset.consumed).is_some_and(may_choose) {
+                    return Ok(());
+                }
+                self.offset.item += 1;
+                self.offset.checksum = batch.checksum;
+                self.offset.consumed += u64::from(is_on_link);
+            }
+            self.leave_record(&batch);
+        }
+        Ok(())
+    }
+
+    /// Moves the offset to the record after `batch`.
+    fn leave_record(&mut self, batch: &LedgerBatch) {
+        let record = self.offset.record + 1;
+        self.offset = LedgerOffset { record, item: 0, checksum: batch.checksum, ..self.offset };
+        self.bytes_since_checkpoint += batch.bytes();
     }
 
     /// Moves the offset of a routed link to the start of its next step, and returns that.
@@ -240,14 +282,8 @@ impl LedgerSubscription {
                     self.owes_checkpoint = true;
                 }
             }
-            self.offset = LedgerOffset {
-                record: self.offset.record + 1,
-                item: 0,
-                checksum: batch.checksum,
-                ..self.offset
-            };
+            self.leave_record(&batch);
             bytes += batch.bytes();
-            self.bytes_since_checkpoint += batch.bytes();
         }
         if !self.has_delivered && self.offset.consumed > self.checkpointed.consumed {
             self.source.skip_to(self.offset);

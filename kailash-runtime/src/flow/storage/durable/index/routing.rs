@@ -25,13 +25,14 @@ pub(in crate::flow) struct RouteStep {
 }
 
 impl LedgerIndex {
-    /// Lets `reader`, whose link has `path`, get only the items that its selector may choose from now on.
+    /// Lets `reader`, whose link has `path`, get only the items that its selector may choose from now on. Returns the
+    /// number of items so far.
     pub(in crate::flow) fn route(
         &self,
         reader: usize,
         path: Option<&Path>,
         routing: (&Selector, &RoutingSwitch),
-    ) {
+    ) -> u64 {
         let state = &mut *self.state.locked();
         let LedgerReader { output, committed, .. } = state.readers[reader];
         let route =
@@ -40,6 +41,7 @@ impl LedgerIndex {
         if state.routed.first_span(route).is_none() {
             state.active.retain(|other| *other != reader);
         }
+        state.emitted[output]
     }
 
     /// Replaces the selector of a routed reader that has read `consumed` items.
