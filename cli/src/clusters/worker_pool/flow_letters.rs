@@ -93,7 +93,9 @@ impl FlowLetters {
         block_on(async {
             match command {
                 DlqCommand::List => {
-                    output.print_list(&self.list().await?, "the flow has no dead letters", write_list)
+                    let mut letters = self.list().await?;
+                    letters.sort_by_key(|letter| letter.failed_at);
+                    output.print_list(&letters, "the flow has no dead letters", write_list)
                 }
                 DlqCommand::Show { id } => print_json(&self.get(id).await?),
                 DlqCommand::Edit { id, item } => {
@@ -103,8 +105,7 @@ impl FlowLetters {
                 DlqCommand::Retry { id } => {
                     let count = self.change(id, LetterChange::Retry).await?;
                     print_message(&format!(
-                        "dead letters sent again: {count}\n\
-                         a flow that is not running takes them at its next start; one that has ended also reads its sources again"
+                        "dead letters sent again: {count}\na flow that is not running takes them at its next start"
                     ))
                 }
                 DlqCommand::Remove { id } => {

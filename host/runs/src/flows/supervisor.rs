@@ -414,8 +414,13 @@ impl SupervisedFlow {
     /// # Errors
     /// Kind `Unavailable`, code `flow.away`, while the flow is not running.
     pub(super) fn links(&self) -> Result<FlowControl> {
-        let not_running =
-            || Error::new(ErrorKind::Unavailable, "flow.away", "the flow is not running on this host");
+        let not_running = || {
+            Error::new(
+                ErrorKind::Unavailable,
+                "flow.away",
+                "the flow is not running in the process of this host",
+            )
+        };
         match &self.progress.locked().control {
             Some(LaunchedFlow::InProcess(control)) => Ok(control.clone()),
             _ => Err(not_running()),
