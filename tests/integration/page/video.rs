@@ -49,7 +49,8 @@ fn video_plays_with_a_key_and_says_why_it_stands_still() {
     browser.wait_until("document.querySelector('img[alt=hall] + figcaption').innerText === 'No signal'");
     browser.screenshot("gateway");
 
-    browser.open(&host.url_of("#/flows/site"));
+    // Without a node in the link, the page selects the failing `door`, whose tap a stopped flow refuses.
+    browser.open(&host.url_of("#/flows/site?node=none"));
     browser.enter("#key-input", &key);
     browser.press("Enter", 13);
     wait_for_part(&mut browser, "yard.frames", ".figures", r"^[\d.]+\/s · .* old$");
@@ -66,10 +67,7 @@ fn video_plays_with_a_key_and_says_why_it_stands_still() {
     wait_for_part(&mut browser, "yard.frames", ".signal", "The flow has stopped");
     browser.click("[aria-label='Start site']");
     browser.wait_until("document.querySelector('[data-video=\"yard.frames\"] .signal').hidden");
-    // The page opens the failing `door` by itself, and may ask for its items just when the flow is stopped.
-    let mut errors = browser.take_errors();
-    errors.retain(|error| !error.contains("status of 503") || !error.contains("/tap?"));
-    assert_eq!(errors, [""; 0]);
+    assert_eq!(browser.take_errors(), [""; 0]);
     host.kill_and_wait();
     wait_for_part(&mut browser, "yard.frames", ".signal", "host");
 }
